@@ -10,6 +10,17 @@ const SCENES: Readonly<Record<string, string>> = {
     command logs accept fleet 2 checked then expect logs enforce`,
   'a gateway that missed the emergency command follows when it is back': `
     lose-gateway 2 frozen, command agents observe fleet 1 forced then expect agents observe`,
+  'a new pod does not follow a step down that was just withdrawn': `
+    command logs observe fleet 1 forced;
+    command logs accept fleet 1 checked then scale logs 4 then expect logs enforce`,
+  'a gateway that missed the emergency command follows it, although the other one has restarted': `
+    lose-image 2 then command logs observe fleet 1 forced then lose-gateway 1 killed;
+    expect logs observe`,
+  'a slow command does not undo the emergency command that has overtaken it': `
+    lose-gateway 2 frozen,
+    wait 15 then command logs accept fleet 1 forced,
+    wait 15 then wait 1 then wait 1 then command logs observe fleet 1 forced;
+    expect logs observe`,
   'the spec overrides the namespace and the values, also without a leader for a while': `
     stage logs accept values then stage logs observe namespace then stage logs label spec, lose-gateway leader killed;
     expect logs label`,

@@ -458,7 +458,7 @@ spec:
                   properties:
                     kind:
                       type: string
-                      description: "down: the ring does not advance. up: it withdrew earlier steps down. ended: it was withdrawn itself."
+                      description: "down: the ring does not advance. up: it withdrew earlier steps down. ended: the command no longer applies."
                       enum:
                         - down
                         - up

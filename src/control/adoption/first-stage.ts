@@ -60,6 +60,8 @@ export interface FirstStage {
   /** Whether `stage` only stands in until the fences of the first peers have answered. */
   readonly starting: boolean;
   readonly manualStep?: ManualStep | undefined;
+  /** Whether the stage is that of the fence that this one replaces. `origin` is then that fence's too. */
+  readonly isInherited?: true;
   /** Whether the fence's entry in the state file still applies. */
   readonly isStoredStateCurrent: boolean;
 }
@@ -74,7 +76,7 @@ export function predecessorOf(machine: StageMachine, { stage: configured }: Fenc
 
 /**
  * A fence takes its configured stage, else that of the fence that it replaces or of the state file, else that of its
- * first peers' fences, else that of its ring's object, else the lowest. If the result is `starting`, call this again
+ * first peers' fences, else that of the GossipRing, else the lowest. If the result is `starting`, call this again
  * with the peers' answers.
  */
 export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {
@@ -90,10 +92,11 @@ export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {
 
   // To replace a fence is not to restart it, so a stage that was configured before does not undo a manual step.
   const isNewlyConfigured = replaced === undefined || predecessor?.configured !== config.stage;
-  if (config.stage !== undefined && isNewlyConfigured) return startAt(config.stage, 'config');
+  if (config.stage !== undefined && isNewlyConfigured && peerStages === undefined)
+    return startAt(config.stage, 'config');
   if (resumed !== undefined) {
-    const limit = resumed === replaced ? pod?.annotatedStage : undefined;
-    return startAt(lowestOf([resumed.stage, limit]) as Stage, resumed.origin);
+    if (resumed === stored) return startAt(resumed.stage, resumed.origin);
+    return { ...startAt(lowestOf([resumed.stage, pod?.annotatedStage]) as Stage, resumed.origin), isInherited: true };
   }
   const ofPeers = stageAmong(peerStages ?? []);
   if (ofPeers !== undefined) return startAt(ofPeers, 'peers');

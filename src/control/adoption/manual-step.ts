@@ -50,17 +50,23 @@ export function highestOrder(orders: readonly (StepOrder | undefined)[]): StepOr
 
 /** The order of a new `--fleet` command: `proposed`, unless that is not after `last`. */
 export function orderAfter(last: StepOrder, proposed: Partial<StepOrder> = {}): StepOrder {
-  return {
-    sequence: Math.max(last.sequence + 1, proposed.sequence ?? 0),
-    atMs: Math.max(last.atMs + 1, proposed.atMs ?? 0),
-  };
+  const above = (known: number, wanted = 0) => Math.min(Math.max(known + 1, wanted), Number.MAX_SAFE_INTEGER);
+  return { sequence: above(last.sequence, proposed.sequence), atMs: above(last.atMs, proposed.atMs) };
 }
 
 /** Whether `later` was given with knowledge of `earlier`. If neither of two commands was, their order is unknown. */
-export function isAfter(later: FleetStep | ManualStep, earlier: StepOrder): boolean {
+export function isAfter(later: StepOrder | ManualStep, earlier: StepOrder): boolean {
   const isLocal = 'isFleet' in later && !later.isFleet;
   const isCountedLater = isLocal ? later.sequence >= earlier.sequence : later.sequence > earlier.sequence;
   return isCountedLater && later.atMs >= earlier.atMs;
+}
+
+/**
+ * Whether a `--fleet` command for `stage` must be refused, because it does not know that `last` has taken the ring
+ * lower. A command without a counter is from an earlier release, which cannot know.
+ */
+export function isOvertaken(stage: Stage, order: StepOrder, last: FleetStep | undefined): boolean {
+  return order.sequence > 0 && last?.kind === 'down' && isBelow(last.stage, stage) && !isAfter(order, last);
 }
 
 /**
@@ -97,7 +103,7 @@ export function afterCommand(own: ManualStep | undefined, command: Command): Man
   const { from, to, isLowest, isFleet, order, goal } = command;
   const taken = { stage: to, sequence: order.sequence, atMs: order.atMs, isFleet, from, goal };
   if (from !== to) return { ...taken, kind: isBelow(to, from) ? 'down' : 'up' };
-  if (own?.kind === 'down') return isFleet ? { ...taken, kind: 'down', from: own.from } : own;
+  if (own?.kind === 'down') return { ...taken, kind: 'down', from: own.from };
   return isLowest ? { ...taken, kind: 'down' } : own;
 }
 

@@ -319,7 +319,8 @@ function logStart(fence: FenceParts, machine: OwnedStageMachine): void {
     return;
   }
   const replaced = first.wanted === stage ? '' : `, which says ${first.wanted}: this fence cannot be at that stage`;
-  fence.say('info', `stage ${stage} from ${ORIGIN_TEXT[machine.origin()]}${replaced}`, {
+  const source = first.isInherited ? 'the previous fence' : ORIGIN_TEXT[machine.origin()];
+  fence.say('info', `stage ${stage} from ${source}${replaced}`, {
     stage,
     origin: machine.origin(),
   });

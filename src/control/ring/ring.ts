@@ -11,6 +11,7 @@ import type { Discovery } from '../../inputs/discovery/discovery.ts';
 import {
   type FleetStep,
   highestOrder,
+  isOvertaken,
   lastFleetStep,
   type ManualStep,
   orderAfter,
@@ -28,6 +29,8 @@ import { joinFences, type RingReport } from './report.ts';
 export const RING_FOREIGN_LABELS_MAX = 3;
 
 const TOGETHER_WHY = 'the fences of a ring advance together, and another one refuses';
+const OVERTAKEN_WHY =
+  'another --fleet command has just taken the ring to a lower stage: repeat this one to override it';
 
 interface FenceAnswer {
   readonly fence: FenceState;
@@ -94,6 +97,11 @@ export class Ring implements FenceRing {
     return lastFleetStep(this.manualSteps().filter(({ isFleet }) => isFleet));
   }
 
+  /** The same, or a later one that the GossipRing has. */
+  lastFleetStep(): FleetStep | undefined {
+    return lastFleetStep([this.recordedFleetStep(), this.leader.fleetStep()]);
+  }
+
   lastOrder(): StepOrder {
     return highestOrder([...this.manualSteps(), this.leader.fleetStep()]);
   }
@@ -114,6 +122,12 @@ export class Ring implements FenceRing {
   async requestStage(request: StageRequest, among = this.#fences): Promise<readonly FenceAnswer[]> {
     await this.#refresh(request, among);
     // There is no await from here to the changes, so that every fence judges as it did in the check.
+    if (request.fleet !== undefined && isOvertaken(request.stage, request.fleet, this.lastFleetStep())) {
+      return this.#requestsOf(request, among).map(({ fence, machine }) => ({
+        fence,
+        answer: { ok: false, from: machine.stage(), why: OVERTAKEN_WHY, step: undefined, final: true },
+      }));
+    }
     // Whoever gave the command may not have known the last one that reached this process.
     const fleet = request.fleet && orderAfter(this.lastOrder(), request.fleet);
     const requests = this.#requestsOf({ ...request, fleet, isRefreshed: true }, among);

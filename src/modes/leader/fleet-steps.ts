@@ -79,7 +79,7 @@ export function followFleetStep(ring: Ring, fences: readonly FenceState[], heard
   const machines = fences.map(({ adoption }) => adoption.machine);
   // A fence that has just started is not among the ring's fences yet.
   const own = machines.map((machine) => machine.manualStep()).filter((step) => step?.isFleet);
-  const known = lastFleetStep([ring.recordedFleetStep(), ring.leader.fleetStep(), ...own]);
+  const known = lastFleetStep([ring.lastFleetStep(), ...own]);
   const step = lastPassedStep([passOn(known), heard]);
   if (step === undefined) return;
   // A step up at this gateway also applies to the pods that start here after it.

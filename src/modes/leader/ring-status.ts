@@ -133,13 +133,17 @@ export function ringStatusOf(facts: RingFacts): {
     waiting[0] ?? undecided[0],
     hasAlarms,
     highestOther,
+    manualStep,
   ]);
   return { status, gist, settling: decision.settling, isRelabelling: isComplete && !labels.isInForce };
 }
 
 function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
   const started = nodes.flatMap(({ report }) => report?.fences ?? []).filter(({ starting }) => !starting);
-  const isComplete = nodes.every(({ isFresh, waiting }) => isFresh && waiting.length === 0);
+  // A gateway that has yet to open its fences may have stored a step down for them.
+  const isOpening = ({ report, waiting }: NodeFacts) =>
+    waiting.length > 0 && !report?.fences.some(({ starting }) => !starting);
+  const isComplete = nodes.every((node) => node.isFresh && !isOpening(node));
   const lowest = isComplete ? lowestOf(started.map(({ stage }) => stage)) : undefined;
   return ringFleetStep({ before, reported: nodes, lowest });
 }
@@ -320,8 +324,9 @@ export function differs(a: RingStatus | undefined, b: RingStatus): boolean {
         ...status,
         conditions: status.conditions.map((one) => ({ ...one, message: '' })),
         findings: status.findings?.kind,
-        // An earlier CRD prunes this key, which must not cause a write in every round.
+        // An earlier CRD prunes these keys, which must not cause a write in every round.
         allFindings: [],
+        manualStep: undefined,
         knocks: status.knocks?.kind,
         next: status.next && { ...status.next, against: [], objections: [] },
       },

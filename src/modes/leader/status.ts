@@ -39,7 +39,9 @@ export const fleetStepSchema = z.object({ stage, atMs: count });
 export const manualStepSchema = z.object({
   kind: z
     .enum(STEP_KINDS)
-    .describe('down: the ring does not advance. up: it withdrew earlier steps down. ended: it was withdrawn itself.'),
+    .describe(
+      'down: the ring does not advance. up: it withdrew earlier steps down. ended: the command no longer applies.',
+    ),
   stage,
   sequence: count.describe("Counts the ring's --fleet commands, and orders them."),
   atMs: count.describe('When the command was given, in milliseconds since the epoch.'),

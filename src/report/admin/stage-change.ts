@@ -48,12 +48,12 @@ export async function changeStage(
  * releases refuse a key that they do not know. Their commands have no counter.
  */
 function fleetOrderOf({ query }: AdminRequest): StepOrder | undefined {
-  const numberAt = (key: string) => {
-    const text = query.get(key) ?? '';
-    return /^\d{1,15}$/.test(text) ? Number(text) : undefined;
-  };
-  const atMs = numberAt('fleet');
-  return atMs === undefined ? undefined : { sequence: numberAt('sequence') ?? 0, atMs };
+  const atMs = query.get('fleet');
+  if (atMs === null) return undefined;
+  const sequence = query.get('sequence') ?? '0';
+  // The emergency command must never be refused for its order. Without one, this process gives it the next.
+  if (!/^\d{1,15}$/.test(atMs) || !/^\d{1,9}$/.test(sequence)) return { sequence: 0, atMs: 0 };
+  return { sequence: Number(sequence), atMs: Number(atMs) };
 }
 
 /** Says how a restart would undo the step to `stage`. Undefined where the step outlives one. */

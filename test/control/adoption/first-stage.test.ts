@@ -91,6 +91,12 @@ t.test("an annotated stage is not where a fence starts, unless it is lower or th
   const pod = podWith({ annotatedStage: 'label' });
   t.equal(sourceOf({ pod }), 'asks its peers, else label');
   t.equal(sourceOf({ pod, reached: 'observe' }), 'asks its peers, else observe');
+  const late = { pod, peerStages: ['observe'] } as const;
+  t.equal(
+    sourceOf(late, { stage: 'label' }),
+    'observe from peers',
+    'a late answer counts after the stage was requested',
+  );
   t.equal(start({ pod, predecessor: replaced('accept') }).stage, 'accept');
   t.equal(start({ pod, predecessor: replaced('enforce') }).stage, 'label');
 });

@@ -117,3 +117,19 @@ t.test('a fence that does not know its stage yet stores nothing', async (t) => {
   await machine.hear(down('observe', 1));
   t.strictSame([machine.starting(), writes], [true, 0]);
 });
+
+t.test(
+  'an emergency command at a fence that is down already outlasts a step up that the fence had missed',
+  async (t) => {
+    const { machine } = machineAt('enforce');
+    await machine.hear(down('observe', 1));
+    await machine.request(wish('observe', { force: true }));
+    await machine.hear(up('accept', 2));
+    t.equal(machine.isHeld(), true);
+  },
+);
+
+t.test('an order never leaves the integers that a report can carry', async (t) => {
+  const highest = { sequence: Number.MAX_SAFE_INTEGER, atMs: Number.MAX_SAFE_INTEGER };
+  t.strictSame(orderAfter(highest), highest);
+});

@@ -140,3 +140,21 @@ t.test('the leader ends a step down once every fence has been advanced on its ow
     'a new one meanwhile',
   );
 });
+
+t.test('a command that a lower one has overtaken is refused, and its repetition is taken', async (t) => {
+  const gateway = gatewayAt('enforce');
+  await gateway.take(DOWN);
+  const outcomeOf = async (order: Partial<FleetStep>) => {
+    await gateway.take({ ...UP, ...order });
+    return gateway.stages().join();
+  };
+  t.equal(await outcomeOf({ sequence: DOWN.sequence }), 'observe held');
+  t.equal(
+    await outcomeOf({ atMs: DOWN.atMs - 1 }),
+    'observe held',
+    'it has the counter from a late answer to its check',
+  );
+  t.equal(await outcomeOf({}), 'accept');
+  await gateway.take(DOWN);
+  t.equal(await outcomeOf({ sequence: 0, atMs: 0 }), 'accept', 'an earlier release sends no counter');
+});

@@ -274,3 +274,21 @@ t.test('a gateway of an earlier release cannot withdraw a step down, so its fenc
   const status = statusOf([raised('n1'), released], { ...AUTO, before });
   matches(t, status, { manualStep: UP, fleetStep: undefined, heldAt: 'observe' });
 });
+
+t.test(
+  'a pod without a fence does not keep a step down in the status, but a gateway that is starting does',
+  async (t) => {
+    const before = statusOf([lowered('n1'), lowered('n2')], AUTO);
+    const advanced = nodeAfter('n1', undefined, { stage: 'accept' });
+    const waiting = ['traces/b gets its fence now'];
+    t.equal(statusOf([{ ...advanced, waiting }], { ...AUTO, before }).manualStep?.kind, 'ended');
+    const starting = { ...node('n2'), report: undefined, waiting };
+    t.equal(statusOf([advanced, starting], { ...AUTO, before }).manualStep?.kind, 'down');
+  },
+);
+
+t.test('a CRD that prunes the last command causes no write in every round', async (t) => {
+  const status = statusOf([raised('n1')]);
+  t.equal(differs({ ...status, manualStep: undefined }, status), false);
+  t.not(judge([raised('n1')]).gist, judge([{ ...raised('n1'), manualStep: { ...UP, sequence: 3 } }]).gist);
+});

@@ -91,7 +91,7 @@ export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Pr
   };
   needToken(flags, fleet, goal, THERE);
   const untilMs = performance.now() + timeMs;
-  const callAt = callsOf(flags, { label: fleet.label, stage: 'observe', force: true }, [fleet.lastOrder]);
+  const callAt = callsOf(flags, { label: fleet.label, stage: 'observe', force: true }, newOrder(fleet));
   const round = await askFleet(fleet, goal, (admin) => insist(callAt(admin), untilMs), GATEWAYS_FIRST_MS);
   const said = sayRound(flags, fleet, goal, round);
   const rows = [...round.answers.values()].flatMap(rowsOf);
@@ -120,7 +120,8 @@ export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number
   };
   needToken(flags, fleet, goal, there);
   const body = { label: fleet.label, stage, force };
-  const checkAt = callsOf(flags, { ...body, check: true }, []);
+  const proposed = newOrder(fleet);
+  const checkAt = callsOf(flags, { ...body, check: true }, proposed);
   const check = (admin: string) => ask({ ...checkAt(admin), timeoutMs: timeMs });
   const checked = await askFleet(fleet, goal, check, timeMs + LIST_MS);
   // A forced step down is the remedy for a member without a fence, so it cannot wait for that member's answer.
@@ -137,7 +138,9 @@ export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number
   }
   const untilMs = performance.now() + timeMs;
   const answers = new Map(checked.answers);
-  const callAt = callsOf(flags, body, [fleet.lastOrder, ...[...answers.values()].flatMap(rowsOf).map(lastOrderIn)]);
+  // Another process may know more commands than the first. The time stays, because a late answer may tell of a later one.
+  const known = highestOrder([...answers.values()].flatMap(rowsOf).map(lastOrderIn));
+  const callAt = callsOf(flags, body, { sequence: orderAfter(known, proposed).sequence, atMs: proposed.atMs });
   const ready = [...answers.keys()].filter((admin) => rowsOf(answers.get(admin)).length > 0);
   await askEach(ready, async (admin) => void answers.set(admin, await insist(callAt(admin), untilMs)));
   // Whoever passed the check has a fence, and must not be silent now.
@@ -168,13 +171,12 @@ function needToken({ token }: FleetFlags, { members }: Fleet, goal: Goal, there:
   ]);
 }
 
-/** The requests of one command carry its place in the order of the ring's commands, which is after all `known` ones. */
-function callsOf(
-  flags: FleetFlags,
-  body: object,
-  known: readonly (StepOrder | undefined)[],
-): (admin: string) => AdminCall {
-  const { sequence, atMs } = orderAfter(highestOrder(known), { atMs: Date.now() });
+/** The order of a command that is given now. */
+function newOrder({ lastOrder }: Fleet): StepOrder {
+  return orderAfter(highestOrder([lastOrder]), { atMs: Date.now() });
+}
+
+function callsOf(flags: FleetFlags, body: object, { sequence, atMs }: StepOrder): (admin: string) => AdminCall {
   const path = `/api/v1/stage?fleet=${atMs}&sequence=${sequence}`;
   return (admin) => ({ admin, path, token: flags.token, signs: admin !== flags.admin, body });
 }
