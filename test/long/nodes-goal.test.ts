@@ -10,9 +10,10 @@ import {
   waitUntil,
 } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
-import { ringName, setSpec, statusOf, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
+import { setSpec, statusOf, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
 import * as rings from '../kubernetes/rig/nodes/rings.ts';
 import { resizeRings, scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
+import { leaderAndOther, missEmergencyCommand, stageAt } from '../kubernetes/rig/nodes/stage-commands.ts';
 import { requireNodes } from '../lab/tools.ts';
 
 const skip = requireNodes();
@@ -44,16 +45,6 @@ t.test('the goal of a ring on real nodes', { skip }, async (t) => {
   for (const [name, play] of Object.entries(scenes))
     if (t.passing() && RegExp(process.env['SCENES'] ?? '').test(name)) await t.test(name, play);
 });
-
-const kubectl = (cluster: Cluster, ...args: string[]) => cluster.run('kubectl', '-n', 'ringfence', ...args);
-const stageAt = (cluster: Cluster, { name }: Pod, ring: rings.Ring, ...args: string[]) =>
-  kubectl(cluster, 'exec', name, '--', 'ringfence', 'stage', ...args, '--ring', ringName(ring));
-
-async function leaderAndOther(cluster: Cluster): Promise<readonly [Pod, Pod]> {
-  const holder = await kubectl(cluster, 'get', 'lease', 'ringfence', '-o=jsonpath={.spec.holderIdentity}');
-  const pods = await cluster.pods('ringfence', 'app.kubernetes.io/name=ringfence');
-  return pods.toSorted((a, b) => Number(b.name === holder) - Number(a.name === holder)) as [Pod, Pod];
-}
 
 async function goalOf(cluster: Cluster, ring: rings.Ring): Promise<string> {
   const { stages, goal, goalSource } = await statusOf(cluster, ring);
@@ -105,30 +96,17 @@ function stepByHand(t: Test, cluster: Cluster): Promise<unknown> {
   });
 }
 
-/** The gateway that misses the command is the leader. It is frozen during the command, and then killed, so that the kubelet starts it again. */
+/** The gateway that misses the command is the leader. */
 function missOpening(t: Test, cluster: Cluster, hasApi: boolean): Promise<unknown> {
   return scene(t, cluster, WHOLE, async () => {
     const [away, other] = await leaderAndOther(cluster);
-    const id = await kubectl(
-      cluster,
-      'get',
-      'pod',
-      away.name,
-      '-o=jsonpath={.status.containerStatuses[0].containerID}',
-    );
-    const signal = (name: string) =>
-      cluster.onNode(away.node, 'ctr', '-n', 'k8s.io', 'tasks', 'kill', '-s', name, id.replace('containerd://', ''));
     const restore = await cutApi(cluster, hasApi ? [] : NODES, 'forward');
-    await signal('STOP');
-    const said = await Promise.all(
-      rings.FENCED.map((ring) => stageAt(cluster, other, ring, 'observe', '--fleet', '--force').catch(String)),
-    );
+    const said = await missEmergencyCommand(cluster, other, away);
     t.ok(
       said.every((text) => text.includes('NOT OPENED')),
       'the command has missed a gateway',
       { said },
     );
-    await signal('KILL');
     await gateways.reachStage(cluster, 'observe');
     await sleep(WATCH_MS);
     await restore();
