@@ -27,6 +27,9 @@ const SCENES: Readonly<Record<string, string>> = {
   'a ring with its own label keeps out the new owner of an address': `
     label logs red;
     recycle logs 1 plain, lose-gateway 1 wiped`,
+  'a member that joined at label without a fence, and was declared dead, is back once it has one': `
+    stage agents label spec;
+    recycle agents 0 plain, lose-gateway 1 frozen`,
   'a rejected join to an idle pod does not count as a member that is cut off': `
     lose-api, kill traces 1 pod then wait 60`,
   'a new pod that the kernel fallback of its peers keeps out is reported, also if its fence remembers them': `

@@ -30,13 +30,30 @@ export function composeCutOffWatch(
     sight() {
       const before = guarded;
       guarded = new Map();
-      for (const { name, address, fence, listed, state } of adoption.evidence.evidence()) {
+      const evidence = adoption.evidence.evidence();
+      for (const { name, address, fence, listed, state } of evidence) {
         const known = fence?.outcome === 'fence' ? name : before.get(address);
         if (known !== undefined && state !== 'left' && (listed || known === name)) guarded.set(address, known);
       }
+      rememberUnfencedLosses(fence, adoption, evidence);
       return sightOf(fence, adoption, guarded, vetoed());
     },
   });
+}
+
+/**
+ * A member without a fence can join at `label`, but it discards our labelled frames, so both sides soon declare each other dead. Its fence may start before
+ * the watch reports it as cut off, and neither app joins again. So the loss is recorded as a failed join, which is retried once the member has a fence.
+ */
+function rememberUnfencedLosses(fence: FenceParts, adoption: FenceAdoption, evidence: readonly Evidence[]): void {
+  if (adoption.identity.labelMode() !== 'own') return;
+  const nowMs = fence.context.now();
+  for (const { address, listed, state, unlabelled } of evidence) {
+    const isFailing = state === 'suspect' || state === 'dead';
+    const lacksLabel = unlabelled !== undefined && nowMs - unlabelled.lastMs <= CUT_OFF_MS.calm;
+    if (listed && isFailing && lacksLabel)
+      fence.inspection.gossip?.openJoins.renew(address, nowMs, fence.app.transport());
+  }
 }
 
 function sightOf(
