@@ -147,7 +147,7 @@ const ON_THE_CLUSTER: Record<
         return gateway.process?.resume();
       }
       gateway.kill();
-      if (how === 'wiped') gateway.node.disk.wipe();
+      if (how === 'wiped') wipe(round, gateway);
       await restart(gateway);
     });
   },
@@ -226,4 +226,11 @@ async function replacePod(gateway: GatewayPod): Promise<void> {
 async function restart(gateway: GatewayPod): Promise<void> {
   await gateway.node.world.sleepBetween(500, 3_000);
   await gateway.startContainer();
+}
+
+/** A command that no other running gateway has recorded is lost with the disk, unless the leader has reported it. */
+function wipe({ cluster }: RoundState, { node }: GatewayPod): void {
+  node.disk.wipe();
+  for (const ring of cluster.rings)
+    if (ring.fences().every(({ pod }) => pod.node === node)) ring.model.loseRecentSteps();
 }

@@ -21,6 +21,12 @@ const SCENES: Readonly<Record<string, string>> = {
     wait 15 then command logs accept fleet 1 forced,
     wait 15 then wait 1 then wait 1 then command logs observe fleet 1 forced;
     expect logs observe`,
+  'the emergency command outlives the pods that took it': `
+    command logs observe fleet 1 forced then restart logs;
+    expect logs observe`,
+  'a ring returns to the stage of a step down after a lower spec': `
+    command logs accept fleet 1 forced then stage logs observe spec then expect logs observe;
+    stage logs auto spec then expect logs accept`,
   'the spec overrides the namespace and the values, also without a leader for a while': `
     stage logs accept values then stage logs observe namespace then stage logs label spec, lose-gateway leader killed;
     expect logs label`,

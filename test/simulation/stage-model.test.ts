@@ -47,3 +47,21 @@ t.test('a ring stays within one stage of an annotated pod', async (t) => {
   t.equal(allowed(model, true), 'observe');
   t.equal(allowed(model), 'accept');
 });
+
+t.test("the spec overrides a pod's annotation", async (t) => {
+  const model = new StageModel(undefined, 'auto');
+  model.annotatePod('observe');
+  model.configure({ spec: 'label' });
+  t.equal(allowed(model, true), 'label');
+});
+
+t.test('a command can be lost with its only record, but not after the ring has settled', async (t) => {
+  const allowedAfterLoss = (hasSettled: boolean) => {
+    const model = new StageModel(undefined, 'auto');
+    model.recordFleetStep({ direction: 'down', stage: 'accept' });
+    if (hasSettled) model.settle('accept');
+    model.loseRecentSteps();
+    return allowed(model);
+  };
+  t.strictSame([allowedAfterLoss(false), allowedAfterLoss(true)], ['accept to enforce', 'accept']);
+});

@@ -30,6 +30,8 @@ export class StageModel {
   readonly #configured = new Map<Source, ConfiguredStage>();
   /** Each manual step that may be the one in force. Undefined stands for none. */
   #candidates: (ManualStep | undefined)[] = [undefined];
+  /** The candidates since the ring last settled, including those that a later command has replaced. */
+  #unsettled: (ManualStep | undefined)[] = [undefined];
   #isConfigurationSpreading = false;
 
   constructor(values: ConfiguredStage | undefined, defaultStage: ConfiguredStage) {
@@ -62,6 +64,7 @@ export class StageModel {
 
   /** A `--fleet` command has moved the ring, while no other command ran. It replaces all earlier steps. */
   recordFleetStep(step: ManualStep): void {
+    this.#unsettled.push(...this.#candidates);
     this.#candidates = this.#outcomesOf(step);
     this.#isAnnotationOverridden ||= step.direction === 'up';
   }
@@ -72,6 +75,11 @@ export class StageModel {
     this.#isAnnotationOverridden ||= step.direction === 'up';
   }
 
+  /** The only node that knew the ring's commands has lost its records, perhaps before the leader asked for them. */
+  loseRecentSteps(): void {
+    this.#candidates.push(...this.#unsettled);
+  }
+
   /** All gateways have had time to see the configuration. `reached` is the highest stage of any fence. */
   settle(reached: Stage | undefined): void {
     this.#isConfigurationSpreading = false;
@@ -79,6 +87,7 @@ export class StageModel {
     const goal = this.#configuredGoal();
     const hasEnded = (step?: ManualStep) => step?.direction === 'up' && !isBelow(goal, reached);
     this.#candidates = this.#candidates.map((step) => (hasEnded(step) && !this.#podAnnotation ? undefined : step));
+    this.#unsettled = [...this.#candidates];
   }
 
   /** Whether a manual step in that direction may be in force. */
@@ -91,7 +100,7 @@ export class StageModel {
     const goals = this.#candidates.map((step) => this.#goalWith(step));
     const ofRing = rangeOf(goals);
     const own = this.#podAnnotation;
-    if (own === undefined) return ofRing;
+    if (own === undefined || this.#configured.has('spec')) return ofRing;
     const hasManualStep = this.#isAnnotationOverridden || this.#candidates.some((step) => step !== undefined);
     if (hasManualStep || isBelow(ofRing.lowest, own)) return rangeOf([...goals, own]);
     // The other fences stay within one stage of the annotated pod.

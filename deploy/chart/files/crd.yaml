@@ -472,7 +472,7 @@ spec:
                         - enforce
                     sequence:
                       type: integer
-                      description: Counts the ring's --fleet commands, and orders them.
+                      description: "Counts the ring's --fleet commands, and orders them. 0: there was none with a counter."
                     atMs:
                       type: integer
                       description: When the command was given, in milliseconds since the epoch.

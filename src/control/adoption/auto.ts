@@ -88,7 +88,10 @@ export function createAuto(options: AutoOptions): Auto {
     if (never !== undefined) return { key: `${to} never`, text: never };
     const heldFrom = options.heldFrom();
     if (isUp && heldFrom !== undefined) {
-      const what = heldFrom === options.stage() ? `forced to ${heldFrom}` : `taken down from ${heldFrom}`;
+      const what =
+        heldFrom === lowest()
+          ? `forced to ${heldFrom}`
+          : `taken down ${heldFrom === options.stage() ? 'to' : 'from'} ${heldFrom}`;
       const text = `${to}: this fence was ${what} by hand, and auto does not undo that; advance it by hand to resume`;
       return { key: `${to} held`, text };
     }

@@ -9,7 +9,7 @@
 import { isBelow, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 
 /**
- * `down` keeps the fence from advancing. `up` overrides the configured stage. `ended` has no effect of its own any
+ * `down` keeps the fence from advancing past its stage. `up` overrides the configured stage. `ended` has no effect of its own any
  * more. Both `up` and `ended` withdraw an earlier `down`.
  */
 export const STEP_KINDS = ['down', 'up', 'ended'] as const;
@@ -112,29 +112,22 @@ export function endedLocally(stage: Stage, { sequence, atMs }: StepOrder): Manua
   return { kind: 'ended', stage, sequence, atMs, isFleet: false, from: stage };
 }
 
-/** A fence's record after anything but a command has moved it. Only a step down that is followed by another remains. */
+/** A fence's record after anything but a command has moved it. A step down remains unless the fence has passed it. */
 export function afterOtherMove(own: ManualStep | undefined, { from, to }: Move): ManualStep | undefined {
   if (own === undefined || from === to) return own;
   if (own.kind !== 'down') return { ...own, kind: 'ended' };
-  return isBelow(from, to) ? endedLocally(to, own) : own;
+  return isBelow(from, to) && isBelow(own.stage, to) ? endedLocally(to, own) : own;
 }
 
 /**
- * The record of a fence at `stage` that has heard of `step`, and need not move for it. `isAtStep` says that the fence
- * is as far down as the step would take it, and no further.
- *
- * A step up is never replayed: it only withdraws a `--fleet` step down. A command that was given at this fence alone
- * remains, because it may be the later one.
+ * The record of a fence at `stage` that has heard of `step`, and need not move for it. A step up is never replayed: it
+ * only withdraws a `--fleet` step down. A command that was given at this fence alone may be the later one, so it gives
+ * way only to a step down that is at least as low.
  */
-export function afterHearing(
-  own: ManualStep | undefined,
-  step: FleetStep,
-  { stage, isAtStep }: { readonly stage: Stage; readonly isAtStep: boolean },
-): ManualStep {
-  const heard = { from: stage, ...own, ...step, isFleet: true };
-  if (step.kind === 'down' && isAtStep) return own?.kind === 'down' ? heard : { ...heard, from: stage };
-  if (own === undefined || own.kind === 'ended') return { ...heard, kind: 'ended' };
-  if (!own.isFleet) return own;
-  const isSameStep = own.kind === step.kind && own.stage === step.stage;
-  return isSameStep ? heard : { ...heard, kind: 'ended' };
+export function afterHearing(own: ManualStep | undefined, step: FleetStep, stage: Stage): ManualStep {
+  const isLocalCommand = own !== undefined && !own.isFleet && own.kind !== 'ended';
+  const isLowerOwn = own?.kind === 'down' && isBelow(own.stage, step.stage);
+  if (isLocalCommand && (step.kind !== 'down' || isLowerOwn)) return own;
+  if (own?.kind === step.kind && own.stage === step.stage) return { ...own, ...step, isFleet: true };
+  return { ...step, kind: step.kind === 'down' ? 'down' : 'ended', isFleet: true, from: stage };
 }

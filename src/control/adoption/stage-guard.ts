@@ -55,7 +55,7 @@ export interface StageMachine {
   auto(): boolean;
   /** The record of the last `ringfence stage` command. */
   manualStep(): ManualStep | undefined;
-  /** Whether a manual step down applies. Only a command advances the fence then. */
+  /** Whether the fence is at the stage of a manual step down. Only a command advances it then. */
   isHeld(): boolean;
   /** Whether a command has advanced the fence to its present stage, and its goal has not changed since. */
   isRaised(): boolean;

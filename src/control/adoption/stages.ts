@@ -5,7 +5,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../base/process/clock.ts';
-import { isBelow, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
+import { isBelow, lowestOf, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import { type Auto, createAuto } from './auto.ts';
 import {
   afterCommand,
@@ -121,7 +121,10 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
       goal: options.goal?.(),
     });
   };
-  const isHeld = () => manualStep?.kind === 'down';
+  /** The highest stage that a manual step down allows. */
+  const limit = () => (manualStep?.kind === 'down' ? nearestPossible(manualStep.stage, options.bounds()) : undefined);
+  const exceedsLimit = (to: Stage) => isBelow(limit() ?? to, to);
+  const isHeld = () => manualStep?.kind === 'down' && !isBelow(stage, limit() ?? stage);
   const overridesGoal = () =>
     manualStep?.kind !== 'ended' && manualStep?.stage === stage && manualStep.goal === options.goal?.();
   const waitsForPeers = () => starting && options.isAlone?.() !== true;
@@ -152,7 +155,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
   const weigh = (wanted: StageRequest) => {
     const no = (why: string, final: boolean, step?: Step) => ({ ok: false, from: stage, why, step, final }) as const;
     if (busy) return { step: undefined, refused: no(BUSY_WHY, false) };
-    if (wanted.origin === 'ring' && isHeld() && isBelow(stage, wanted.stage))
+    if (wanted.origin === 'ring' && isBelow(stage, wanted.stage) && exceedsLimit(wanted.stage))
       return { step: undefined, refused: no(HELD_WHY, false) };
     // A stage that the configuration or the leader names is better than what peers would say.
     const isNamed = wanted.origin === 'config' || wanted.origin === 'ring' || wanted.force;
@@ -197,7 +200,8 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     if (refused !== undefined) return refused;
     if (wanted.origin === 'api') recordCommand(wanted);
     // A higher configured stage also withdraws a `--fleet` step down that this fence has yet to hear of.
-    else if (wanted.origin === 'config' && isBelow(from, to)) manualStep = endedLocally(to, lastOrder());
+    else if (wanted.origin === 'config' && isBelow(from, to) && limit() === undefined)
+      manualStep = endedLocally(to, lastOrder());
     await enter({ from, to, origin: wanted.origin, force: wanted.force, by: wanted.by, step });
     // The caller may end the process as soon as it has the answer, so the stage is stored first.
     await keep();
@@ -214,7 +218,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     // The stage of a fence that is starting only stands in, and must not be stored.
     if (starting) return;
     const before = manualStep;
-    manualStep = afterHearing(before, step, { stage, isAtStep: to === stage });
+    manualStep = afterHearing(before, step, stage);
     if (!isDeepStrictEqual(before, manualStep)) await keep();
   };
 
@@ -254,7 +258,8 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     refusal: (wanted) => (!busy && !starting && wanted.stage === stage ? undefined : weigh(wanted).refused),
     advancedAlone: () => advancedAlone,
     changes: () => [...changes.values()],
-    async begin(to, from, by) {
+    async begin(reported, from, by) {
+      const to = lowestOf([reported, limit()]) as Stage;
       const late = (origin === 'default' || advancedAlone) && from === 'peers' && to !== stage && !isHeld();
       if (from === 'peers') advancedAlone = false;
       if (busy || !(starting || late)) return;
@@ -268,7 +273,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
       await keep();
     },
     setAuto(on, keepsHold = false) {
-      const endsHold = on && !auto.on() && !keepsHold && isHeld();
+      const endsHold = on && !auto.on() && !keepsHold && limit() !== undefined;
       auto.set(on);
       if (!endsHold) return;
       manualStep = endedLocally(stage, lastOrder());

@@ -28,6 +28,9 @@ import { joinFences, type RingReport } from './report.ts';
 /** Foreign labels that are counted by name at a time. A gateway's metrics have room for no more series. */
 export const RING_FOREIGN_LABELS_MAX = 3;
 
+/** How long a ring without fences remembers a step down that the leader has not reported yet, ms. */
+export const UNREPORTED_STEP_KEPT_MS = 600_000;
+
 const TOGETHER_WHY = 'the fences of a ring advance together, and another one refuses';
 const OVERTAKEN_WHY =
   'another --fleet command has just taken the ring to a lower stage: repeat this one to override it';
@@ -51,14 +54,16 @@ export class Ring implements FenceRing {
   /** What the fences that are gone have counted, so that the ring's counters never run backwards. */
   readonly #formerCounters = new ArrayBuffer(COUNTER_BYTES);
   readonly #foreignLabels = new ForeignLabelCounters(RING_FOREIGN_LABELS_MAX);
-  /** The record of the last fence that has gone. The fences that follow it may hear of a step down that it withdrew. */
-  #formerStep: ManualStep | undefined;
+  readonly #clock: Clock;
+  /** The record of the last fence that has gone, for the fences that follow it. */
+  #former: { readonly step: ManualStep; readonly untilMs: number } | undefined;
 
   constructor({ cluster }: Pick<FenceConfig, 'cluster'>, discovery: Discovery, clock: Clock, leader = NO_LEADER) {
     this.name = cluster;
     this.id = ringIdOf({ cluster });
     this.discovery = discovery;
     this.leader = leader;
+    this.#clock = clock;
     this.answers = createSharedAnswers(clock, () => this.#fences.length > 1);
   }
 
@@ -82,14 +87,21 @@ export class Ring implements FenceRing {
     addCounters(this.#formerCounters, fence.counterBuffers());
     if (this.#fences.length <= 1) this.answers.clear();
     const step = fence.adoption.machine.manualStep();
-    // A step down outlives its fences only in the GossipRing, so that deleting the object starts the ring anew.
-    if (step !== undefined) this.#formerStep = step.kind === 'down' ? undefined : step;
+    if (step !== undefined) this.#former = { step, untilMs: this.#clock.now() + this.#keptMs(step) };
+  }
+
+  /** A step down is kept only until the leader can have learned of it, so that deleting the GossipRing starts the ring anew. */
+  #keptMs(step: ManualStep): number {
+    if (step.kind !== 'down') return Number.POSITIVE_INFINITY;
+    const isKnown = (this.leader.fleetStep()?.sequence ?? -1) >= step.sequence;
+    return isKnown ? 0 : UNREPORTED_STEP_KEPT_MS;
   }
 
   /** The records of the last `ringfence stage` command that the ring's fences in this process have. */
   manualSteps(): readonly ManualStep[] {
     const steps = this.#fences.map(({ adoption }) => adoption.machine.manualStep());
-    return [...steps, this.#formerStep].filter((step) => step !== undefined);
+    const former = this.#former && this.#clock.now() < this.#former.untilMs ? this.#former.step : undefined;
+    return [...steps, former].filter((step) => step !== undefined);
   }
 
   /** The last `--fleet` command among those records. */

@@ -1,5 +1,6 @@
 /** Applies a pod's changed settings to its running fences, as a reload does: the fences keep what they know, and the stage guard judges a step up. */
 
+import { isDeepStrictEqual } from 'node:util';
 import { nearestPossible } from '../../control/adoption/stage-guard.ts';
 import type { Fence } from '../../control/fence/fence.ts';
 import { reconfigureAll } from '../../control/fence/reconfigure.ts';
@@ -26,4 +27,12 @@ export async function takeLiveSettings(
     });
   }
   return reconfigureAll(changes);
+}
+
+/** Whether the fences have all of `planned` that does not concern their stage. */
+export function lacksOnlyStage(fences: readonly Fence[], planned: readonly FenceConfig[]): boolean {
+  const withoutStage = ({ stage, ownStage, goal, birthStage, auto, learned, ...rest }: FenceConfig) => rest;
+  // JSON leaves out the keys that are undefined.
+  const plain = (configs: readonly FenceConfig[]): unknown => JSON.parse(JSON.stringify(configs.map(withoutStage)));
+  return isDeepStrictEqual(plain(fences.map(({ config }) => config)), plain(planned));
 }

@@ -18,7 +18,7 @@ import { fenceStarts } from './fence-starts.ts';
 import type { Guard } from './guard.ts';
 import type { KeptApps } from './kept-apps.ts';
 import { appIdOf } from './known-apps.ts';
-import { takeLiveSettings } from './live-settings.ts';
+import { lacksOnlyStage, takeLiveSettings } from './live-settings.ts';
 import type { Namespaces } from './node/namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
 import { fileOf, isMisplaced, type Placement } from './placement.ts';
@@ -83,6 +83,8 @@ export interface LocalPod {
   readonly why: string | undefined;
   /** Why its changed settings are not in force yet, as words that follow its name. */
   readonly waits: string | undefined;
+  /** Set where those settings differ only in the pod's stage. */
+  readonly waitsOnlyForStage?: true;
   /** Set where it has no fence because nothing listens on its gossip ports. */
   readonly hasNoListener?: true;
   /** Set where it has no fence because another program takes its gossip port. No gateway could give it one. */
@@ -191,7 +193,10 @@ export class PodKeeper {
     const waits = this.#refused && `has new settings that are not in force yet: ${this.#refused.why}`;
     const taken = this.#guard?.takenPorts;
     if (taken !== undefined) return { pod, plan, why: whyTaken(pod, taken), waits, isPortTaken: true };
-    if (this.#guard !== undefined) return { pod, plan, why: undefined, waits };
+    if (this.#guard !== undefined) {
+      const waitsOnlyForStage = waits !== undefined && lacksOnlyStage(this.#guard.fences, configsOf(plan));
+      return { pod, plan, why: undefined, waits, ...(waitsOnlyForStage && { waitsOnlyForStage }) };
+    }
     const noFile = file === undefined ? 'has no network namespace here yet' : 'gets its fence now';
     const why = plan.alone?.why ?? this.#problem ?? noFile;
     const hasNoListener = plan.fences.length === 0 && this.#ports?.whyUnused(plan) !== undefined;

@@ -69,6 +69,18 @@ export function ringFleetStep({ before, reported, lowest }: FleetStepFacts): Fle
   return isStillHeld ? step : { ...step, kind: 'ended', ...orderAfter(step) };
 }
 
+/**
+ * The status has this record while only single gateways were given commands. Without a record the next command would
+ * look like an old one that a leader of an earlier release has left out.
+ */
+export const NO_FLEET_STEP: FleetStep = { kind: 'ended', stage: 'observe', sequence: 0, atMs: 0 };
+
+/** `last`, if it is known to be later than what the status `before` had. */
+export function newSince(before: PassedStep | undefined, last: FleetStep | undefined): FleetStep | undefined {
+  const known = lastPassedStep([before]);
+  return known !== undefined && last !== undefined && last.atMs > known.atMs ? last : undefined;
+}
+
 /** Whether a step down that `passed` has is withdrawn by the ring's last command. */
 export function isWithdrawn(passed: PassedStep | undefined, last: FleetStep | undefined): boolean {
   return passed?.fleetStep !== undefined && last !== undefined && last.kind !== 'down';

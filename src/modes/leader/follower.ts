@@ -178,7 +178,7 @@ export class Follower {
           roster: this.#rosters.get(ring.name)?.digest,
         });
     }
-    const waiting = localPods().flatMap(({ pod, plan, why, waits, isPortTaken }) => {
+    const waiting = localPods().flatMap(({ pod, plan, why, waits, waitsOnlyForStage, isPortTaken }) => {
       const reason = plan.fences.length > 0 ? (why ?? waits) : undefined;
       const rings = plan.fences.map(({ cluster }) => cluster);
       return reason === undefined
@@ -187,6 +187,7 @@ export class Follower {
             rings,
             text: escapeText(`${nameOf(pod)} ${reason}`, WAITING_MAX_BYTES),
             ...(isPortTaken && { isPortTaken }),
+            ...(waitsOnlyForStage && { isOnlyStage: true }),
           };
     });
     const idleRings = ringsWithoutGossip(localPods(), reported);

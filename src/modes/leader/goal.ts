@@ -13,8 +13,8 @@ export interface GoalFacts {
   readonly ofPods: readonly (WrittenStage | undefined)[];
   readonly fences: readonly Pick<ReportedFence, 'stage' | 'ownStage' | 'isRaised'>[];
   readonly heldAt: Stage | undefined;
-  /** The `--fleet` command that has withdrawn a step down since the last status. */
-  readonly withdrawal?: Pick<FleetStep, 'stage'> | undefined;
+  /** The `--fleet` command that was given since the last status. */
+  readonly newCommand?: Pick<FleetStep, 'kind' | 'stage'> | undefined;
   readonly before: Pick<RingStatus, 'stages' | 'raisedTo' | 'configured'> | undefined;
 }
 
@@ -34,8 +34,11 @@ export function goalOf(facts: GoalFacts): Goal | undefined {
   const { fences, heldAt } = facts;
   const configured = configuredStage(facts);
   const written = configured && endOf(configured.stage);
-  // A pod keeps the stage of its own annotation, and fences that are two stages above it would cut it off.
-  const ofPod = lowestOf(fences.map(({ stage, ownStage }) => ownStage && highestOf([stage, ownStage])));
+  // A pod keeps the stage of its own annotation, and fences that are two stages above it would cut it off. A fence that
+  // has started above its annotation comes down with the ring, unless a command has raised it.
+  const ofPod = lowestOf(
+    fences.map(({ stage, ownStage, isRaised }) => (isRaised ? ownStage && highestOf([stage, ownStage]) : ownStage)),
+  );
   const besidePod = ofPod && stageAbove(ofPod);
 
   const raisedTo = raisedStage(facts, configured);
@@ -75,7 +78,7 @@ function configuredStage({ specified, ofPods, before }: GoalFacts): Goal['config
 
 /** `raisedTo` of the status. A step up by hand stands until another stage is written, and never against a spec. */
 function raisedStage(
-  { fences, heldAt, withdrawal, before }: GoalFacts,
+  { fences, heldAt, newCommand, before }: GoalFacts,
   configured: Goal['configured'],
 ): Stage | undefined {
   const isRewritten = before !== undefined && before.configured?.stage !== configured?.stage;
@@ -86,8 +89,9 @@ function raisedStage(
   // A node that has yet to get new values still reports a step from before them, so only a new step counts.
   const former = highestOf(before?.stages ?? []) ?? written;
   if (before?.raisedTo === undefined && !raised.some((stage) => isBelow(former, stage))) return undefined;
-  // A fence may have followed the withdrawn step down after the command. It then catches up by checked steps.
-  const ofAll = raised.find((stage) => stage === lowestOf(stages) || stage === withdrawal?.stage);
+  // A fence that missed a --fleet step up catches up by checked steps.
+  const ofFleet = newCommand?.kind === 'up' ? newCommand.stage : undefined;
+  const ofAll = raised.find((stage) => stage === lowestOf(stages) || stage === ofFleet);
   const raisedTo = lowestOf([highestOf([written, before?.raisedTo, ofAll]), heldAt]) as Stage;
   return [raisedTo, ...stages].some((stage) => isBelow(written, stage)) ? raisedTo : undefined;
 }

@@ -356,6 +356,7 @@ export class Leader {
       node: escapeText(node, 253),
       waiting: waiting.map(({ text }) => text),
       portsTaken: waiting.filter(({ isPortTaken }) => isPortTaken).length,
+      waitingForStage: waiting.filter(({ isOnlyStage }) => isOnlyStage).map(({ text }) => text),
       isIdle: last?.report.idleRings?.includes(ring),
       report: report && { ...report, fences: report.fences.filter(({ name }) => counts(name)) },
       isFresh,

@@ -129,8 +129,15 @@ export type ReportedRing = z.output<typeof reportedRing>;
 export const reportSchema = z.object({
   node: z.string(),
   rings: z.array(reportedRing),
-  /** The pods that wait for their fence or for their new settings. `text` is escaped. */
-  waiting: z.array(z.object({ rings: z.array(z.string()), text: z.string(), isPortTaken: z.boolean().optional() })),
+  /** The pods that wait for their fence or for their new settings. `text` is escaped. `isOnlyStage`: only the annotated stage is not in force. */
+  waiting: z.array(
+    z.object({
+      rings: z.array(z.string()),
+      text: z.string(),
+      isPortTaken: z.boolean().optional(),
+      isOnlyStage: z.boolean().optional(),
+    }),
+  ),
   /** The rings none of whose pods on this node listens on the gossip port. */
   idleRings: z.array(z.string()).optional(),
   hasPod: z.boolean().optional(),

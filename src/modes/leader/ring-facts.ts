@@ -17,6 +17,8 @@ export interface NodeFacts extends PassedStep {
   readonly waiting: readonly string[];
   /** In how many of those another program takes the gossip port. */
   readonly portsTaken?: number;
+  /** Those of them that have a fence with all its settings, except for their annotated stage. */
+  readonly waitingForStage?: readonly string[];
   /** Whether none of its pods of the ring listens on the gossip port. */
   readonly isIdle?: boolean | undefined;
   /** Whether its gateway answered the last question. Otherwise `report` is an older one. */

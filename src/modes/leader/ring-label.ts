@@ -6,7 +6,7 @@
  */
 
 import { groupBy } from '../../base/process/group-by.ts';
-import type { Stage } from '../../core/policy/stage.ts';
+import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { objectNameOf, type RingObject } from '../../inputs/kubernetes/gossip-ring.ts';
 import { nameList } from '../../report/findings/words.ts';
@@ -18,7 +18,16 @@ const APP_LABELS_MAX = 4;
 
 type Fence = Pick<
   ReportedFence,
-  'stage' | 'starting' | 'isUnused' | 'label' | 'secondLabel' | 'isLabelShared' | 'appLabel' | 'hasKeys'
+  | 'stage'
+  | 'starting'
+  | 'isUnused'
+  | 'label'
+  | 'secondLabel'
+  | 'isLabelShared'
+  | 'ownStage'
+  | 'isRaised'
+  | 'appLabel'
+  | 'hasKeys'
 >;
 
 export type LabelStatus = Pick<RingStatus, 'label' | 'secondLabel' | 'isLabelShared' | 'appLabels' | 'labelProblem'>;
@@ -28,7 +37,7 @@ export interface LabelFacts {
   readonly ring: string;
   /** Whether people have named the ring, so that its name is its label. */
   readonly isWritten: boolean;
-  /** The stages that values or annotations name for its fences. A fence that is replaced starts there. */
+  /** The stages that values or annotations name for its fences. */
   readonly configuredStages: readonly Stage[];
   readonly fences: readonly Fence[];
   /** Whether every node has answered just now, and all members' fences are among `fences`. */
@@ -77,12 +86,17 @@ function nextLabels(facts: LabelFacts, kept: WireLabels): WireLabels {
   const { label, second } = kept;
   const wanted = wantedLabel(facts) ?? label;
   // A new label replaces the fences, and must not move them to another stage.
-  const keepsStages = fences.every(({ stage }) => configuredStages.every((one) => one === stage));
+  const keepsStages = fences.every((fence) => keepsStage(fence, configuredStages));
   if (keepsStages && isObserving(facts)) return { label: wanted };
   if (!isComplete || !fences.every((fence) => goesBy(fence, kept))) return kept;
   const mayChange = keepsStages && isFullyFenced && fences.every(mayChangeLabel) && othersWith(wanted).length === 0;
   if (wanted === label || !mayChange) return { label };
   return second === wanted ? { label: wanted, second: label } : { label, second: wanted };
+}
+
+/** A replaced fence keeps its stage, unless its pod's annotation is lower. A gateway that reports no `isRaised` reports no annotations either. */
+function keepsStage({ stage, ownStage = stage, isRaised }: Fence, configuredStages: readonly Stage[]): boolean {
+  return isRaised === undefined ? configuredStages.every((one) => one === stage) : !isBelow(ownStage, stage);
 }
 
 /** Undefined while the apps do not agree on one. */

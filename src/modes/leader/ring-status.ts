@@ -9,7 +9,7 @@ import { escapeText } from '../../core/protocol/codec/text.ts';
 import { keyOf, rowOf, told } from '../../report/findings/finding.ts';
 import { withoutFigures } from '../../report/findings/released.ts';
 import { sentences } from '../../report/findings/words.ts';
-import { isWithdrawn, passOn, ringFleetStep } from './fleet-steps.ts';
+import { isWithdrawn, NO_FLEET_STEP, newSince, passOn, ringFleetStep } from './fleet-steps.ts';
 import { LISTED_MAX, type ReportedRing } from './messages.ts';
 import { decideListing } from './outside-members.ts';
 import type { NodeFacts, RingFacts } from './ring-facts.ts';
@@ -48,7 +48,9 @@ export function ringStatusOf(facts: RingFacts): {
   const manualStep = manualStepOf(facts);
   const fences = nodes.flatMap((node) => fencesOf(node, manualStep));
   const settings = digestOf(written);
-  const waiting = [...nodes.flatMap((node) => node.waiting), ...unreportedAnnotations(facts, fences)];
+  // An annotated stage may become safe only after the ring's next step, or with its next label.
+  const blocking = nodes.flatMap((node) => node.waiting.filter((text) => !node.waitingForStage?.includes(text)));
+  const waiting = [...blocking, ...unreportedAnnotations(facts, fences)];
   const isComplete =
     waiting.length === 0 &&
     nodes.every(({ isFresh, report }) => isFresh && (report?.settings ?? settings) === settings);
@@ -75,7 +77,7 @@ export function ringStatusOf(facts: RingFacts): {
     // What the fences found safe under other labels does not count.
     isComplete: isComplete && labels.isInForce && labels.status.secondLabel === undefined && undecided.length === 0,
     before,
-    withdrawal: isWithdrawn(before, manualStep) ? manualStep : undefined,
+    newCommand: newSince(before, manualStep),
     settling: facts.settling,
   });
   // While no fence knows its stage, as after a power cut of all nodes, the ring is where it was.
@@ -119,7 +121,7 @@ export function ringStatusOf(facts: RingFacts): {
     next,
     gatewayProblems: problems.length > 0 ? problems : undefined,
     step: decision.step,
-    ...passOn(manualStep),
+    ...passOn(manualStep ?? (decision.heldAt && NO_FLEET_STEP)),
     raisedTo: decision.goal?.raisedTo,
     heldAt: decision.heldAt,
     wentBack,

@@ -43,7 +43,7 @@ export const manualStepSchema = z.object({
       'down: the ring does not advance. up: it withdrew earlier steps down. ended: the command no longer applies.',
     ),
   stage,
-  sequence: count.describe("Counts the ring's --fleet commands, and orders them."),
+  sequence: count.describe("Counts the ring's --fleet commands, and orders them. 0: there was none with a counter."),
   atMs: count.describe('When the command was given, in milliseconds since the epoch.'),
 });
 

@@ -22,7 +22,7 @@ type Fence = Pick<
   | 'settleMs'
 >;
 
-export interface StepFacts extends Pick<GoalFacts, 'specified' | 'ofPods' | 'withdrawal'> {
+export interface StepFacts extends Pick<GoalFacts, 'specified' | 'ofPods' | 'newCommand'> {
   readonly nowMs: number;
   readonly fences: readonly Fence[];
   /** The stages of the members' other fences, which follow no leader: sidecars, and gateways of an earlier release. */
@@ -57,9 +57,9 @@ export function decideStep(facts: StepFacts): StepDecision {
   const fences = started.length > 0 ? started : facts.fences;
   const stages = STAGES.filter((stage) => fences.some((fence) => fence.stage === stage));
   const [lowest] = stages;
-  const heldAt = holdOf(fences, lowest, facts.withdrawal ? undefined : before?.heldAt, isComplete);
+  const heldAt = holdOf(fences, lowest, lastHold(facts), isComplete);
   const goal = limited(goalOf({ ...facts, fences, heldAt }), facts.backTo);
-  const movable = fences.filter(({ stage, ownStage }) => ownStage === undefined || isBelow(stage, ownStage));
+  const movable = movableAmong(fences);
   const behindAt = lowestOf(movable.map(({ stage }) => stage));
   const behind = (behindAt === undefined ? fences : movable).filter(({ stage }) => stage === (behindAt ?? lowest));
   // If only fences with an unused port know their stage, the evidence comes from those that are starting, such as a ring of one.
@@ -97,6 +97,12 @@ export function decideStep(facts: StepFacts): StepDecision {
 /** A fence whose app has never opened the gossip port has no evidence about a step, and takes it with the others. */
 function isInUse({ isUnused }: Fence): boolean {
   return isUnused !== true;
+}
+
+/** The fences that a step up would move. Those of idle pods follow the others, so they take no step of their own. */
+function movableAmong(fences: readonly Fence[]): readonly Fence[] {
+  const free = fences.filter(({ stage, ownStage }) => ownStage === undefined || isBelow(stage, ownStage));
+  return free.some(isInUse) || !fences.some(isInUse) ? free : [];
 }
 
 function limited(goal: Goal | undefined, limit: Stage | undefined): Goal | undefined {
@@ -146,6 +152,12 @@ function standing(step: Step | undefined, goal: Goal | undefined): Step | undefi
     : goal !== undefined && !isBelow(to, goal.atMost);
   if (!isWanted) return undefined;
   return closesGap ? { from, to } : step;
+}
+
+/** A new `--fleet` command replaces all earlier steps down. */
+function lastHold({ newCommand, before }: StepFacts): Stage | undefined {
+  if (newCommand === undefined) return before?.heldAt;
+  return newCommand.kind === 'down' ? newCommand.stage : undefined;
 }
 
 /** A manual step down outlives the pods that took it, until it is withdrawn or all fences are above it. */

@@ -71,7 +71,9 @@ t.test('a step down holds the fences at its stage, and does not keep a lower one
   t.equal((await machine.request(wish('enforce', { origin: 'ring' }))).ok, false);
   await machine.request(wish('observe', { origin: 'config', force: true }));
   await machine.hear(down('label', 1));
-  t.strictSame([machine.manualStep()?.stage, machine.isHeld()], ['label', true], 'a lower annotation does not end it');
+  const takes = async (stage: Stage) => (await machine.request(wish(stage, { origin: 'ring' }))).ok;
+  t.strictSame([await takes('accept'), await takes('label')], [true, true], 'it comes back from a lower annotation');
+  t.strictSame([await takes('enforce'), machine.isHeld()], [false, true]);
 });
 
 t.test('a command at one fence is later than the commands that its process knew', async (t) => {

@@ -1,6 +1,7 @@
 import t from 'tap';
 import type { FleetStep } from '../../../src/control/adoption/manual-step.ts';
 import type { FenceState } from '../../../src/control/fence/state.ts';
+import { UNREPORTED_STEP_KEPT_MS } from '../../../src/control/ring/ring.ts';
 import { Rings } from '../../../src/control/ring/rings.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import {
@@ -94,10 +95,12 @@ t.test('a new pod does not follow a step down that was withdrawn at its gateway'
   }
 });
 
-t.test('a step down leaves a gateway with its last fence', async (t) => {
+t.test('a step down that the leader has not seen outlives its fences for a while', async (t) => {
   const gateway = gatewayAt('enforce');
   await gateway.take(DOWN);
   for (const fence of gateway.ring.fences) gateway.ring.remove(fence);
+  t.strictSame(gateway.ring.recordedFleetStep(), DOWN);
+  await gateway.clock.pass(UNREPORTED_STEP_KEPT_MS);
   t.equal(gateway.ring.recordedFleetStep(), undefined);
 });
 

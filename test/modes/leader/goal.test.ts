@@ -61,3 +61,15 @@ t.test('a step up by hand outranks the values until they change, and never a spe
     'a step from before the values does not stop the way down',
   );
 });
+
+t.test('a fence that started above its annotation takes the ring down, unless a command has raised it', async (t) => {
+  const goalWith = (isRaised: boolean) =>
+    goalOf({
+      specified: undefined,
+      ofPods: [{ stage: 'auto', source: 'gateway.stage' }],
+      fences: [{ stage: 'enforce', ownStage: 'accept', isRaised }, { stage: 'enforce' }],
+      heldAt: undefined,
+      before: undefined,
+    })?.stage;
+  t.strictSame([goalWith(false), goalWith(true)], ['label', 'enforce']);
+});

@@ -154,3 +154,12 @@ t.test('the objects tell who has a label, also while their nodes are silent', as
   );
   t.strictSame(decided([], { before: { appLabels: ['copied'] }, isComplete: false }).appLabels, ['copied']);
 });
+
+t.test("a pod's annotation keeps the ring's label only if a new fence would start lower", async (t) => {
+  const labelWith = (stage: 'observe' | 'label', ownStage: 'accept') => {
+    const fences = [{ ...fence('made'), stage, ownStage, isRaised: false }];
+    const { label, secondLabel } = decided(fences, { configuredStages: [ownStage] });
+    return label ?? secondLabel;
+  };
+  t.strictSame([labelWith('observe', 'accept'), labelWith('label', 'accept')], ['made', undefined]);
+});

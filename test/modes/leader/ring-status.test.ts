@@ -292,3 +292,28 @@ t.test('a CRD that prunes the last command causes no write in every round', asyn
   t.equal(differs({ ...status, manualStep: undefined }, status), false);
   t.not(judge([raised('n1')]).gist, judge([{ ...raised('n1'), manualStep: { ...UP, sequence: 3 } }]).gist);
 });
+
+t.test('a new --fleet command replaces a step down at one gateway whose pods have gone', async (t) => {
+  const before = statusOf([nodeAfter('n1', undefined, { isHeld: true })], AUTO);
+  const heldAfter = (step: FleetStep, last = before) =>
+    statusOf([nodeAfter('n1', step, {})], { ...AUTO, before: last }).heldAt;
+  t.strictSame([heldAfter(UP), heldAfter({ ...DOWN, stage: 'label' })], [undefined, 'label']);
+  t.equal(
+    heldAfter(UP, { ...before, manualStep: undefined }),
+    'observe',
+    'after a leader of an earlier release it may be an old one',
+  );
+});
+
+t.test('a pod that waits only for its annotated stage does not keep the ring from advancing to it', async (t) => {
+  const waiting = ['traces/a has new settings that are not in force yet'];
+  const stepWith = (waitingForStage: readonly string[]) =>
+    statusOf([{ ...node('n1', ACCEPTING), waiting, waitingForStage }], ACCEPT).step;
+  t.strictSame([stepWith([]), stepWith(waiting)], [undefined, { from: 'observe', to: 'accept' }]);
+});
+
+t.test('the fence of an idle pod takes no step that no member takes', async (t) => {
+  const member = reportedFence('member', { stage: 'label', ownStage: 'label', isRaised: false });
+  const idle = reportedFence('idle', { stage: 'label', isUnused: true });
+  t.equal(statusOf([node('n1', { fences: [member, idle] })], AUTO).step, undefined);
+});
