@@ -38,6 +38,8 @@ const SCENES: Readonly<Record<string, string>> = {
     recycle agents 0 plain, lose-gateway 1 frozen`,
   'a rejected join to an idle pod does not count as a member that is cut off': `
     lose-api, kill traces 1 pod then wait 60`,
+  'an idle pod is not reported as cut off from members that have no fence': `
+    lose-image 1, stage traces label namespace then roll traces`,
   'a new pod that the kernel fallback of its peers keeps out is reported, also if its fence remembers them': `
     lose-gateway 2 killed;
     lose-image 1, kill logs 1 pod`,

@@ -106,8 +106,8 @@ function sightOf(
       const isOtherPod = pod?.rings.includes(ringIdOf(fence.config)) === false;
       const hasNoMember = adoption.evidence.isSpare(address) || adoption.evidence.isIdle(address);
       if (own.has(address) || hasOtherLabel || isOtherPod || hasNoMember) return undefined;
-      // Members dial an idle pod when they join. That would fail without a fence too, so rejecting it cuts nobody off.
-      if (refusal?.direction === 'inbound' && adoption.unusedPort.hasNoListener()) return undefined;
+      // An idle app takes no part in the ring, so its fence cuts nobody off, unless it rejects the app's own join.
+      if (refusal?.direction !== 'outbound' && adoption.unusedPort.hasNoListener()) return undefined;
       // Where gossip cannot be read, the only sign of life is that frames pass and the refusals have ended.
       const hasPassed = (afterMs: number) => passedMs() > (refusal?.lastMs ?? 0) + afterMs;
       const lacksLabel =
