@@ -13,9 +13,12 @@ export const LOST_PING_KEPT_MS = 120_000;
 /** The pings that were repeated since the last datagram came. */
 interface Run {
   count: number;
-  readonly firstMs: number;
   lastMs: number;
-  /** When the member last wrote on a connection. A member that is down answers there neither. */
+  /**
+   * When the member first and last wrote on a connection; 0: never. An unreachable member does not answer over TCP either, so only the time between the
+   * two shows that UDP is blocked.
+   */
+  firstStreamMs: number;
   streamMs: number;
 }
 
@@ -38,8 +41,8 @@ export class LostDatagrams {
     }
     const run = this.#runs.get(peer.address);
     if (run === undefined || !isOwnGossip(source)) return;
-    run.streamMs = atMs;
-    if (this.#ofAll !== undefined) this.#ofAll.streamMs = atMs;
+    recordStream(run, atMs);
+    if (this.#ofAll !== undefined) recordStream(this.#ofAll, atMs);
   }
 
   /** Notes a ping of our app. */
@@ -47,7 +50,7 @@ export class LostDatagrams {
     if (kind !== 'stream' || transport !== 'native') return;
     const extended = (run: Run | undefined): Run =>
       run === undefined || atMs - run.lastMs > LOST_PING_KEPT_MS
-        ? { count: 1, firstMs: atMs, lastMs: atMs, streamMs: 0 }
+        ? { count: 1, lastMs: atMs, firstStreamMs: 0, streamMs: 0 }
         : { ...run, count: run.count + 1, lastMs: atMs };
     this.#runs.put(address, { ...extended(this.#runs.get(address)), address }, false);
     this.#ofAll = extended(this.#ofAll);
@@ -56,7 +59,7 @@ export class LostDatagrams {
   /** The addresses from which no datagram arrives. */
   all(nowMs: number): readonly string[] {
     this.#runs.prune(({ lastMs }) => nowMs - lastMs > LOST_PING_KEPT_MS);
-    const isAnsweredLate = ({ firstMs, streamMs }: Run) => streamMs - firstMs >= LOST_PINGS.spanMs;
+    const isAnsweredLate = ({ firstStreamMs, streamMs }: Run) => streamMs - firstStreamMs >= LOST_PINGS.spanMs;
     const isLasting = (run: Run | undefined) =>
       run !== undefined && run.count >= LOST_PINGS.count && isAnsweredLate(run);
     const areAllLost = isLasting(this.#ofAll);
@@ -64,4 +67,9 @@ export class LostDatagrams {
       .values()
       .flatMap((run) => (isLasting(run) || (areAllLost && run.streamMs > 0) ? run.address : []));
   }
+}
+
+function recordStream(run: Run, atMs: number): void {
+  run.firstStreamMs ||= atMs;
+  run.streamMs = atMs;
 }

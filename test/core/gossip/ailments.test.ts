@@ -65,6 +65,16 @@ t.test('a member that is down, a lossy link and dskit are no blocked UDP', async
   }
 });
 
+t.test('a member that was unreachable, and is first heard again over TCP, is not reported', async (t) => {
+  const { repeatPing, lost } = ring();
+  for (let i = 0; i < 5; i++) repeatPing('10.0.0.1', {}, false);
+  repeatPing('10.0.0.1');
+  t.strictSame(lost(), []);
+  repeatPing('10.0.0.1');
+  repeatPing('10.0.0.1');
+  t.strictSame(lost(), ['10.0.0.1'], 'until it has answered only there for 20 s');
+});
+
 t.test('a member that advertises loopback is named, until it advertises its own address', async (t) => {
   const { gossip, pings, wrong } = ring();
   gossip.message(frame(), alive('odd', '127.0.0.1'));
