@@ -3,7 +3,18 @@
 import { createHash } from 'node:crypto';
 import { highestOf, type Stage } from '../../src/core/policy/stage.ts';
 import { SHAPES as DAY_SHAPES, type Operation } from '../days/draw.ts';
-import { type Circumstances, falseAlarmsIn, isSpoilt, judge, judgeGivenUp, readyOf, remedyIn } from '../days/judge.ts';
+import {
+  type Circumstances,
+  falseAlarmsIn,
+  foreignersIn,
+  gapsIn,
+  isSpoilt,
+  judge,
+  judgeGivenUp,
+  readyOf,
+  remedyIn,
+  type Sight,
+} from '../days/judge.ts';
 import { Cluster } from './cluster.ts';
 import { judgeStages, keepsOutMergedMember } from './judge.ts';
 import { type LogLine, World } from './model/world.ts';
@@ -89,7 +100,7 @@ class RoundPlayer {
     this.#isUndone = true;
     const faults = await this.#settleAll();
     if (faults.length > 0) return faults;
-    const losses = rings.flatMap((ring) => named(ring, this.#briefLossesOf(ring)));
+    const losses = rings.flatMap((ring) => named(ring, judgeGivenUp(ring.look(), this.#circumstancesOf(ring)).faults));
     if (losses.length > 0) return losses;
     for (const ring of rings) ring.model.settle(highestOf(ring.fences().map(({ stage }) => stage)));
     const spoilt = rings.filter((ring) => ring.hasMetForeignMember || isSpoilt(ring.look())).map(({ name }) => name);
@@ -98,13 +109,6 @@ class RoundPlayer {
       await this.#cluster.renew(spoilt);
     }
     return [];
-  }
-
-  /** The members that run, and were declared dead during the round. */
-  #briefLossesOf(ring: SimulatedRing): readonly string[] {
-    // After a power cut, pods can meet another ring before they have fences. That ring declares them dead once the fences separate the two.
-    const hasMetOtherRing = ring.hasMetForeignMember && this.#round.flat().some(({ kind }) => kind === 'cut-power');
-    return hasMetOtherRing ? [] : judgeGivenUp(ring.look(), this.#circumstancesOf(ring)).faults;
   }
 
   async #settleAll(): Promise<readonly string[]> {
@@ -126,7 +130,8 @@ class RoundPlayer {
       const falseAlarms = falseAlarmsIn(sight);
       if (falseAlarms.length > 0) return falseAlarms;
       // The round's end starts the missing gateway, and the ring must be whole after that.
-      if (!judgesStages && !this.#isUndone && keepsOutMergedMember(ring, sight)) return [];
+      const awaitsGateway = !judgesStages && !this.#isUndone && keepsOutMergedMember(ring, sight);
+      if (awaitsGateway && areFencedMembersHealthy(ring, sight)) return [];
       const judgement = judge(sight, this.#circumstancesOf(ring));
       // A ring that is excused for a gap cannot advance.
       const stageFaults = judgesStages && judgement.isWhole ? judgeStages(ring, this.#state.opened.has(ring)) : [];
@@ -179,4 +184,11 @@ class RoundPlayer {
 
 function named(ring: SimulatedRing, faults: readonly string[]): readonly string[] {
   return faults.map((fault) => `${ring.name}: ${fault}`);
+}
+
+/** Whether the members whose fences run list each other, and no foreign member. */
+function areFencedMembersHealthy(ring: SimulatedRing, { fenced }: Sight): boolean {
+  const pods = ring.fences().flatMap(({ pod }) => (pod.sandbox?.path?.isResponsive ? pod.spec.name : []));
+  const side = { ...fenced, tables: fenced.tables.filter(({ pod }) => pods.includes(pod)) };
+  return gapsIn(side, 0).length === 0 && foreignersIn(side, 0).living.length === 0;
 }

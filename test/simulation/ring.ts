@@ -192,8 +192,9 @@ export class SimulatedRing {
   }
 
   #recordEvent(pod: string, { kind, name }: TableEvent): void {
-    if (kind === 'died') this.#declaredDead.push(name);
     const isOurs = (one: string) => one.startsWith(`${this.name}-`);
+    // The twin is another ring. If it has met a fenced pod, it rightly declares that pod dead once the fences separate the two.
+    if (kind === 'died' && isOurs(pod) === isOurs(name)) this.#declaredDead.push(name);
     if (isOurs(pod) && !isOurs(name)) this.hasMetForeignMember = true;
     this.#world.log(pod, `${name} ${kind}`);
   }
