@@ -100,8 +100,10 @@ export class StageModel {
     const goals = this.#candidates.map((step) => this.#goalWith(step));
     const ofRing = rangeOf(goals);
     const own = this.#podAnnotation;
-    if (own === undefined || this.#configured.has('spec')) return ofRing;
+    if (own === undefined) return ofRing;
     const hasManualStep = this.#isAnnotationOverridden || this.#candidates.some((step) => step !== undefined);
+    // The annotation may have moved its pod since a manual step, and before the spec was set.
+    if (this.#configured.has('spec') && !hasManualStep) return ofRing;
     if (hasManualStep || isBelow(ofRing.lowest, own)) return rangeOf([...goals, own]);
     // The other fences stay within one stage of the annotated pod.
     const beside = STAGES[STAGES.indexOf(own) + 1];
