@@ -154,5 +154,7 @@ function isMended(
   if (reason === 'label_missing' && stage !== 'enforce') return true;
   if (reason === 'peer_not_admitted') return isAdmitted;
   const isAboutPeersLabel = direction === 'inbound' && (reason === 'label_missing' || reason === 'label_foreign');
-  return isAboutPeersLabel && (fence === 'ours' || reply === 'answers');
+  // A fence at `observe` does not replace its app's label, so that app still discards our gossip.
+  const keepsOwnLabel = reason === 'label_foreign' && reply === 'rebuffs';
+  return isAboutPeersLabel && !keepsOwnLabel && (fence === 'ours' || reply === 'answers');
 }

@@ -44,6 +44,12 @@ const CASES: Record<string, readonly [Partial<Suspicion>, Answers, expected?: st
   'an app exits whenever its join fails': [refused('inbound', 'label_missing', -30_000), ABSENT, 'refused likely'],
   'a split that no fence has caused': [{}, FENCED],
   'the fence has come, and the join is lost': [KNOCK, FENCED, 'join_lost proven'],
+  "its fence now replaces the app's label": [refused('inbound', 'label_foreign'), FENCED, 'join_lost proven'],
+  "its fence is at observe, and leaves the app's label": [
+    refused('inbound', 'label_foreign'),
+    { ...FENCED, reply: 'rebuffs' },
+    'refused proven',
+  ],
   'the app has turned on TLS': [
     { ...refused('outbound', 'tls_unterminated'), isAppAlone: true },
     FENCED,
