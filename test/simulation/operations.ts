@@ -229,8 +229,10 @@ async function restart(gateway: GatewayPod): Promise<void> {
 }
 
 /** A command that no other running gateway has recorded is lost with the disk, unless the leader has reported it. */
-function wipe({ cluster }: RoundState, { node }: GatewayPod): void {
+function wipe({ cluster, missedCommands }: RoundState, { node }: GatewayPod): void {
   node.disk.wipe();
-  for (const ring of cluster.rings)
-    if (ring.fences().every(({ pod }) => pod.node === node)) ring.model.loseRecentSteps();
+  for (const ring of cluster.rings) {
+    const isOnlyHere = ring.fences().every(({ pod }) => pod.node === node);
+    if (isOnlyHere || missedCommands.has(ring)) ring.model.loseRecentSteps();
+  }
 }

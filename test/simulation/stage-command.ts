@@ -36,7 +36,10 @@ export async function runStageCommand(round: RoundState, ring: SimulatedRing, co
   const [direction] = directions;
   // A forced step down reaches the gateways that missed it later.
   const reachesAll = fleet && (isOk || (force && direction === 'down'));
-  if (direction !== undefined && directions.size === 1 && reachesAll && !running.overlaps) {
+  // A forced command renews the step down of a fence that is at its stage already.
+  const mayRenew = force && direction === 'up' && output.includes('already at');
+  if (fleet && !isOk) round.missedCommands.add(ring);
+  if (direction !== undefined && directions.size === 1 && !mayRenew && reachesAll && !running.overlaps) {
     ring.model.recordFleetStep({ direction, stage });
   } else {
     const isUnclear = TIMEOUT_IN_OUTPUT.test(output) || output.includes('already at');

@@ -32,7 +32,7 @@ import { NO_LEADER } from './leader.ts';
 import { composeNeighbours } from './neighbours.ts';
 import { isAdvancing } from './pace.ts';
 import type { FenceEnv, FenceParts, FenceRing } from './parts.ts';
-import { admissionSettings, stageRequestFor } from './reconfigure.ts';
+import { admissionSettings, PendingStage } from './reconfigure.ts';
 import { composeRepairs, type Repairs } from './repairs.ts';
 import { isWhole, Rest } from './rest.ts';
 import { FenceRuleSet, policyOf, type RulesChange } from './rules.ts';
@@ -63,6 +63,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   readonly #peersBuffer: SharedArrayBuffer;
   readonly #pendingFrames: TimedPendingFrames;
   readonly #advertisedPort = new AdvertisedPortCheck(this);
+  readonly #pendingStage = new PendingStage();
   readonly #repairs: Repairs;
   readonly #cutOffs: CutOffWatch;
   readonly #neighbours: Neighbours | undefined;
@@ -210,7 +211,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       this.#config = { ...this.#config, ...labels };
       await this.#applyPolicy();
     }
-    const request = stageRequestFor(next, this.#config, machine);
+    const request = this.#pendingStage.requestFor(next, this.#config, machine);
     this.#incoming = next;
     try {
       if (onlyCheck) return request && machine.refusal(request)?.why;

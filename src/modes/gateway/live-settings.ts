@@ -19,6 +19,8 @@ export async function takeLiveSettings(
     // A fence's own stage goes down at once, because that is how operators open a ring whose gossip is blocked.
     const [before, stage] = [from, to].map((config) => config.stage ?? config.ownStage);
     if (stage === undefined || stage === before || STAGE_INDEX[stage] >= STAGE_INDEX[machine.stage()]) continue;
+    // The fence must know of the new stage before a command can arrive, or it would take the stage for the later one.
+    await fence.reconfigure(to, { onlyCheck: true });
     await machine.request({
       stage: nearestPossible(stage, from),
       force: true,
