@@ -25,6 +25,8 @@ export interface ManualStep {
 export class StageModel {
   /** The annotation of the ring's first pod. */
   #podAnnotation: Stage | undefined;
+  /** An earlier annotation that may still apply, because a fence refuses to go up two stages at once. */
+  #stuckAnnotation: Stage | undefined;
   /** Whether a step up has come after the annotation. It then overrides that, even if it does not go above the ring's goal. */
   #isAnnotationOverridden = false;
   readonly #configured = new Map<Source, ConfiguredStage>();
@@ -45,6 +47,9 @@ export class StageModel {
 
   annotatePod(stage: Stage | undefined): void {
     if (stage !== this.#podAnnotation) this.#isAnnotationOverridden = false;
+    const former = lowestOf([this.#stuckAnnotation, this.#podAnnotation]);
+    const isTooFar = stage !== undefined && former !== undefined && STAGES.indexOf(stage) - STAGES.indexOf(former) > 1;
+    this.#stuckAnnotation = isTooFar ? former : undefined;
     this.#podAnnotation = stage;
   }
 
@@ -101,6 +106,7 @@ export class StageModel {
     const ofRing = rangeOf(goals);
     const own = this.#podAnnotation;
     if (own === undefined) return ofRing;
+    if (this.#stuckAnnotation !== undefined) return rangeOf([...goals, own, this.#stuckAnnotation]);
     const hasManualStep = this.#isAnnotationOverridden || this.#candidates.some((step) => step !== undefined);
     // The annotation may have moved its pod since a manual step, and before the spec was set.
     if (this.#configured.has('spec') && !hasManualStep) return ofRing;

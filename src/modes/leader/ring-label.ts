@@ -108,8 +108,8 @@ function wantedLabel({ ring, isWritten, fences }: LabelFacts): string | undefine
 }
 
 /** Encrypted frames are bound to their label, and a fence decrypts those of peers only under the ring's. */
-function mayChangeLabel({ stage, starting, isUnused, appLabel, hasKeys }: Fence): boolean {
-  return isUnused === true || (stage !== 'observe' && !starting && appLabel !== undefined && !hasKeys);
+function mayChangeLabel({ starting, isUnused, appLabel, hasKeys }: Fence): boolean {
+  return isUnused === true || (!starting && appLabel !== undefined && !hasKeys);
 }
 
 /** Whether the whole ring is known to be at `observe`. A fence that is starting does not know its stage yet. */

@@ -34,7 +34,6 @@ t.test('it keeps its label, and accepts no second one', async (t) => {
   const cases: Record<string, [LabelFacts['fences'], Partial<LabelFacts>?]> = {
     'the apps disagree': [[at('made', 'observe'), at('', 'observe')]],
     'no app has shown one': [[at(undefined, 'observe')]],
-    'only some fences are at observe': [[at('made', 'observe'), at('made', 'accept')]],
     'a node is silent': [[at('made', 'observe')], { isComplete: false }],
     'a new fence would not start at observe': [[at('made', 'observe')], { configuredStages: ['accept'] }],
     'the label is no text': [[{ ...at('', 'observe'), appLabel: 'ff' }]],
@@ -163,3 +162,11 @@ t.test("a pod's annotation keeps the ring's label only if a new fence would star
   };
   t.strictSame([labelWith('observe', 'accept'), labelWith('label', 'accept')], ['made', undefined]);
 });
+
+t.test(
+  'a ring that is partly at observe changes its label in two steps, because its higher fences reject the new one',
+  async (t) => {
+    const fences = [fence('made'), { ...fence('made'), stage: 'accept' as const }];
+    matches(t, decided(fences), { label: undefined, secondLabel: 'made' });
+  },
+);
