@@ -47,6 +47,9 @@ export class StageModel {
 
   annotatePod(stage: Stage | undefined): void {
     if (stage !== this.#podAnnotation) this.#isAnnotationOverridden = false;
+    // After a restart, an annotation can have raised its fence above a step down. Nothing takes it back there.
+    if (this.#podAnnotation !== undefined && this.mayHaveStep('down'))
+      this.#candidates.push({ direction: 'down', stage: this.#podAnnotation });
     const former = lowestOf([this.#stuckAnnotation, this.#podAnnotation]);
     const isTooFar = stage !== undefined && former !== undefined && STAGES.indexOf(stage) - STAGES.indexOf(former) > 1;
     this.#stuckAnnotation = isTooFar ? former : undefined;

@@ -21,8 +21,12 @@ export function wayBack({ nodes, before, spec }: Pick<RingFacts, 'nodes' | 'befo
   if (isAbove && isAllowed && members.length > 0) return { members: nameList(members), isUnderWay: true };
   const isOver = stages.length > 0 && stages.every((stage) => stage === 'enforce');
   if (wentBack === undefined || isOver) return undefined;
-  // The step stands for the gateways that are away, whose fences would come back at their former stage.
-  const isUnderWay = wentBack.isUnderWay && (isAbove || nodes.some(({ isFresh }) => !isFresh));
+  // A fence that its annotation keeps higher never takes the step, and must not keep the ring from advancing again.
+  const isDue = reports.some(({ fences }) =>
+    fences.some((fence) => !fence.starting && isBelow(BACK_STAGE, fence.stage) && !isPinned(fence)),
+  );
+  // The step also remains for gateways that are down, whose fences would come back at their former stage.
+  const isUnderWay = wentBack.isUnderWay && (isDue || nodes.some(({ isFresh }) => !isFresh));
   return { members: wentBack.members, ...(isUnderWay && { isUnderWay }) };
 }
 
@@ -32,8 +36,11 @@ function allowsWayBack({ canGoBack = false, fences, hasAlarms, findings = [] }: 
     (one) =>
       rowOf(one).verdict === 'merged' || ['merge_suspected', 'several_rings', 'outside_rules'].includes(one.code),
   );
-  const isPinned = fences.some((fence) => isBelow(BACK_STAGE, pinnedStage(fence) ?? BACK_STAGE));
-  return canGoBack && !hasAlarms && !mayBeMerged && !isPinned;
+  return canGoBack && !hasAlarms && !mayBeMerged && !fences.some(isPinned);
+}
+
+function isPinned(fence: ReportedFence): boolean {
+  return isBelow(BACK_STAGE, pinnedStage(fence) ?? BACK_STAGE);
 }
 
 /** The fence's own stage on the way back. A pod's annotation `auto` gives it the stage `enforce` of its own, and yet allows that way. */
