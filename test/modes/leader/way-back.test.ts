@@ -83,7 +83,8 @@ t.test('the object names the members that all nodes find cut off', async (t) => 
 });
 
 t.test('the way back ends although a fence with a higher annotation has not come down', async (t) => {
-  const before = objectOf([await nodeAt('label', ['cut_off']), SILENT], AUTO);
+  const whole = objectOf([await nodeAt('label', [])], AUTO);
+  const before = objectOf([await nodeAt('label', ['cut_off']), SILENT], { ...AUTO, before: whole });
   const annotated = await nodeAt('label', [], { auto: false, ownStage: 'enforce' });
   const { wentBack } = objectOf([await nodeAt('accept', []), annotated], { ...AUTO, before });
   t.strictSame([before.wentBack?.isUnderWay, wentBack?.isUnderWay], [true, undefined]);
