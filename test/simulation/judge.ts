@@ -1,6 +1,6 @@
 /** What must hold of a ring's stages and of its GossipRing's status. The judge of test/days checks the members and the verdict. */
 
-import { isBelow, lowestOf, STAGES } from '../../src/core/policy/stage.ts';
+import { highestOf, isBelow, lowestOf, STAGES, type Stage } from '../../src/core/policy/stage.ts';
 import { foreignersIn, readyOf, type Sight } from '../days/judge.ts';
 import type { SimulatedRing } from './ring.ts';
 
@@ -31,8 +31,15 @@ function stageFaults(ring: SimulatedRing, canAdvance: boolean): readonly string[
   // A new fence learns its stage when its app first gossips, which a single member never does.
   if (fences.length < ring.size && ring.size > 1)
     faults.push(`STAGE: only ${fences.length} of ${ring.size} members have a fence`);
+  const firstPod = `${ring.name}-0`;
+  // The annotation of the first pod applies only once its fence knows its stage.
+  const isFirstStarted = fences.some(({ pod }) => pod.spec.name === firstPod);
   for (const { pod, stage } of fences) {
-    const { lowest, highest } = ring.model.allowedStages(pod.spec.name === `${ring.name}-0`);
+    const range = ring.model.allowedStages(pod.spec.name === firstPod);
+    const { lowest } = range;
+    const highest = isFirstStarted
+      ? range.highest
+      : (highestOf([range.highest, ring.model.ringStages().highest]) as Stage);
     const allowed = lowest === highest ? lowest : `${lowest} to ${highest}`;
     const isTooLow = isBelow(stage, lowest) && canAdvance;
     if (isTooLow || isBelow(highest, stage)) faults.push(`STAGE: ${pod.spec.name} is at ${stage}, not at ${allowed}`);

@@ -103,6 +103,11 @@ export class StageModel {
     return this.#candidates.some((step) => step?.direction === direction);
   }
 
+  /** The stages that the ring may end at if no pod's annotation applies. */
+  ringStages(): StageRange {
+    return rangeOf(this.#candidates.map((step) => this.#goalWith(step)));
+  }
+
   /** The stages that a fence may end at. */
   allowedStages(isAnnotated: boolean): StageRange {
     const goals = this.#candidates.map((step) => this.#goalWith(step));
