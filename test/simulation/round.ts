@@ -11,7 +11,7 @@ export class RoundState {
   readonly forcedApart = new Set<SimulatedRing>();
   /** The rings that were at `observe` or were sent there, so that foreign members may have joined. */
   readonly opened = new Set<SimulatedRing>();
-  /** The rings for which a `--fleet` command has not reached every gateway. */
+  /** The rings for which a `--fleet` command may have no record at some gateway. */
   readonly missedCommands = new Set<SimulatedRing>();
   /** The stage commands that are running. */
   readonly commands = new Set<{ readonly ring: SimulatedRing; overlaps: boolean }>();

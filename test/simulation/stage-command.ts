@@ -38,7 +38,7 @@ export async function runStageCommand(round: RoundState, ring: SimulatedRing, co
   const reachesAll = fleet && (isOk || (force && direction === 'down'));
   // A forced command renews the step down of a fence that is at its stage already.
   const mayRenew = force && direction === 'up' && output.includes('already at');
-  if (fleet && !isOk) round.missedCommands.add(ring);
+  if (fleet && (!isOk || output.includes('already at'))) round.missedCommands.add(ring);
   if (direction !== undefined && directions.size === 1 && !mayRenew && reachesAll && !running.overlaps) {
     ring.model.recordFleetStep({ direction, stage });
   } else {

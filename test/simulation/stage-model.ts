@@ -100,7 +100,8 @@ export class StageModel {
 
   /** Whether a manual step in that direction may be in force. */
   mayHaveStep(direction: ManualStep['direction']): boolean {
-    return this.#candidates.some((step) => step?.direction === direction);
+    const overridesAnnotation = direction === 'up' && this.#isAnnotationOverridden && this.#podAnnotation !== undefined;
+    return overridesAnnotation || this.#candidates.some((step) => step?.direction === direction);
   }
 
   /** The stages that the ring may end at if no pod's annotation applies. */

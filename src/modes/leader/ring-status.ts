@@ -4,12 +4,13 @@ import { groups } from '../../base/process/group-by.ts';
 import type { FleetStep } from '../../control/adoption/manual-step.ts';
 import type { Settling } from '../../control/adoption/settling.ts';
 import { stageAbove, wouldPartReleases } from '../../control/adoption/stage-guard.ts';
-import { highestOf, isBelow, lowestOf, STAGE_INDEX } from '../../core/policy/stage.ts';
+import { highestOf, isBelow, lowestOf, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { keyOf, rowOf, told } from '../../report/findings/finding.ts';
 import { withoutFigures } from '../../report/findings/released.ts';
 import { sentences } from '../../report/findings/words.ts';
 import { isWithdrawn, NO_FLEET_STEP, newSince, passOn, ringFleetStep } from './fleet-steps.ts';
+import { endOf } from './goal.ts';
 import { LISTED_MAX, type ReportedRing } from './messages.ts';
 import { decideListing } from './outside-members.ts';
 import type { NodeFacts, RingFacts } from './ring-facts.ts';
@@ -74,6 +75,7 @@ export function ringStatusOf(facts: RingFacts): {
     ofPods: facts.ofPods,
     fences: wentBack ? fences.map((fence) => ({ ...fence, ownStage: pinnedStage(fence) })) : fences,
     otherStages,
+    silentStage: silentStageOf(facts, fences),
     // What the fences found safe under other labels does not count.
     isComplete: isComplete && labels.isInForce && labels.status.secondLabel === undefined && undecided.length === 0,
     before,
@@ -155,6 +157,13 @@ function fencesOf(node: NodeFacts, manualStep: FleetStep | undefined): ReportedR
   const fences = node.report?.fences ?? [];
   const isReleased = node.manualStep !== undefined && isWithdrawn(node, manualStep);
   return isReleased ? fences.map((fence) => ({ ...fence, isHeld: false })) : fences;
+}
+
+function silentStageOf({ nodes, ofPods, spec }: RingFacts, fences: ReportedRing['fences']): Stage | undefined {
+  if (spec.stage !== undefined || silentAmong(nodes).length === 0) return undefined;
+  const annotated = ofPods.flatMap((written) => (written?.source === 'pod annotation' ? endOf(written.stage) : []));
+  const reported = fences.filter(({ ownStage }) => ownStage !== undefined);
+  return annotated.length > reported.length ? highestOf(annotated) : undefined;
 }
 
 /** The pod of another ring does not count, because a merge looks the same. */

@@ -27,6 +27,8 @@ export interface StepFacts extends Pick<GoalFacts, 'specified' | 'ofPods' | 'new
   readonly fences: readonly Fence[];
   /** The stages of the members' other fences, which follow no leader: sidecars, and gateways of an earlier release. */
   readonly otherStages: readonly Stage[];
+  /** The highest annotation that a fence on a silent node may have. That fence comes back at its own stage. */
+  readonly silentStage?: Stage | undefined;
   /** Whether every node of the ring has answered just now, and judged by the ring's present settings. */
   readonly isComplete: boolean;
   readonly before: (Pick<RingStatus, 'step' | 'heldAt'> & GoalFacts['before']) | undefined;
@@ -69,7 +71,13 @@ export function decideStep(facts: StepFacts): StepDecision {
     behind.length > 0 &&
     facts.fences.some(isInUse) &&
     witnesses.every((fence) => fence.isSafe || fence.needsFreshAnswers);
-  const highestOther = highestOf([...facts.otherStages, ...fences.map(({ stage, ownStage }) => ownStage && stage)]);
+  // The way back ends the loss of a member, so it does not wait for a fence that may never return.
+  const silentStage = facts.backTo === undefined ? facts.silentStage : undefined;
+  const highestOther = highestOf([
+    ...facts.otherStages,
+    silentStage,
+    ...fences.map(({ stage, ownStage }) => ownStage && stage),
+  ]);
   const decided = (step?: Step, settling?: Settling): StepDecision => {
     return { stages, highestOther, goal, behindAt, isSafe, heldAt, step, settling };
   };

@@ -317,3 +317,11 @@ t.test('the fence of an idle pod takes no step that no member takes', async (t) 
   const idle = reportedFence('idle', { stage: 'label', isUnused: true });
   t.equal(statusOf([node('n1', { fences: [member, idle] })], AUTO).step, undefined);
 });
+
+t.test('a ring stays within one stage of an annotated pod whose node is silent', async (t) => {
+  const lowered = { stage: 'observe', source: 'gateway.stage' } as const;
+  const nodes = [nodeAfter('n1', undefined, { stage: 'label', isRaised: false }), SILENT];
+  const stepWith = (ofSilentPod: RingFacts['ofPods'][number]) =>
+    statusOf(nodes, { ofPods: [lowered, ofSilentPod] }).step?.to;
+  t.strictSame([stepWith(lowered), stepWith({ stage: 'enforce', source: 'pod annotation' })], ['accept', undefined]);
+});
