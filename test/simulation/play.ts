@@ -100,7 +100,8 @@ class RoundPlayer {
     this.#isUndone = true;
     const faults = await this.#settleAll();
     if (faults.length > 0) return faults;
-    const losses = rings.flatMap((ring) => named(ring, judgeGivenUp(ring.look(), this.#circumstancesOf(ring)).faults));
+    const judged = rings.filter((ring) => !hasMergedPartlyFiltered(ring));
+    const losses = judged.flatMap((ring) => named(ring, judgeGivenUp(ring.look(), this.#circumstancesOf(ring)).faults));
     if (losses.length > 0) return losses;
     for (const ring of rings) ring.model.settle(highestOf(ring.fences().map(({ stage }) => stage)));
     const spoilt = rings.filter((ring) => ring.hasMetForeignMember || isSpoilt(ring.look())).map(({ name }) => name);
@@ -180,6 +181,15 @@ class RoundPlayer {
       lacksKey: false,
     };
   }
+}
+
+/**
+ * Whether a ring has merged while someone keeps a part of it at `observe`. The other ring accuses the members whose fences filter, and a fence at `observe`
+ * must pass that on (docs/design/merges.md). Such a member may be declared dead, but it must be back at the round's end.
+ */
+function hasMergedPartlyFiltered(ring: SimulatedRing): boolean {
+  const stages = new Set(ring.fences().map(({ stage }) => stage));
+  return ring.hasMetForeignMember && stages.has('observe') && stages.size > 1;
 }
 
 function named(ring: SimulatedRing, faults: readonly string[]): readonly string[] {

@@ -1,5 +1,6 @@
 /** Decides the stage at which a fence starts. Pure. docs/reference/stage-sources.md has the ranks of the sources. */
 
+import type { Contact } from '../../core/gossip/open-joins.ts';
 import { highestOf, lowestOf, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { afterOtherMove, type ManualStep } from './manual-step.ts';
@@ -42,6 +43,8 @@ export interface PodStart {
 export interface FenceStart {
   readonly predecessor?: Predecessor | undefined;
   readonly pod?: PodStart;
+  /** The failed joins that the predecessor had yet to retry. Its own label may have caused them. */
+  readonly openJoins?: readonly Contact[] | undefined;
 }
 
 export interface StartFacts extends FenceStart {

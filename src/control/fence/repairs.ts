@@ -46,6 +46,8 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   if (gossip === undefined || fence.config.mode.kind !== 'transparent') return NO_REPAIRS;
   const { admission, identity, machine, own } = adoption;
   const [{ port }, { openJoins }] = [own, gossip];
+  for (const { address, atMs, transport } of fence.env.starts?.get(fence.config.cluster)?.openJoins ?? [])
+    openJoins.renew(address, atMs, transport);
   const toApp: Send = (contact, rows) => fence.app.tell(contact, rows, rows.length === 0);
   const toPeer: Send = ({ address, transport }, rows) => {
     const how = wireConnection(fence, adoption, transport);

@@ -2,6 +2,8 @@
 
 import { type FenceStart, type PodStart, predecessorOf } from '../../control/adoption/first-stage.ts';
 import type { Fence } from '../../control/fence/fence.ts';
+import { type LearnedLabel, learnedAt } from '../../core/policy/learned-label.ts';
+import { sameBytes } from '../../core/protocol/label.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { isExtraFence } from './extra-ports.ts';
 
@@ -31,11 +33,21 @@ export function fenceStarts(planned: readonly FenceConfig[], facts: PodFacts): F
     const annotatedStage = isStageAnnotated && plan.stage !== plan.floor ? plan.stage : undefined;
     starts.set(plan.cluster, {
       predecessor: replaced && predecessorOf(replaced.adoption.machine, replaced.config),
+      openJoins: replaced?.inspection.gossip?.openJoins.all(replaced.context.now()),
       pod: { ...pod, isExtraPort: isExtraFence(plan), isRingNew: isRingNew(plan.cluster), annotatedStage },
     });
-    const learned = pod.ranWithoutRules ? undefined : replaced?.app.learned;
+    const learned = pod.ranWithoutRules ? undefined : replaced && learnedBy(replaced, plan);
     const config = learned === undefined ? plan : { ...plan, learned };
     return annotatedStage === undefined ? config : { ...config, stage: undefined };
   });
   return { configs, starts };
+}
+
+/**
+ * At `accept` a fence keeps sending as its app did before, for members without a fence. A ring takes its apps' label
+ * only if it has no such members, and its fences at `observe` need the frames as the apps now send them.
+ */
+function learnedBy({ app: { learned }, config }: Fence, plan: FenceConfig): LearnedLabel | undefined {
+  if (learned === undefined || sameBytes(config.label, plan.label)) return learned;
+  return { ...learned, ...learnedAt('observe', learned.label, undefined) };
 }

@@ -128,7 +128,9 @@ export class SidecarLabels {
     const replaced = predecessorOf(adoption.machine, config);
     // The fence of an app that has not listened yet has only followed its peers.
     const isProvisional = replaced?.origin === 'default' || adoption.unusedPort.state() !== 'used';
-    const starts = new Map([[config.cluster, { predecessor: replaced && { ...replaced, isProvisional } }]]);
+    const predecessor = replaced && { ...replaced, isProvisional };
+    const openJoins = old.inspection.gossip?.openJoins.all(old.context.now());
+    const starts = new Map([[config.cluster, { predecessor, openJoins }]]);
     const text = escapeBytes(label, label.length);
     old.say('info', `the ring's label is "${text}" now, so the fence starts again with it`, { label: text });
     await old.stop();

@@ -1,0 +1,36 @@
+import t from 'tap';
+import type { Fence } from '../../../src/control/fence/fence.ts';
+import { fenceStarts, type PodFacts } from '../../../src/modes/gateway/fence-starts.ts';
+import { configOf } from '../../control/fence/config-kit.ts';
+import { createFence } from '../../control/fence/fence-kit.ts';
+
+function podOf(former: Fence): PodFacts {
+  return {
+    uid: 'uid-1',
+    foundRunning: true,
+    wasGuarded: true,
+    ranWithoutRules: false,
+    wasPortTaken: false,
+    wasNotAdvanced: false,
+    former: [former],
+    isStageAnnotated: false,
+    isRingNew: () => false,
+  };
+}
+
+t.test('a fence retries the joins that failed at the fence that it replaces', async (t) => {
+  const former = await createFence(t, configOf({ stage: 'accept' }));
+  const join = { address: '10.0.0.7', transport: 'native', atMs: former.context.now() } as const;
+  former.inspection.gossip?.openJoins.renew(join.address, join.atMs, join.transport);
+  const { starts } = fenceStarts([former.config], podOf(former));
+  const next = await createFence(t, former.config, { starts });
+  t.strictSame(next.inspection.gossip?.openJoins.all(next.context.now()), [join]);
+});
+
+t.test("a fence at accept sends its app's label once the ring has taken that label", async (t) => {
+  const label = Buffer.from('made');
+  const former = await createFence(t, { ...configOf({ stage: 'accept' }), learned: { label, wire: 'none' } });
+  const wireWith = (ringLabel: Uint8Array) =>
+    fenceStarts([{ ...former.config, label: ringLabel }], podOf(former)).configs[0]?.learned?.wire;
+  t.strictSame([wireWith(former.config.label), wireWith(label)], ['none', 'own']);
+});
