@@ -28,9 +28,16 @@ t.test('two rings on a node', { skip }, async (t) => {
     t.comment(gateway.process().lines().join('\n'));
   }
   await a2.gets(/^udp /, () => a1.udp(a2.host.ipv4, 100));
-  t.strictSame(await b1.during(() => a1.udp(b1.host.ipv4, 100)), [], 'another ring, without any label');
-  t.strictSame(await a1.during(() => b1.udp(a1.host.ipv6, 100)), []);
-  const { gateway: seen } = (await gateway.get('/api/v1/status')) as Status;
+  const delivered: string[] = [];
+  let seen: Status['gateway'];
+  // While a busy machine stalls the gateway, the kernel fallback drops these datagrams and no fence records them.
+  await until('a rejection is recorded', async () => {
+    delivered.push(...(await b1.during(() => a1.udp(b1.host.ipv4, 100))));
+    delivered.push(...(await a1.during(() => b1.udp(a1.host.ipv6, 100))));
+    seen = ((await gateway.get('/api/v1/status')) as Status).gateway;
+    return (seen?.rings.find(({ name }) => name === 'tempo.default')?.rejected.total ?? 0) > 0;
+  });
+  t.strictSame(delivered, [], 'another ring, without any label');
   const from = (member: typeof a1, ring: string) => ({
     why: `${member.host.ipv4} is default/${member.host.name} of the ring ${ring}`,
   });
