@@ -11,7 +11,7 @@ export interface Tier {
 export const TIERS = {
   quick: { command: 'npm test', minutes: 2 },
   system: { command: 'npm run test:system', minutes: 10 },
-  kubernetes: { command: 'npm run test:kubernetes', minutes: 13 },
+  kubernetes: { command: 'npm run test:kubernetes', minutes: 20 },
   long: { command: 'npm run ci:long', minutes: LONG_PARTS.reduce((sum, part) => sum + part.minutes, 0) },
   soak: { command: 'npm run soak', minutes: 100 },
 } as const satisfies Record<string, Tier>;
