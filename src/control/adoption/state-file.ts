@@ -7,7 +7,7 @@ import { randomUUID } from 'node:crypto';
 import { lstat, open, rename, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { type Clock, wallAheadMs } from '../../base/process/clock.ts';
+import { type Clock, wallAheadMs, within } from '../../base/process/clock.ts';
 import { NAME_MAX_CHARS } from '../../core/gossip/gossip.ts';
 import { type IndirectJoin, JOIN_MEMBERS_MAX, JOINS_MAX } from '../../core/gossip/indirect-joins.ts';
 import { canonicalAddress } from '../../core/policy/admission.ts';
@@ -124,13 +124,7 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
       const at = new Date(clock.wallNow()).toISOString();
       kept.set(fence, { stage, manualStep, label: hexOf(label), at, ring: before?.ring ?? NO_RING });
       for (const name of kept.keys()) if (kept.size > FENCES_KEPT_MAX) kept.delete(name);
-      return new Promise((resolve) => {
-        const cancel = clock.after(WRITE_WAIT_MS, resolve);
-        void write().then(() => {
-          cancel();
-          resolve();
-        });
-      });
+      return within(clock, WRITE_WAIT_MS, write());
     },
     remember(fence, label, ring) {
       const before = entryOf(kept, fence, label);

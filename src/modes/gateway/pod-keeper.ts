@@ -1,5 +1,6 @@
 /** Opens, changes and closes the fences of one pod of this node, one thing at a time, until it has what the gateway has planned for it. */
 
+import { Backoff } from '../../base/process/backoff.ts';
 import type { Clock } from '../../base/process/clock.ts';
 import { oneLine } from '../../base/process/exit.ts';
 import type { FenceStart } from '../../control/adoption/first-stage.ts';
@@ -136,7 +137,7 @@ export class PodKeeper {
   #wasPortTaken = false;
   /** The address families that its app gossiped in when its rules were removed. A trial sees no gossip to tell them by. */
   #families: readonly Family[] = [];
-  #failures = 0;
+  readonly #backoff = new Backoff(2 * TICK_MS, TRY_AGAIN_MAX_MS);
   #notBeforeMs = 0;
 
   /** `onGone` is called once the pod is released and its fences are closed. */
@@ -335,7 +336,7 @@ export class PodKeeper {
       this.#isTaken = false;
       this.#wasPortTaken = guard.takenPorts !== undefined;
       this.#needsTrial = this.#wasPortTaken;
-      this.#failures = 0;
+      this.#backoff.reset();
       if (guard.takenPorts) log.warn({ pod: name }, `cannot guard ${name}: ${whyTaken(pod, guard.takenPorts)}`);
       else log.info({ pod: name }, `guards ${name}, ${Math.round(clock.now() - startMs)} ms after it was found`);
     } catch (error) {
@@ -375,8 +376,7 @@ export class PodKeeper {
   #noteFailure(pod: Pod, error: unknown): void {
     const { clock, log } = this.#options;
     const name = `${pod.namespace}/${pod.name}`;
-    this.#failures++;
-    this.#notBeforeMs = clock.now() + Math.min(TRY_AGAIN_MAX_MS, TICK_MS * 2 ** this.#failures);
+    this.#notBeforeMs = clock.now() + this.#backoff.next();
     const why = oneLine(error instanceof Error ? error.message : String(error));
     if (why !== this.#problem) log.warn({ pod: name }, `cannot guard ${name}: ${why}`);
     this.#problem = why;
