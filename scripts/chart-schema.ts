@@ -17,6 +17,8 @@ const WEBHOOK = z.strictObject({
   failurePolicy: z.enum(['Fail', 'Ignore']),
   unfit: z.enum(['skip', 'deny']),
   plainContainer: z.boolean(),
+  // It has no default, for the same reason as the values in WITHOUT_DEFAULTS.
+  netAdmin: z.boolean().optional(),
   admitPods: z.boolean(),
   certManager: z.strictObject({
     enabled: z.boolean(),

@@ -20,6 +20,8 @@ webhook:
   unfit: skip
   # An ordinary container in place of a native sidecar, for nodes before Kubernetes 1.29.
   plainContainer: false
+  # Sidecars also get NET_ADMIN. Without it they do not start on nodes with Linux before 5.17.
+  # netAdmin: true
   # Pods without an admission rule admit the pods of their ring. Their accounts need a Role to list and watch pods.
   admitPods: false
   # Without cert-manager the chart makes a certificate, and keeps it across upgrades. Without an issuerRef, cert-manager makes a CA for the webhook.

@@ -81,8 +81,13 @@ function fenceContainer(target: Target, options: SidecarOptions): Fields {
     startupProbe: probe('/startupz', 1, STARTUP_MAX_SECONDS),
     readinessProbe: probe('/startupz', 5, 6),
     livenessProbe: probe('/healthz', 10, 6),
-    securityContext: securityContext(uidOf(target), isListenMode(target) ? [] : ['NET_RAW']),
+    securityContext: securityContext(uidOf(target), fenceCapabilities(target, options)),
   };
+}
+
+function fenceCapabilities(target: Target, { netAdmin }: SidecarOptions): readonly string[] {
+  if (isListenMode(target)) return [];
+  return netAdmin ? ['NET_ADMIN', 'NET_RAW'] : ['NET_RAW'];
 }
 
 /** The kubelet starts the next container when this hook has ended. An httpGet hook would try only once. */

@@ -47,14 +47,18 @@ export function isInjected(pod: unknown): boolean {
   return injectedWith(pod) !== undefined;
 }
 
-/** The image and the form of the pod's injected sidecar, if it has one. */
+/** The options that can be read from the pod's injected sidecar, if it has one. */
 export function injectedWith(pod: unknown): SidecarOptions | undefined {
   const [native, plain] = [FIELDS.initContainers, FIELDS.containers].map((path) =>
     listOf(valueAt(pod, path)).find((one) => nameOf(one) === FENCE_CONTAINER),
   );
   const fence = native ?? plain;
   if (fence === undefined || annotationOf(pod, RECORD_ANNOTATION) === undefined) return undefined;
-  return { image: textOf(valueAt(fence, ['image'])), plainContainer: native === undefined };
+  return {
+    image: textOf(valueAt(fence, ['image'])),
+    plainContainer: native === undefined,
+    netAdmin: listOf(valueAt(fence, ['securityContext', 'capabilities', 'add'])).includes('NET_ADMIN'),
+  };
 }
 
 export function withSidecar(

@@ -26,6 +26,8 @@ export interface SidecarOptions {
   readonly image: string;
   /** An ordinary container in place of a native sidecar. */
   readonly plainContainer?: boolean;
+  /** A transparent fence also gets NET_ADMIN, which it needs to mark its sockets before Linux 5.17. */
+  readonly netAdmin?: boolean;
   /** A pod without an admission rule admits the pods of its ring, which needs a Role. */
   readonly admitPods?: boolean;
 }

@@ -352,7 +352,10 @@ export function markSocket(calls: Syscalls, fd: number, mark: number): void {
 }
 
 const MARK_REFUSED =
-  'the kernel refuses SO_MARK, which needs CAP_NET_ADMIN before Linux 5.17: grant it to the container of the fence (capabilities.add: ["NET_RAW", "NET_ADMIN"]) or start with `setpriv --inh-caps +net_raw,+net_admin --ambient-caps +net_raw,+net_admin`';
+  'the kernel refuses SO_MARK, which needs CAP_NET_ADMIN before Linux 5.17. ' +
+  'For a sidecar, use `ringfence inject --net-admin`, or set the chart value webhook.netAdmin=true and recreate the pod. ' +
+  'For another container, add NET_ADMIN to its capabilities (cap_add in Compose). ' +
+  'On a host, start with `setpriv --inh-caps +net_raw,+net_admin --ambient-caps +net_raw,+net_admin`';
 
 /** This thread's own network namespace, once it has left it. */
 let home: number | undefined;

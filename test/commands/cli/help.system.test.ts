@@ -23,6 +23,7 @@ const TYPED = {
   'check-c': 'check-config',
   '--ver': '--version',
   'intercept --fa': '--fail-open',
+  'inject --net': '--net-admin',
   'stage --fence a en': 'enforce',
   'completion z': 'zsh',
   'run -c sam': 'sample.yaml',

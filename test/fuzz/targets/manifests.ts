@@ -80,12 +80,12 @@ function textSeeds(): string[] {
 }
 
 export const target = defineTarget({
-  choices: { all: NO_YES, plainContainer: NO_YES, admitPods: NO_YES, ...JSON_CHOICES },
+  choices: { all: NO_YES, plainContainer: NO_YES, netAdmin: NO_YES, admitPods: NO_YES, ...JSON_CHOICES },
   quickRuns: 60,
   seeds: () => [...objectSeeds().map((object) => JSON.stringify(object)), ...textSeeds()].map((text) => [text]),
-  run(body, { all, plainContainer, admitPods, ...odd }) {
+  run(body, { all, plainContainer, netAdmin, admitPods, ...odd }) {
     const text = withOddValues(body.toString(), odd);
-    const options = { ...OPTIONS, all, plainContainer, admitPods };
+    const options = { ...OPTIONS, all, plainContainer, netAdmin, admitPods };
     const first = rewritten(text, options);
     if (first === undefined) return;
     const actions = new Set(first.outcomes.map(({ action }) => action));

@@ -272,17 +272,18 @@ t.test('the webhook on an API server', { skip }, async (t) => {
     await replica.kill();
     matches(t, await tryPod('traces', member()), DOWN);
     await upgrade(
-      'webhook.failurePolicy=Ignore,webhook.unfit=skip,webhook.plainContainer=true,webhook.admitPods=true,gateway.enabled=true',
+      'webhook.failurePolicy=Ignore,webhook.unfit=skip,webhook.plainContainer=true,webhook.netAdmin=true,webhook.admitPods=true,gateway.enabled=true',
     );
     await apply('traces', workload('unfenced'));
     t.equal(containersOf(await podOf('traces', 'unfenced')), 'app');
   });
 
-  await t.test('beside a gateway, as a plain container that admits pods', async (t) => {
+  await t.test('beside a gateway, as a plain container that has NET_ADMIN and admits pods', async (t) => {
     await replicas.start();
     matches(t, (await create('traces', member())).metadata.annotations[SKIPPED], /guarded by the gateway/);
     const { spec, metadata } = await create('default', member(OPTED_IN));
     t.equal(spec.containers[0].name, 'ringfence');
+    t.strictSame(spec.containers[0].securityContext.capabilities.add, ['NET_ADMIN', 'NET_RAW']);
     matches(t, metadata.annotations['ringfence.dev/config'], /pods:\s+selector/);
     await t.rejects(upgrade('gateway.enabled=false'), /leave their kernel rules/);
   });

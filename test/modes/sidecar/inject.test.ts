@@ -65,6 +65,14 @@ t.test('a plain container comes first and holds the app back; kubectl still take
   matches(t, job, { kind: 'unfit', why: /would never end/ });
 });
 
+t.test('netAdmin adds NET_ADMIN to a transparent fence, and changes nothing else', async (t) => {
+  const expected = injected(member());
+  expected.spec.initContainers[1].securityContext.capabilities.add = ['NET_ADMIN', 'NET_RAW'];
+  t.strictSame(injected(member(), { netAdmin: true }), expected);
+  const listening = member({ port: '7946', 'app-port': '7947' });
+  t.strictSame(injected(listening, { netAdmin: true }), injected(listening), 'listen mode marks no sockets');
+});
+
 t.test('by default the fence has no stage, keeps the one it gets, and leaves whenDown out', async (t) => {
   const pod = injected(member(), {}, { namespace: 'elsewhere' });
   const { fences, stateFile, admin } = configOf(pod);

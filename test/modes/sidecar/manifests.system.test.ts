@@ -200,6 +200,19 @@ t.test('an update without flags keeps the image and a plain container', async (t
   t.equal(String(inject(text, '--image', 'new:2').stdout), text.replaceAll(OPTIONS.image, 'new:2'));
 });
 
+t.test('--net-admin lasts through later runs, until --uninject', async (t) => {
+  const run = (text: string, ...flags: string[]): string => String(inject(text, ...flags).stdout);
+  const capabilitiesOf = (text: string): string[] =>
+    podOf(objectsOf(text)[0]).spec.initContainers[1].securityContext.capabilities.add;
+  const original = stringify(workload());
+  const byDefault = run(original);
+  t.strictSame(capabilitiesOf(byDefault), ['NET_RAW']);
+  const withNetAdmin = run(byDefault, '--net-admin');
+  t.strictSame(capabilitiesOf(withNetAdmin), ['NET_ADMIN', 'NET_RAW']);
+  t.equal(run(withNetAdmin), withNetAdmin);
+  t.equal(run(withNetAdmin, '--uninject'), original);
+});
+
 t.test('the command joins files, and prints no manifest when it fails', async (t) => {
   const unfit = stringify(workload(member({}, { hostNetwork: true }), 'DaemonSet', { name: '\x1b[2J' }));
   const file = `${t.testdir({ 'a.json': JSON.stringify(workload()) + JSON.stringify(service()) })}/a.json`;

@@ -91,6 +91,9 @@ t.test('NET_ADMIN becomes effective only where the kernel refuses a mark without
   };
   t.strictSame(mark(undefined, true), { raised: [], marks: [4] }, 'Linux 5.17 and later');
   t.strictSame(mark('EPERM', true), { raised: [12], marks: [4] }, 'an earlier kernel');
-  throws(t, () => mark('EPERM', false), { code: 'mark_refused', message: /capabilities\.add: .*NET_ADMIN/ });
+  throws(t, () => mark('EPERM', false), {
+    code: 'mark_refused',
+    message: /inject --net-admin.*webhook\.netAdmin.*cap_add.*setpriv/,
+  });
   throws(t, () => mark('EBADF', true), { code: 'EBADF' });
 });

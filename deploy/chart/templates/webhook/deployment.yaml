@@ -46,6 +46,9 @@ spec:
             {{- if $webhook.plainContainer }}
             - --plain-container
             {{- end }}
+            {{- if $webhook.netAdmin }}
+            - --net-admin
+            {{- end }}
             {{- if $webhook.admitPods }}
             - --admit-pods
             {{- end }}

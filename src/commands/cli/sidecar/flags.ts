@@ -20,6 +20,7 @@ export function addSidecarFlags(command: Command, unfit: SidecarFlags['unfit']):
         .argParser(parseImage),
     )
     .option('--plain-container', 'an ordinary container in place of a native sidecar, for Kubernetes before 1.29')
+    .option('--net-admin', 'also give the sidecar NET_ADMIN, which it needs on nodes with Linux before 5.17')
     .option(
       '--admit-pods',
       "admit a ring's pods through the API server if no annotation gives an admission rule (needs a Role)",

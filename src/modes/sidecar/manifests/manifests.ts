@@ -119,13 +119,17 @@ function inject(
   return { workload, action: target.object === given ? 'injected' : 'updated', pod: sidecar.pod, sidecar, warnings };
 }
 
-/** A forgotten flag must not leave a pod with an image that it cannot pull, or with a native sidecar that its cluster cannot run. */
+/**
+ * A forgotten flag must not leave a pod with an image that it cannot pull, a native sidecar that its cluster cannot
+ * run, or a fence that cannot start on its kernel.
+ */
 function optionsFor({ given }: Workload, options: ManifestOptions): SidecarOptions {
   const earlier = injectedWith(given);
   return {
     ...options,
     image: (options.isDefaultImage && earlier?.image) || options.image,
     plainContainer: options.plainContainer ?? earlier?.plainContainer ?? false,
+    netAdmin: options.netAdmin ?? earlier?.netAdmin ?? false,
   };
 }
 
