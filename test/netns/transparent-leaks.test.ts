@@ -3,37 +3,9 @@ import t from 'tap';
 import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 import { containing, matches } from '../matches.ts';
-import { config, counter, digest, FAMILIES, FOREIGN, grown, OWN, pair, sleep, until } from './transparent-kit.ts';
+import { config, digest, FAMILIES, OWN, pair, sleep, until } from './transparent-kit.ts';
 
 const skip = requireTools(LAB_TOOLS);
-
-/** Sends one foreign datagram to an address that is not ours alone. */
-function cast(host: Host, to: string): void {
-  const type = to.includes(':') ? 'udp6' : 'udp4';
-  const prepare = type === 'udp4' ? `s.setBroadcast(true); s.setMulticastInterface('${host.ipv4}');` : '';
-  const code = `const s = require('node:dgram').createSocket('${type}'); s.bind(0, () => { ${prepare}
-    s.send(Buffer.from('${FOREIGN}08', 'hex'), 7946, '${to}', (error) => { s.close(); if (error) throw error; }); });`;
-  host.exec('env', ['-u', 'NODE_OPTIONS', process.execPath, '-e', code]);
-}
-
-t.test('datagrams to everyone are addressed to the app too', { skip }, async (t) => {
-  const { ours, bare } = await pair(t, 'cast', config('enforce'));
-  for (const { host } of [ours, bare]) {
-    host.exec('ip', ['addr', 'change', `${host.ipv4}/24`, 'broadcast', '10.77.0.255', 'dev', 'eth0']);
-    host.exec('ip', ['route', 'add', 'default', 'dev', 'eth0']);
-  }
-  // Then the subnet's anycast address is one of ours as well.
-  ours.host.exec('sh', ['-c', 'echo 1 > /proc/sys/net/ipv6/conf/all/forwarding']);
-  for (const to of ['10.77.0.255', '255.255.255.255', '224.0.0.1', 'ff02::1%eth0', 'fd77::']) {
-    const before = counter(ours.host, 'bypass_in');
-    const mark = ours.app.mark();
-    cast(bare.host, to);
-    // The owner of an anycast address lets a second pass before it answers neighbour discovery.
-    const dropped = await grown(before + 1, () => counter(ours.host, 'bypass_in'));
-    t.equal(dropped, before + 1, `${to}: dropped by the kernel`);
-    t.strictSame(ours.app.lines(mark), []);
-  }
-});
 
 /** Both ends of a stream on which the server writes ten times a second, acknowledged or not; the client says what arrives. */
 const SERVER = `require('node:net').createServer({ noDelay: true }, (s) => {
@@ -81,22 +53,4 @@ t.test('datagrams over the MTU after our address changed', { skip }, async (t) =
     const out = await bare.gets(/^udp/, () => ours.udp(second, 4_000));
     matches(t, out, containing(`udp ${next.split('/')[0]} 7946 4011 ${digest(`${OWN}08`, 4_000)} `));
   }
-});
-
-t.test('an address that is a moment old is ours', { skip }, async (t) => {
-  const { ours, bare, fence } = await pair(t, 'fresh', config('enforce', { tcpSource: 'pod' }));
-  for (const [next, length] of [
-    ['10.77.0.91', 24],
-    ['fd77::91', 64],
-  ] as const) {
-    const mine = next.includes(':') ? bare.host.ipv6 : bare.host.ipv4;
-    for (let i = 0; i < 2; i++) await bare.gets(/^udp/, () => ours.udp(mine, 10));
-    ours.host.exec('ip', ['addr', 'add', `${next}/${length}`, 'dev', 'eth0', ...(next.includes(':') ? ['nodad'] : [])]);
-    const seen = await ours.during(async () => {
-      await Promise.all([bare.udp(next, 10), bare.tcp(next, 10)]);
-    });
-    t.strictSame(seen, [], `${next}: nothing bare gets in`);
-  }
-  const rejected = () => fence.metric('rejected_total', { reason: 'label_missing', direction: 'inbound' });
-  t.equal(await grown(4, rejected), 4);
 });

@@ -177,8 +177,8 @@ t.test('a machine that lacks something', { skip: skip || requireTools(['busybox'
   // The kernel answers a rule with an unknown counter as it answers one with an unknown expression: ENOENT.
   const without = (words: string) =>
     withTool('nft', `sed -E '/^ *#/!s/^(.* )(${words}) /counter name absent &/' | /usr/sbin/nft "$@"`);
-  matches(t, without('fib'), /\(1\).*lacks the module nft_fib_inet: run .*CONFIG_NFT_FIB_INET.*a listen fence/s);
-  matches(t, without('tproxy|socket'), /`modprobe -a nft_tproxy nft_socket` on the host/);
+  matches(t, without('tproxy'), /\(1\).*lacks the module nft_tproxy: run .*CONFIG_NFT_TPROXY.*a listen fence/s);
+  matches(t, without('tproxy|numgen'), /`modprobe -a nft_tproxy nft_numgen` on the host/);
   matches(t, without('notrack|reject'), /modules nft_ct, nft_reject_inet: /);
   matches(t, without('oif'), /nft does not say which/);
   lacks(t, host.exec('ip', ['rule']), /fwmark/, 'no routing rule is left');

@@ -70,7 +70,6 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
   return [
     ...FAMILIES.flatMap(ofFamily),
     chain(`read_marks_${port}`, [
-      'tcp flags ! syn return',
       ...FAMILIES.map((family) => fromMembers(family, ANY_DSCP)),
       ...FAMILIES.map(({ ip, v }) => `${ip} saddr @members${v}_${port} goto unmarked${v}_${port}`),
     ]),
@@ -92,7 +91,7 @@ function tagRules(port: number, ringTag: number): readonly string[] {
 }
 
 /** Puts the DSCP marks and the tags on outbound packets. */
-export function markingChains({ fences, uid, sendsDscp, marks, isHost }: HoldOptions): readonly string[] {
+export function markingChains({ fences, uid, sendsDscp, marks }: HoldOptions): readonly string[] {
   if (!sendsDscp) return [];
   const ofFence = ({ port, ringTag }: HeldFence) =>
     FAMILIES.map(({ ip, v }) =>
@@ -129,12 +128,6 @@ export function markingChains({ fences, uid, sendsDscp, marks, isHost }: HoldOpt
   };
   return [
     ...fences.flatMap(ofFence),
-    chain('marks', [
-      ...(isHost ? [] : ['type filter hook postrouting priority mangle + 1; policy accept;']),
-      'oif "lo" return',
-      ...fences.flatMap(errorRules),
-      'tcp flags ! syn return',
-      ...fences.flatMap(markRules),
-    ]),
+    chain('marks', [...fences.flatMap(errorRules), 'tcp flags ! syn return', ...fences.flatMap(markRules)]),
   ];
 }

@@ -25,8 +25,6 @@ export interface HoldOptions {
   readonly marksSockets: boolean;
   readonly sendsDscp: boolean;
   readonly marks: Marks;
-  /** On a host no chain of the hold has a hook (kernel/host-gates.ts). */
-  readonly isHost: boolean;
 }
 
 /** The conntrack mark of a connection that bypassed the fence of `port` when it began, and keeps doing so for a while. No pod is likely to use such a value itself. */
@@ -62,11 +60,17 @@ export function set(name: string, type: string, options: string): string {
 }
 
 export function chain(name: string, rules: readonly string[]): string {
-  return `\n\n  chain ${name} {${lines(rules)}\n  }`;
+  return `\n\n  chain ${name} {${rules.map((rule) => `\n    ${rule}`).join('')}\n  }`;
 }
 
-export function lines(rules: readonly string[]): string {
-  return rules.map((rule) => `\n    ${rule}`).join('');
+/** A chain that the kernel calls. `hook` is its type, hook and priority. */
+export function hookChain(name: string, hook: string, rules: readonly string[]): string {
+  return chain(name, [`type ${hook}; policy accept;`, ...rules]);
+}
+
+/** Puts a heading above some chains, for those who read the printed rules. */
+export function section(title: string, chains: string): string {
+  return chains === '' ? '' : `\n\n  # ---- ${title} ----${chains}`;
 }
 
 export function portSet(ports: readonly number[]): string {

@@ -21,8 +21,8 @@ import {
   IS_SYN,
   kernelPathMark,
   LASTING,
-  lines,
   MEMBER_TIMEOUT,
+  section,
   set,
 } from './rule-parts.ts';
 
@@ -41,35 +41,42 @@ const OVERFLOW_UID = 65_534;
 
 /** The hold's own sets and chains, and the rules that jump to them. Each field goes to a different place in the main table. */
 export interface HoldRules {
-  readonly definitions: string;
+  readonly sets: string;
+  readonly chains: string;
   /** Comes before connections are tracked. */
   readonly untrackedOutput: readonly string[];
-  readonly firstOutput: string;
+  /** Comes before the fence's other datagrams are allowed out. */
+  readonly orders: readonly string[];
   /** These two come before the app's segments and datagrams are marked for the fence. */
-  readonly outputTcp: string;
-  readonly outputUdp: string;
-  /** Comes before packets from the network are handed to the fence. */
-  readonly input: string;
+  readonly outputTcp: readonly string[];
+  readonly outputUdp: readonly string[];
+  /** These two come before packets from the network are handed to the fence. */
+  readonly inputTcp: readonly string[];
+  readonly inputUdp: readonly string[];
+  readonly inputIcmp: readonly string[];
   /** The conntrack marks of connections that bypass the fence. */
   readonly connectionMarks: readonly string[];
-  /** On a host, the rules for gossip that is about to leave. */
+  /** The rules for gossip that is about to leave. */
   readonly leaving: readonly string[];
   /** Comes after tproxy has found no socket. */
-  noSocket(port: number): string;
+  noSocket(port: number): readonly string[];
   /** A condition that fails while the fence is at `observe`, where no rule may cut a connection or drop a packet. */
   unlessObserving(port: number): string;
 }
 
 export const NO_HOLD_RULES: HoldRules = {
-  definitions: '',
+  sets: '',
+  chains: '',
   untrackedOutput: [],
   connectionMarks: [],
   leaving: [],
-  firstOutput: '',
-  outputTcp: '',
-  outputUdp: '',
-  input: '',
-  noSocket: () => '',
+  orders: [],
+  outputTcp: [],
+  outputUdp: [],
+  inputTcp: [],
+  inputUdp: [],
+  inputIcmp: [],
+  noSocket: () => [],
   unlessObserving: () => '',
 };
 
@@ -83,50 +90,63 @@ export function holdRules(options: HoldOptions): HoldRules {
   const kernelPaths = fences.map((fence) => kernelPathRules(fence, options.sendsDscp));
   const drain = each(({ port }) => `ct mark ${heldMark(port)} jump drain_${port}`);
   const ofFence = `meta l4proto udp meta skuid ${uids}`;
-  const isOrder = `meta mark { ${toFence}, ${options.marks.toRules} } ${ofFence} ${field(0, 4)} ${MAGIC}`;
+  const isOrder = `meta mark { ${toFence}, ${markText(options.marks.toRules)} } ${ofFence} ${field(0, 4)} ${MAGIC}`;
   const isOlderTest = `${field(0, 8)} ${SELF_TEST_START} ${field(SELF_TEST_MAGIC_AT, 4)} != ${MAGIC}`;
   return {
-    definitions: [
-      ...fences.flatMap((fence) => fenceDefinitions(fence, options)),
-      ...kernelPaths.flatMap(({ chains }) => chains),
-      ...sharedOrderChains(options),
-      ...markingChains(options),
+    sets: fences.flatMap(({ port }) => setsOf(port)).join(''),
+    chains: [
+      section(
+        'Kernel fallback: forward gossip of members while the fence is down',
+        fences.flatMap((fence) => fallbackChains(fence, options.sendsDscp)).join(''),
+      ),
+      section('Read and write DSCP marks', [...fences.flatMap(markReadingChains), ...markingChains(options)].join('')),
+      section(
+        'Kernel path: forward connections between members beside a running fence',
+        kernelPaths.flatMap(({ chains }) => chains).join(''),
+      ),
+      section(
+        "The fence's commands to these rules. Gossip never gets here",
+        [...fences.flatMap(({ port }) => orderChains(port)), ...sharedOrderChains(options)].join(''),
+      ),
     ].join(''),
     untrackedOutput: [`${isOrder} notrack`],
     connectionMarks: bypassing,
     leaving: options.sendsDscp ? ['jump marks'] : [],
-    firstOutput: lines([
+    orders: [
       `${isOrder} goto orders`,
       ...each(
         ({ port }) => `meta mark ${toFence} ${ofFence} udp dport ${port} ${isOlderTest} jump older_fence_${port}`,
       ),
-    ]),
-    outputTcp: lines([
+    ],
+    outputTcp: [
       // A new connection may get the ports, and so the mark, of one that has ended.
       `${IS_SYN} ${connectionMarks} ct mark set 0x0`,
       ...drain,
       `${connectionMarks} return`,
       ...kernelPaths.flatMap(({ output }) => output),
       ...each(({ port, gossipPorts }) => `tcp dport ${gossipPorts} ${IS_SYN} jump hold_out_${port}`),
-    ]),
-    outputUdp: lines([
+    ],
+    outputUdp: [
       // A gateway's self-test, whose uid the rules cannot see in a user namespace.
       `meta mark ${toFence} return`,
       ...each(({ port }) => `udp sport ${port} jump hold_out_${port}`),
       ...each(({ port, gossipPorts }) => `udp sport != ${port} udp dport ${gossipPorts} jump hold_out_${port}`),
-    ]),
-    input: lines([
+    ],
+    inputTcp: [
       `${IS_SYN} ${connectionMarks} ct mark set 0x0`,
-      ...each(({ port }) => `meta l4proto { tcp, udp } th dport ${port} jump read_marks_${port}`),
-      ...each(({ port, gossipPorts }) => `tcp sport ${gossipPorts} jump read_marks_${port}`),
-      ...each(({ port }) => `meta l4proto { icmp, ipv6-icmp } jump read_icmp_${port}`),
+      ...each(({ port }) => `tcp dport ${port} tcp flags syn jump read_marks_${port}`),
+      ...each(({ port, gossipPorts }) => `tcp sport ${gossipPorts} tcp flags syn jump read_marks_${port}`),
       ...kernelPaths.flatMap(({ input }) => input),
       ...drain,
       ...each(({ port }) => `ct mark ${heldMark(port)} accept`),
       ...each(({ port }) => `tcp dport ${port} ${IS_SYN} jump hold_in_${port}`),
+    ],
+    inputUdp: [
+      ...each(({ port }) => `udp dport ${port} jump read_marks_${port}`),
       ...each(({ port }) => `udp dport ${port} jump hold_in_${port}`),
-    ]),
-    noSocket: (port) => lines([`jump no_socket_${port}`]),
+    ],
+    inputIcmp: each(({ port }) => `jump read_icmp_${port}`),
+    noSocket: (port) => [`jump no_socket_${port}`],
     unlessObserving: (port) => `${FACT} != @observing_${port} `,
   };
 }
@@ -143,8 +163,7 @@ export function endObserving(table: string, port: number): string {
   return `flush set ${table} observing_${port}`;
 }
 
-function fenceDefinitions(fence: HeldFence, { sendsDscp }: HoldOptions): readonly string[] {
-  const { port } = fence;
+function setsOf(port: number): readonly string[] {
   const addresses = (name: string, timeout: string) =>
     FAMILIES.map(({ v }) => set(`${name}${v}_${port}`, `ipv${v}_addr`, expiring(timeout)));
   return [
@@ -158,14 +177,14 @@ function fenceDefinitions(fence: HeldFence, { sendsDscp }: HoldOptions): readonl
     ...addresses('away_peers', AWAY_TIMEOUT),
     // These entries expire soon, so that a step down to `observe` also helps where the network has begun to drop marked packets.
     ...addresses('needing_marks', AWAY_TIMEOUT),
+    set(`draining_${port}`, 'mark', expiring(DRAIN_TIMEOUT)),
     ...kernelPathSets(port),
-    ...counterChains(port),
-    ...orderChains(port),
-    ...passingChains(fence, sendsDscp),
-    ...directChains(port),
-    ...noSocketChains(port),
-    ...markReadingChains(fence),
   ];
+}
+
+function fallbackChains(fence: HeldFence, sendsDscp: boolean): readonly string[] {
+  const { port } = fence;
+  return [...passingChains(fence, sendsDscp), ...directChains(port), ...noSocketChains(port), ...counterChains(port)];
 }
 
 /** Each of these chains accepts the packets that are to bypass the fence, and returns for the others. */
@@ -225,7 +244,6 @@ function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): reado
 function directChains(port: number): readonly string[] {
   const goOn = `update @draining_${port} { ${FACT} }`;
   return [
-    set(`draining_${port}`, 'mark', expiring(DRAIN_TIMEOUT)),
     chain(`direct_${port}`, [`meta l4proto tcp ct mark set ${heldMark(port)} ${goOn}`, 'accept']),
     chain(`drain_${port}`, [
       `${FACT} != @lease_${port} ${goOn}`,

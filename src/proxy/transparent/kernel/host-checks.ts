@@ -1,14 +1,8 @@
 /** Checks whether rules may be installed here. Each check returns one sentence that says why not, or undefined. intercept.ts reads the facts. */
+import { isIP } from 'node:net';
+import { COMMENT_PREFIX } from './interception-rules.ts';
 import { POD_LAYOUT } from './layout.ts';
-import {
-  COMMENT_PREFIX,
-  type FamilyFlag,
-  type FencePorts,
-  findClash,
-  type InterceptOptions,
-  RULE_PREFERENCE,
-  TABLE,
-} from './rules.ts';
+import { type FamilyFlag, type FencePorts, findClash, type InterceptOptions, RULE_PREFERENCE, TABLE } from './rules.ts';
 
 const { marks, table: ROUTE_TABLE, protocol: ROUTE_PROTOCOL } = POD_LAYOUT;
 
@@ -44,6 +38,16 @@ export interface IpRoute {
   readonly metric?: number;
   readonly protocol?: string;
   readonly table?: string;
+}
+
+/** The kernel's table `local` and the route type `local`, as `ip -N` writes them. */
+const LOCAL_TABLE = '255';
+const LOCAL_TYPES = ['2', 'local'];
+
+/** The unicast addresses of the namespace. Local routes for a whole prefix are left out. */
+export function localAddressesIn(routes: readonly IpRoute[]): readonly string[] {
+  const local = routes.filter(({ table, type = '' }) => table === LOCAL_TABLE && LOCAL_TYPES.includes(type));
+  return local.map(({ dst = '' }) => dst).filter((dst) => isIP(dst) !== 0);
 }
 
 /** Refuses options that no rules can be made from. */
@@ -134,7 +138,7 @@ export function isOwnRule({ priority, fwmark, fwmask, table, protocol }: IpRule)
 
 export function isRouteToLoopback({ type, dst, dev }: IpRoute): boolean {
   // `ip -N` writes RTN_LOCAL as a number.
-  return (type === 'local' || type === '2') && dst === 'default' && dev === 'lo';
+  return LOCAL_TYPES.includes(type ?? '') && dst === 'default' && dev === 'lo';
 }
 
 export function isOwnRoute(route: IpRoute): boolean {

@@ -1,39 +1,34 @@
 /**
- * The chains through which packets reach the rules (rules.ts) on a host. In a pod the rules see every packet. On a host they get only what goes to or
- * comes from a gossip port of the host's own addresses, and what the app or the fence sends to a gossip port elsewhere.
+ * The chains that the kernel calls on a host. They pass to the chains of interception-rules.ts what goes to or comes from a gossip port of the
+ * host's own addresses, and what the app or the fence sends to a gossip port elsewhere. Unlike those of a pod, they need nft_fib_inet and nft_socket.
  *
  * Gossip stays tracked here, unlike in a pod: NAT must tell a container's datagrams from the host's, and a stateful firewall must recognise answers.
  */
-import { chain, IS_SYN, portSet } from '../hold/rule-parts.ts';
+import { chain, hookChain, IS_SYN, portSet } from '../hold/rule-parts.ts';
 import type { HoldRules } from '../hold/rules.ts';
 import { HOST_LAYOUT, markTexts } from './layout.ts';
+import { gossipPorts, listeningPorts, ownPorts, type Ports, TCP_OR_UDP } from './ports.ts';
 
-export interface GatedFence {
-  readonly port: number;
-  readonly peerPorts: readonly number[];
-  readonly proxyPort: number;
+export interface GatedFence extends Ports {
   readonly appUid?: number | undefined;
 }
 
 /** Where an ICMP error has the destination port of the packet that caused it, in bits: after its own header, an IP header and the source port. */
 const QUOTED_PORT_AT = { icmp: 8 * (8 + 20 + 2), icmpv6: 8 * (8 + 40 + 2) } as const;
 
-const ANY_PROTOCOL = 'meta l4proto { tcp, udp }';
-
 /** `uid` is the fence's. */
 export function hostGates(fences: readonly GatedFence[], uid: number, hold: HoldRules): string {
   const { toFence, asPeer, fence } = markTexts(HOST_LAYOUT.marks);
-  const own = portSet(fences.map(({ port }) => port));
-  const all = portSet(fences.flatMap(({ port, peerPorts }) => [port, ...peerPorts]));
-  const ownAndProxy = portSet(fences.flatMap(({ port, proxyPort }) => [port, proxyPort]));
+  const own = ownPorts(fences);
+  const all = gossipPorts(fences);
   const hasOurMark = `ct mark { ${[toFence, asPeer, fence, ...hold.connectionMarks].join(', ')} }`;
   const fromApps = fences.map(
     ({ port, peerPorts, appUid }) => `th dport ${portSet([port, ...peerPorts])} meta skuid ${appUid}`,
   );
   const outbound = [
-    `${ANY_PROTOCOL} th sport ${own}`,
+    `${TCP_OR_UDP} th sport ${own}`,
     `meta skuid ${uid}`,
-    ...fromApps.map((fromApp) => `${ANY_PROTOCOL} ${fromApp}`),
+    ...fromApps.map((fromApp) => `${TCP_OR_UDP} ${fromApp}`),
     `tcp dport ${all} ${hasOurMark}`,
   ];
   // wg-quick and others replace the mark of an arriving packet by that of its connection. But only a marked packet gets to lo with a remote destination.
@@ -41,38 +36,41 @@ export function hostGates(fences: readonly GatedFence[], uid: number, hold: Hold
   const errors = fences.flatMap(({ port }) =>
     Object.entries(QUOTED_PORT_AT).map(([icmp, at]) => `${icmp} type destination-unreachable @th,${at},16 ${port}`),
   );
-  const hooked = (name: string, hook: string, rules: readonly string[]) =>
-    chain(name, [`type ${hook}; policy accept;`, ...rules]);
   return [
-    hooked('host_untracked', 'filter hook output priority raw', hold.untrackedOutput),
+    hookChain('host_untracked', 'filter hook output priority raw', hold.untrackedOutput),
     // This runs after NAT and the firewall. So they see the app's packets as they would without a fence, and cannot overwrite the mark.
-    hooked('host_out', 'route hook output priority filter + 20', [
+    hookChain('host_out', 'route hook output priority filter + 20', [
       // A new connection may get the ports, and so the mark, of one that has ended.
       `tcp dport ${all} ${IS_SYN} ${hasOurMark} ct mark set 0x0`,
       // The last segments of the app's connection have no uid.
       ...fromApps.map((fromApp) => `${IS_SYN} ${fromApp} ct mark set ${toFence}`),
       // A rule that restores packet marks from connection marks may have cleared the socket's mark.
       `tcp dport ${own} meta skuid ${uid} fib saddr type != local meta mark set ${asPeer}`,
-      ...outbound.map((match) => `${match} goto out`),
+      ...outbound.map((match) => `${match} goto host_outbound`),
     ]),
+    chain('host_outbound', ['meta l4proto udp goto out_udp', 'meta l4proto tcp goto out_tcp']),
     // This runs after DNAT, so packets for a container's published port, and answers to a masqueraded container, have its address by then. It also runs
     // after firewalld's reverse-path filter, which on newer kernels drops a packet on lo once tproxy has given it a socket.
-    hooked('host_in', 'filter hook prerouting priority filter + 20', [
+    hookChain('host_in', 'filter hook prerouting priority filter + 20', [
       ...[`sport ${own}`, `dport ${all}`].map(
-        (port) => `${ANY_PROTOCOL} th ${port} ${isFromApp} meta mark set ${toFence} goto pre`,
+        (port) => `${TCP_OR_UDP} th ${port} ${isFromApp} meta mark set ${toFence} goto from_app`,
       ),
       'iif "lo" return',
-      `${ANY_PROTOCOL} th dport ${ownAndProxy} goto pre`,
-      `tcp sport ${all} ${hasOurMark} goto pre`,
-      'icmp type destination-unreachable goto pre',
-      'icmpv6 type destination-unreachable goto pre',
+      `${TCP_OR_UDP} th dport ${listeningPorts(fences)} goto host_inbound`,
+      `tcp sport ${all} ${hasOurMark} goto host_inbound`,
+      'icmp type destination-unreachable goto host_inbound',
+      'icmpv6 type destination-unreachable goto host_inbound',
+    ]),
+    chain('host_inbound', [
+      'fib daddr type local goto from_peer',
+      'fib daddr type { broadcast, anycast, multicast } goto to_many',
     ]),
     // With br_netfilter, a packet from a bridge loses the socket that tproxy gave it, and would reach the app unfenced. These two drop such a datagram.
     // Such a connection is never completed, because the app's answer goes to the fence.
-    hooked('host_bridged', 'filter hook prerouting priority filter + 21', [
+    hookChain('host_bridged', 'filter hook prerouting priority filter + 21', [
       `udp dport ${own} meta iifkind "bridge" socket transparent 1 meta mark set ${fence}`,
     ]),
-    hooked(
+    hookChain(
       'host_delivered',
       'filter hook input priority filter + 20',
       fences.map(
@@ -80,10 +78,10 @@ export function hostGates(fences: readonly GatedFence[], uid: number, hold: Hold
           `udp dport ${port} iif != "lo" meta mark ${fence} ${hold.unlessObserving(port)}socket transparent 0 drop`,
       ),
     ),
-    hooked('host_post', 'filter hook postrouting priority mangle', [
+    hookChain('host_post', 'filter hook postrouting priority mangle', [
       'oif "lo" return',
       ...[...outbound, ...errors].map((match) => `${match} fib saddr type local goto host_leaving`),
     ]),
-    chain('host_leaving', ['jump post', ...hold.leaving]),
+    chain('host_leaving', [`meta mark ${toFence} jump leaked`, ...hold.leaving]),
   ].join('');
 }

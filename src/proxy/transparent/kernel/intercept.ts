@@ -9,6 +9,7 @@ import {
   isOwnRule,
   isRefused,
   isRouteToLoopback,
+  localAddressesIn,
   type NamespaceFacts,
   NET_ADMIN_MISSING,
   refuseHostNetwork,
@@ -86,7 +87,7 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
   let limit: string | undefined;
   try {
     const stages = renderStages(options);
-    if (!wasInstalled) limit = await installTables(options, place);
+    if (!wasInstalled) limit = await installTables(options, podAddresses(state, layout), place);
     else if (stages !== '') await run(place, 'nft', ['-f', '-'], stages);
   } catch (error) {
     // The routes stay where a table may need them: an earlier one, or one that a slow nft did install.
@@ -113,8 +114,14 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
 
 /** Takes a pod's installed rules out of the way of its gossip. They go on watching who takes the gossip ports. Rejects with a StartError. */
 export async function leaveOnlyWatch(fences: readonly FencePorts[], place: RulesPlace): Promise<void> {
-  refuse('other_fence', refuseOtherTable(await run(place, 'nft', ['list', 'ruleset']), fences));
-  await run(place, 'nft', ['-f', '-'], renderWatchOnly(fences));
+  const state = await readHost(place, POD_LAYOUT);
+  refuse('other_fence', refuseOtherTable(state.ruleset, fences));
+  await run(place, 'nft', ['-f', '-'], renderWatchOnly(fences, podAddresses(state, POD_LAYOUT)));
+}
+
+/** The rules of a host need no list of its addresses. */
+function podAddresses({ routing }: HostState, layout: Layout): readonly string[] {
+  return layout === HOST_LAYOUT ? [] : routing.flatMap(({ localAddresses }) => localAddresses);
 }
 
 /** Throws a StartError where the rules would clash with others in a pod. */
@@ -185,22 +192,26 @@ function isInstalled(options: InterceptOptions, { ruleset }: HostState): boolean
 }
 
 /** Installs the table, with as much of the hold as the kernel supports. Resolves to InterceptResult.limit. */
-async function installTables(options: InterceptOptions, place: RulesPlace): Promise<string | undefined> {
+async function installTables(
+  options: InterceptOptions,
+  ownAddresses: readonly string[],
+  place: RulesPlace,
+): Promise<string | undefined> {
   try {
-    await run(place, 'nft', ['-f', '-'], renderTables(options));
+    await run(place, 'nft', ['-f', '-'], renderTables(options, ownAddresses));
     return undefined;
   } catch (error) {
     const { code, message } = error as StartError;
     if (code === 'no_net_admin' && options.without === undefined) {
       // Newer kernels let no rule change a packet in a pod with a user namespace of its own.
-      const limit = await installTables({ ...options, without: 'marks' }, place);
+      const limit = await installTables({ ...options, without: 'marks' }, ownAddresses, place);
       return (
         limit ?? 'the hold sends no DSCP marks, because the kernel lets no rule change packets in a user namespace'
       );
     }
     const needsHold = options.fences.some(({ whenDown, isObserving }) => whenDown === 'open' || isObserving);
     if (code !== 'kernel_lacks' || options.without === 'hold' || needsHold) throw error;
-    await installTables({ ...options, without: 'hold' }, place);
+    await installTables({ ...options, without: 'hold' }, ownAddresses, place);
     return `gossip is dropped while the fence is away, because ${message}`;
   }
 }
@@ -231,6 +242,7 @@ interface Routing {
   readonly ownRoutes: readonly IpRoute[];
   /** The interfaces of the default routes. */
   readonly uplinks: readonly string[];
+  readonly localAddresses: readonly string[];
 }
 
 async function readHost(place: RulesPlace, layout: Layout): Promise<HostState> {
@@ -269,6 +281,7 @@ async function readRouting(place: RulesPlace, layout: Layout, family: FamilyFlag
     uplinks: (routes as IpRoute[]).flatMap(({ dst, gateway, dev }) =>
       dst === 'default' && gateway && dev ? [dev] : [],
     ),
+    localAddresses: localAddressesIn(routes as IpRoute[]),
   };
 }
 

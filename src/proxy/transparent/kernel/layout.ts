@@ -30,6 +30,9 @@ export const POD_LAYOUT: Layout = {
   protocol: 146,
 };
 
+/** In a pod, the mark of gossip from the network whose destination is not a known address of the pod (pod-gates.ts). */
+export const UNKNOWN_ADDRESS_MARK = 0x5;
+
 /**
  * Hand-written rules often have mark 0x1 and table 100, and the bits from 0x80 upwards belong to Cilium, kube-proxy, Calico and Tailscale.
  * Protocol 2 is the kernel's, because systemd-networkd deletes the routing rules and routes of any other when it restarts.

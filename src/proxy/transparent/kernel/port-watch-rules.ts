@@ -3,7 +3,9 @@
  * matter which tool wrote the other rules, or when. A connection cannot pass both that program and the fence, so in a pod the fence's rules then leave TCP
  * alone, also while no fence runs. port-watch.ts sends the probes and asks the questions.
  */
-import { chain, expiring, FACT, field, IS_SYN, set } from '../hold/rule-parts.ts';
+import { chain, expiring, FACT, field, hookChain, IS_SYN, set } from '../hold/rule-parts.ts';
+import { IS_FOR_POD } from './pod-gates.ts';
+import { gossipPorts, ownPorts, type Ports } from './ports.ts';
 
 /** The sequence numbers of the SYNs that are probes. The rules drop `nat` right after NAT, and `exit` when it is about to leave. */
 export const PROBE = { nat: 0x7266_6e61, exit: 0x7266_6578 } as const;
@@ -24,36 +26,44 @@ export const IS_TAKEN = [`${FACT} @probe_taken`, `${FACT} @gossip_taken`] as con
 
 const AFTER_NAT = 'ct status dnat jump after_nat';
 
-/** The ports are in nft syntax. On a host only probes count, because other programs there may use the same port numbers. */
-export function portWatchRules(ownPorts: string, gossipPorts: string, isHost: boolean): string {
+/** Only tproxy gives a probe a socket before it is routed, and only a packet with a socket has a uid. This test needs no module, unlike `socket`. */
+const HAS_SOCKET = 'meta skuid >= 0';
+
+export const PORT_WATCH_SETS = [
+  set('probe_taken', 'mark', expiring(`${3 * PROBE_EVERY_MS}ms`)),
+  set('gossip_taken', 'mark', expiring(GOSSIP_TIMEOUT)),
+  set('probe_exited', 'mark', expiring('1m')),
+].join('');
+
+/** On a host only probes count, because other programs there may use the same port numbers. */
+export function portWatchChains(fences: readonly Ports[], isHost: boolean): string {
   const asks = (question: string) => `${field(0, 8)} 0x${Buffer.from(question).toString('hex')}`;
   const isFree = `${FACT} != @probe_taken ${FACT} != @gossip_taken`;
-  const ofGossip = (ports: string) => (isHost ? [] : [`${IS_SYN} ct original proto-dst ${ports} ${AFTER_NAT}`]);
+  const ofGossip = (ports: string) => (isHost ? [] : [`meta l4proto tcp ct original proto-dst ${ports} ${AFTER_NAT}`]);
+  const isLocal = isHost ? ['fib daddr type local'] : IS_FOR_POD;
+  const exitWatch = hookChain('watch_exit', 'filter hook postrouting priority 1000', [
+    `${isProbe(PROBE.exit)} update @probe_exited { ${FACT} } drop`,
+  ]);
   return [
-    set('probe_taken', 'mark', expiring(`${3 * PROBE_EVERY_MS}ms`)),
-    set('gossip_taken', 'mark', expiring(GOSSIP_TIMEOUT)),
-    set('probe_exited', 'mark', expiring('1m')),
-    chain('watch_out', [
-      'type filter hook output priority -99; policy accept;',
-      'oif "lo" ip daddr 127.0.0.1 meta l4proto udp goto questions',
+    hookChain('watch_out', 'filter hook output priority -99', [
+      `${IS_SYN} goto watch_syn_out`,
+      'ip daddr 127.0.0.1 meta l4proto udp goto questions',
+    ]),
+    hookChain('watch_in', 'filter hook prerouting priority -99', [`${IS_SYN} goto watch_syn_in`]),
+    isHost ? '' : exitWatch,
+    chain('watch_syn_out', [
       `${IS_PROBE} ${AFTER_NAT}`,
       `${isProbe(PROBE.nat)} drop`,
-      ...ofGossip(gossipPorts),
+      ...ofGossip(gossipPorts(fences)),
     ]),
-    chain('watch_in', [
-      'type filter hook prerouting priority -99; policy accept;',
-      `iif "lo" ${IS_PROBE} goto probe_in`,
-      ...ofGossip(ownPorts),
-    ]),
-    isHost
-      ? ''
-      : chain('watch_exit', [
-          'type filter hook postrouting priority 1000; policy accept;',
-          `${isProbe(PROBE.exit)} update @probe_exited { ${FACT} } drop`,
-        ]),
-    // The fence's own rules give a probe no socket, so a transparent one comes from the tproxy rule of another program.
-    chain('probe_in', [AFTER_NAT, 'socket transparent 1 goto probe_was_taken', 'drop']),
-    chain('after_nat', ['fib daddr type != local return', `${IS_PROBE} goto probe_was_taken`, 'goto gossip_was_taken']),
+    chain('watch_syn_in', [`iif "lo" ${IS_PROBE} goto probe_in`, ...ofGossip(ownPorts(fences))]),
+    // The fence's own rules give a probe no socket, so one that it has comes from the tproxy rule of another program.
+    chain('probe_in', [AFTER_NAT, `${HAS_SOCKET} goto probe_was_taken`, 'drop']),
+    chain(
+      'after_nat',
+      isLocal.map((condition) => `${condition} goto redirected`),
+    ),
+    chain('redirected', [`${IS_PROBE} goto probe_was_taken`, 'goto gossip_was_taken']),
     // Probes will also show when the port is free again, which is sooner than the timeout of gossip.
     chain('probe_was_taken', [`update @probe_taken { ${FACT} }`, `delete @gossip_taken { ${FACT} }`, 'drop']),
     chain('gossip_was_taken', [

@@ -5,6 +5,7 @@ import {
   isOwnRoute,
   isOwnRule,
   isRefused,
+  localAddressesIn,
   refuseHostNetwork,
   refuseOptions,
   refuseOtherTable,
@@ -16,6 +17,8 @@ import {
   renderRemoval,
   renderRules,
   renderTables,
+  renderWatchOnly,
+  signatureOf,
 } from '../../../../src/proxy/transparent/kernel/rules.ts';
 import { containing, lacks, matches } from '../../../matches.ts';
 
@@ -62,12 +65,34 @@ t.test('what the rules must never lose', async (t) => {
     /tcp sport 7946 meta skuid != 7946 .*@observing_7946 meta mark set 0x1/,
     'nor leaves a segment of the app itself',
   );
-  const [cast = -1, others = -1] = ['multicast } goto to_many', 'type != local return'].map((rule) =>
-    chain('pre').indexOf(rule),
-  );
-  t.ok(cast > 0 && cast < others, 'what is for everyone is not let through as what is for others');
-  matches(t, chain('post'), /oif != "lo" meta mark 0x1 goto leaked/);
+  matches(t, chain('pod_post'), /oif "lo" return\s+meta mark 0x1 jump leaked/);
   matches(t, chain('leaked'), /counter name bypass_out drop/);
+});
+
+t.test("a pod's rules need neither nft_socket nor a FIB module", async (t) => {
+  const variants = [{}, { marksSockets: true }, { isTrial: true }, { without: 'marks' }, { without: 'hold' }] as const;
+  const texts = [OPTIONS, TWO].flatMap((options) => [
+    ...variants.map((variant) => renderTables({ ...options, ...variant })),
+    renderWatchOnly(options.fences, []),
+  ]);
+  for (const text of texts) lacks(t, text, /\s(fib|socket) /);
+});
+
+t.test("a pod's addresses", async (t) => {
+  const routes = [
+    { type: '2', dst: '10.0.0.7', table: '255' },
+    { type: '2', dst: 'fd00::7', table: '255' },
+    { type: '2', dst: '127.0.0.0/8', table: '255' },
+    { type: '3', dst: '10.0.0.255', table: '255' },
+    { type: '4', dst: 'fd00::', table: '255' },
+    { type: '2', dst: '10.0.0.8', table: '100' },
+    { dst: '10.0.0.1' },
+  ];
+  const addresses = localAddressesIn(routes);
+  t.strictSame(addresses, ['10.0.0.7', 'fd00::7'], 'only unicast addresses of the table `local`');
+  const text = renderTables(OPTIONS, addresses);
+  matches(t, text, /own4 \{ 10.0.0.7 \}\n.* own6 \{ fd00::7 \}/);
+  matches(t, text, containing(signatureOf(OPTIONS)), 'a new address is no reason to reinstall the rules');
 });
 
 t.test('numbers stand where they belong', async (t) => {

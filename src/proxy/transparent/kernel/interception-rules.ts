@@ -1,0 +1,162 @@
+/**
+ * The chains that redirect gossip to the fence, in a pod and on a host. They have no hooks: pod-gates.ts and host-gates.ts select the packets for them.
+ * docs/design/kernel.md has a diagram.
+ */
+import { chain } from '../hold/rule-parts.ts';
+import type { HoldRules } from '../hold/rules.ts';
+import { HOST_LAYOUT, markTexts, POD_LAYOUT } from './layout.ts';
+import { IS_PROBE, IS_TAKEN } from './port-watch-rules.ts';
+import { countAndDrop, gossipPorts, type Ports, TCP_OR_UDP } from './ports.ts';
+
+/** Begins the comment of a fence's rules; its name follows. */
+export const COMMENT_PREFIX = 'ringfence fence=';
+
+export interface InterceptedFence extends Ports {
+  readonly fence: string;
+  readonly failOpen: boolean;
+}
+
+export interface Interception {
+  readonly fences: readonly InterceptedFence[];
+  /** The user id of the fences' process. */
+  readonly uid: number;
+  /** Whether that process is also recognised by the marks of its sockets. */
+  readonly marksSockets: boolean;
+  readonly isHost: boolean;
+  readonly hold: HoldRules;
+}
+
+export function interceptionChains(options: Interception): string {
+  return [
+    ...fromPeerChains(options),
+    outboundUdpChain(options),
+    outboundTcpChain(options),
+    chain(
+      'from_app',
+      byFence(options.fences, ({ port }) => `goto fence_${port}`, ['drop']),
+    ),
+    ...options.fences.map((fence) => fenceChain(options, fence)),
+    leakedChain(options),
+  ].join('');
+}
+
+/** Packets from the network to a local address. */
+function fromPeerChains(options: Interception): readonly string[] {
+  const { fences, hold } = options;
+  const each = (rule: (fence: Ports, drop: string) => string) =>
+    fences.map((fence) => rule(fence, countAndDrop(fences, fence, 'in')));
+  return [
+    chain('from_peer', ['meta l4proto udp goto in_udp', 'meta l4proto tcp goto in_tcp', ...hold.inputIcmp]),
+    chain('in_udp', [
+      ...each(({ proxyPort }, drop) => `udp dport ${proxyPort} ${drop}`),
+      ...hold.inputUdp,
+      ...each(({ port }) => `udp dport ${port} goto fence_${port}`),
+      ...each(({ port }) => `udp sport ${port} goto fence_${port}`),
+    ]),
+    chain('in_tcp', [
+      ...each(({ proxyPort }, drop) => `tcp dport ${proxyPort} ${drop}`),
+      ...returnIfPortTaken(options),
+      ...hold.inputTcp,
+      ...each(({ port }) => `tcp dport ${port} goto fence_${port}`),
+    ]),
+    // The app's sockets also receive broadcast and multicast. No member gossips that way, so such packets are dropped even with --fail-open.
+    chain('to_many', [
+      ...each(({ port }, drop) => `${TCP_OR_UDP} th dport ${port} ${drop}`),
+      ...each(({ port }, drop) => `udp sport ${port} ${drop}`),
+    ]),
+  ];
+}
+
+function marksOf({ isHost }: Interception): ReturnType<typeof markTexts> {
+  return markTexts((isHost ? HOST_LAYOUT : POD_LAYOUT).marks);
+}
+
+/** A host's chains run after NAT, where `oif` is still the interface for the original destination. */
+function returnIfLocal({ isHost }: Interception): string {
+  return isHost ? 'fib daddr type local return' : 'oif "lo" return';
+}
+
+/** In a pod, TCP is not redirected while another program takes the gossip port. */
+function returnIfPortTaken({ isHost }: Interception): readonly string[] {
+  return isHost ? [] : IS_TAKEN.map((isTaken) => `${isTaken} return`);
+}
+
+function outboundUdpChain(options: Interception): string {
+  const { fences, uid, hold } = options;
+  const marks = marksOf(options);
+  return chain('out_udp', [
+    // On kernels before 6.9, a reassembled datagram of the fence's raw socket has no owner. So it is recognised by its mark.
+    `meta mark ${marks.fence} return`,
+    ...hold.orders,
+    `meta skuid ${uid} return`,
+    returnIfLocal(options),
+    ...hold.outputUdp,
+    ...fences.map(({ port }) => `udp sport ${port} meta mark set ${marks.toFence} return`),
+    `udp dport ${gossipPorts(fences)} meta mark set ${marks.toFence}`,
+  ]);
+}
+
+/** Segments in TIME_WAIT and LAST-ACK have no owner, so the fence's connections are also recognised by their conntrack marks. */
+function outboundTcpChain(options: Interception): string {
+  const { fences, uid, marksSockets, hold } = options;
+  const { toFence, asPeer, fence } = marksOf(options);
+  const ports = gossipPorts(fences);
+  const ofFence = (isFence: string) => [
+    `${isFence} meta mark ${asPeer} ct mark set ${asPeer} return`,
+    // Only connections that the fence dials get this mark. The app's connections, which the fence answers, must not.
+    `${isFence} ct direction original tcp dport ${ports} ct mark set ${fence} return`,
+    `${isFence} return`,
+  ];
+  return chain('out_tcp', [
+    ...ofFence(`meta skuid ${uid}`),
+    ...(marksSockets ? ofFence(`meta mark ${asPeer}-${fence}`) : []),
+    // The app's answers to a connection that carries the peer's address go back to the fence.
+    `ct mark ${asPeer} ct direction reply meta mark set ${toFence} return`,
+    `tcp flags & (syn | ack) == syn ct mark { ${asPeer}, ${fence} } ct mark set 0x0`,
+    `ct mark ${fence} ct direction original return`,
+    returnIfLocal(options),
+    `${IS_PROBE} return`,
+    ...returnIfPortTaken(options),
+    ...hold.outputTcp,
+    `tcp dport ${ports} meta mark set ${toFence}`,
+    // Anything else from the gossip port belongs to a connection that is older than the rules, or has lost its mark.
+    ...fences.map(
+      ({ port }) => `tcp sport ${port} meta skuid != ${uid} ${hold.unlessObserving(port)}meta mark set ${toFence}`,
+    ),
+  ]);
+}
+
+/** tproxy finds the fence's socket: that of an established connection, or else its listener. The rules after tproxy apply if there is none. */
+function fenceChain({ fences, hold }: Interception, fence: InterceptedFence): string {
+  const { port, proxyPort } = fence;
+  return chain(`fence_${port}`, [
+    `meta nfproto ipv4 ${TCP_OR_UDP} tproxy ip to 127.0.0.1:${proxyPort} accept comment "${COMMENT_PREFIX}${fence.fence}"`,
+    `meta nfproto ipv6 ${TCP_OR_UDP} tproxy ip6 to [::1]:${proxyPort} accept`,
+    ...hold.noSocket(port),
+    `iif "lo" ${countAndDrop(fences, fence, 'out')}`,
+    countAndDrop(fences, fence, 'in'),
+  ]);
+}
+
+/** Packets that were marked for the fence and are about to leave, because the routing rule that should send them to lo is gone. */
+function leakedChain({ fences, hold }: Interception): string {
+  const drop = (fence: Ports) => `${hold.unlessObserving(fence.port)}${countAndDrop(fences, fence, 'out')}`;
+  return chain(
+    'leaked',
+    byFence(fences, (fence) => (fence.failOpen ? 'return' : drop(fence))),
+  );
+}
+
+/** Rules that apply the action of the right fence to a packet of the app. They find the fence by the source port, or else by the destination port. */
+function byFence(
+  fences: readonly InterceptedFence[],
+  actionOf: (fence: InterceptedFence) => string,
+  otherwise: readonly string[] = [],
+): readonly string[] {
+  if (fences.length === 1) return fences.map(actionOf);
+  return [
+    ...fences.map((fence) => `${TCP_OR_UDP} th sport ${fence.port} ${actionOf(fence)}`),
+    ...fences.map((fence) => `${TCP_OR_UDP} th dport ${gossipPorts([fence])} ${actionOf(fence)}`),
+    ...otherwise,
+  ];
+}

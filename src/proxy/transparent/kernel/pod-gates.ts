@@ -1,0 +1,143 @@
+/**
+ * The chains that the kernel calls in a pod. They select gossip by its ports, and pass it to the chains of interception-rules.ts.
+ *
+ * Many node images lack the FIB modules, so these rules cannot ask the kernel whether a destination is local. They use a set of the pod's addresses instead.
+ * The set may be out of date, so the input hook, which only local packets reach, drops gossip for any other address and adds that address to the set.
+ */
+import { chain, FAMILIES, hookChain, portSet } from '../hold/rule-parts.ts';
+import type { HoldRules } from '../hold/rules.ts';
+import { markText, POD_LAYOUT, UNKNOWN_ADDRESS_MARK } from './layout.ts';
+import { countAndDrop, gossipPorts, listeningPorts, ownPorts, type Ports, TCP_OR_UDP } from './ports.ts';
+
+export interface PodGateOptions {
+  readonly fences: readonly Ports[];
+  /** Whether the process is a gateway, which tests the rules (proof.ts). */
+  readonly marksSockets?: boolean;
+  /** Whether the rules apply only to traffic that stays in the namespace. */
+  readonly isTrial?: boolean;
+}
+
+export const OWN_ADDRESS_SETS = FAMILIES.map(({ v }) => `\n  set own${v} { type ipv${v}_addr; flags dynamic; }`).join(
+  '',
+);
+
+/** A packet's destination is in the pod if one of these conditions holds. */
+export const IS_FOR_POD = [
+  'ip daddr 127.0.0.0/8',
+  'ip6 daddr ::1',
+  ...FAMILIES.map(({ ip, v }) => `${ip} daddr @own${v}`),
+];
+
+/** Lines of an nftables file that fill the sets. Without them, the first packet for each address is dropped. */
+export function addOwnAddresses(table: string, addresses: readonly string[]): readonly string[] {
+  return addresses.map((address) => `add element ${table} own${address.includes(':') ? 6 : 4} { ${address} }`);
+}
+
+export function podGates(options: PodGateOptions, hold: HoldRules): string {
+  const { fences, isTrial } = options;
+  return [
+    ...inboundGates(options),
+    ...outboundGates(options, hold),
+    ...(isTrial ? [] : [leavingGate(hold), ...unknownAddressGuard(fences, hold)]),
+  ].join('');
+}
+
+/** Conditions for packets from the network that the rules must see. */
+function isInboundGossip(fences: readonly Ports[]): readonly string[] {
+  return [
+    `udp dport ${listeningPorts(fences)}`,
+    `tcp dport ${listeningPorts(fences)}`,
+    `udp sport ${ownPorts(fences)}`,
+    `tcp sport ${gossipPorts(fences)}`,
+  ];
+}
+
+/** Only TCP needs connection tracking. For UDP it would take a tenth of a datagram's time, and a table entry for each peer. */
+function untracked(sourcePorts: string, destinationPorts: string): readonly string[] {
+  return [`udp sport ${sourcePorts} notrack accept`, `udp dport ${destinationPorts} notrack accept`];
+}
+
+function inboundGates({ fences, marksSockets, isTrial }: PodGateOptions): readonly string[] {
+  const own = ownPorts(fences);
+  const toFence = markText(POD_LAYOUT.marks.toFence);
+  const trialLimit = isTrial ? ['iif != "lo" return'] : [];
+  // Only a gateway's proof (proof.ts) dials the app from the proxy port. An answer that the rules failed to mark must not reach it.
+  const proxyPorts = portSet(fences.map(({ proxyPort }) => proxyPort));
+  const unmarkedAnswers = marksSockets ? [`tcp sport ${own} tcp dport ${proxyPorts} drop`] : [];
+  return [
+    hookChain('untracked_in', 'filter hook prerouting priority raw', [...trialLimit, ...untracked(own, own)]),
+    hookChain('pod_in', 'filter hook prerouting priority mangle', [
+      ...trialLimit,
+      'iif "lo" goto from_lo',
+      ...isInboundGossip(fences).map((isGossip) => `${isGossip} goto from_network`),
+      'icmp type destination-unreachable goto from_peer',
+      'icmpv6 type destination-unreachable goto from_peer',
+    ]),
+    chain('from_lo', [`meta mark ${toFence} goto from_app`, ...unmarkedAnswers]),
+    chain('from_network', [
+      ...FAMILIES.map(({ ip, v }) => `${ip} daddr @own${v} goto from_peer`),
+      `meta mark set ${markText(UNKNOWN_ADDRESS_MARK)}`,
+    ]),
+  ];
+}
+
+function outboundGates({ fences, isTrial }: PodGateOptions, hold: HoldRules): readonly string[] {
+  const trialLimit = isTrial ? ['oif != "lo" return'] : [];
+  return [
+    hookChain('untracked_out', 'filter hook output priority raw', [
+      ...trialLimit,
+      ...untracked(ownPorts(fences), gossipPorts(fences)),
+      ...hold.untrackedOutput,
+    ]),
+    hookChain('pod_out', 'route hook output priority mangle', [
+      ...trialLimit,
+      'meta l4proto udp goto out_udp',
+      `tcp sport ${ownPorts(fences)} goto out_tcp`,
+      `tcp dport ${gossipPorts(fences)} goto out_tcp`,
+    ]),
+  ];
+}
+
+/** It runs after the mangle chains of other programs, so that they cannot overwrite the DSCP marks. */
+function leavingGate(hold: HoldRules): string {
+  return hookChain('pod_post', 'filter hook postrouting priority mangle + 1', [
+    'oif "lo" return',
+    `meta mark ${markText(POD_LAYOUT.marks.toFence)} jump leaked`,
+    ...hold.leaving,
+  ]);
+}
+
+/** Drops gossip that is about to reach the app although `from_network` did not recognise its destination. That includes broadcast and multicast. */
+function unknownAddressGuard(fences: readonly Ports[], hold: HoldRules): readonly string[] {
+  const dropUnlessObserving = fences.flatMap((fence) => {
+    const drop = countAndDrop(fences, fence, 'in');
+    const matches = [
+      `${TCP_OR_UDP} th dport ${fence.port}`,
+      `udp sport ${fence.port}`,
+      `tcp sport ${gossipPorts([fence])}`,
+    ];
+    return [
+      `${TCP_OR_UDP} th dport ${fence.proxyPort} ${drop}`,
+      ...matches.map((match) => `${match} ${hold.unlessObserving(fence.port)}${drop}`),
+    ];
+  });
+  return [
+    hookChain('pod_delivered', 'filter hook input priority filter', [
+      'iif "lo" return',
+      ...isInboundGossip(fences).map((isGossip) => `${isGossip} goto check_address`),
+    ]),
+    chain('check_address', [
+      // Another CPU may have added the address since `from_network` ran, and another program may have cleared the mark. So both are checked.
+      `meta mark ${markText(UNKNOWN_ADDRESS_MARK)} goto unknown_address`,
+      ...FAMILIES.map(({ ip, v }) => `${ip} daddr @own${v} return`),
+      'goto unknown_address',
+    ]),
+    chain('unknown_address', [
+      'meta pkttype != host goto to_many',
+      'ip daddr 224.0.0.0/3 goto to_many',
+      'ip6 daddr ff00::/8 goto to_many',
+      ...FAMILIES.map(({ ip, v }) => `add @own${v} { ${ip} daddr }`),
+      ...dropUnlessObserving,
+    ]),
+  ];
+}
