@@ -528,13 +528,13 @@ groups:
           description: "`ringfence gateway --dry-run` lists the pods that gateways find."
           runbook_url: docs/oncall/findings.md#ringfencenothingfenced
       - alert: RingfenceRingStalled
-        expr: max by (cluster, ring, code) (ringfence_finding{code=~"spec_refused|held_down"})
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"spec_refused|kernel_unsupported|held_down"})
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"spec_refused\" }}The spec of the ring's GossipRing is refused.{{ end }}{{ if eq $labels.code \"held_down\" }}An operator took the ring below the stage that is written for it.{{ end }}"
-          description: Run `ringfence status` for the details. {{ if eq $labels.code "spec_refused" }}Correct the spec.{{ end }}{{ if eq $labels.code "held_down" }}Advance it with `ringfence stage --fleet`, or write the lower stage.{{ end }}
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"spec_refused\" }}The spec of the ring's GossipRing is refused.{{ end }}{{ if eq $labels.code \"kernel_unsupported\" }}A node's kernel lacks a module that the nftables rules need. The ring's pods on that node have no fence, and the ring does not advance.{{ end }}{{ if eq $labels.code \"held_down\" }}An operator took the ring below the stage that is written for it.{{ end }}"
+          description: Run `ringfence status` for the details. {{ if eq $labels.code "spec_refused" }}Correct the spec.{{ end }}{{ if eq $labels.code "kernel_unsupported" }}Load the module that the finding names, or move the pods to nodes with another image.{{ end }}{{ if eq $labels.code "held_down" }}Advance it with `ringfence stage --fleet`, or write the lower stage.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfenceringstalled
       - alert: RingfenceStagesApart
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"stages_apart"})

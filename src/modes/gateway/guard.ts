@@ -18,6 +18,7 @@ import type { ProcessState } from '../../report/admin/state.ts';
 import { startFence } from '../run/process.ts';
 import type { PodKernel, TakenPorts } from './node/pod-kernel.ts';
 import { hasRingReached, isObserving, proveFences, type RulesWatch, watchRules } from './rules-watch.ts';
+import { deferStartLog } from './start-log.ts';
 
 /** The name that the rules of every gateway carry: a later one may replace them, and a sidecar may not. */
 const OWNER = { fence: 'ringfence-gateway' };
@@ -37,6 +38,8 @@ export interface GuardEnv extends Omit<FenceEnv, 'network'> {
   readonly log: Log;
   /** The pod lost its rules because gossip did not get through them. At `observe` it gets them back only after a trial. */
   readonly needsTrial?: boolean;
+  /** The kernel refused the pod's rules at the last attempt, so the start is logged only if it accepts them now. */
+  readonly wasRefusedByKernel?: boolean;
   /** The address families in which the rules are tested until the fences have seen gossip. Default: both. */
   readonly families?: readonly Family[];
 }
@@ -104,15 +107,19 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
     });
   };
   const openFences = async () => {
+    const startLog = deferStartLog(env.sink, env.log);
+    if (!env.wasRefusedByKernel) startLog.release();
+    const fenceEnv = { ...env, sink: startLog.sink, network: kernel.network };
     for (const config of configs) {
-      const fence = await Fence.create(config, env.rings.of(config), { ...env, network: kernel.network });
+      const fence = await Fence.create(config, env.rings.of(config), fenceEnv);
       fences.push(fence);
-      await startFence(fence, env.log);
+      await startFence(fence, startLog.log);
       env.onStarted?.(fence);
     }
     if (env.needsTrial && isObserving(fences)) await tryRules(kernel, fences, families, portWatch);
     // The sockets come first, so that redirected gossip finds them open.
     await install();
+    startLog.release();
     answers = await answerFences(kernel, fences, env);
     watch = watchRules(fences, families, env.clock, env.log);
   };

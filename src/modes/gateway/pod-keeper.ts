@@ -70,6 +70,8 @@ export interface PodPast {
   readonly foundRunning: boolean;
   /** Its last rules were removed because they blocked its gossip, or another program took its gossip port. */
   readonly needsTrial: boolean;
+  /** The last attempt failed because the kernel lacks something that the rules need. */
+  readonly wasRefusedByKernel: boolean;
   /** The address families that its app is presumed to gossip in. */
   readonly families: readonly Family[];
   /** What decides the first stage of each of its fences, by ring. */
@@ -90,6 +92,8 @@ export interface LocalPod {
   readonly hasNoListener?: true;
   /** Set where it has no fence because another program takes its gossip port. No gateway could give it one. */
   readonly isPortTaken?: true;
+  /** Set if it has no fence because the node's kernel refuses the rules: what the kernel lacks, and the remedy. */
+  readonly kernelProblem?: string;
 }
 
 type PlannedPod = KnownPod & { readonly plan: PodPlan };
@@ -131,6 +135,8 @@ export class PodKeeper {
   #problem: string | undefined;
   /** Whether the problem is one of TAKEN. */
   #isTaken = false;
+  /** What the kernel lacks, if that is the problem. */
+  #kernelProblem: string | undefined;
   /** As in PodPast. */
   #needsTrial = false;
   /** Whether its last guard had no fences, because another program took a gossip port. */
@@ -201,12 +207,14 @@ export class PodKeeper {
     const noFile = file === undefined ? 'has no network namespace here yet' : 'gets its fence now';
     const why = plan.alone?.why ?? this.#problem ?? noFile;
     const hasNoListener = plan.fences.length === 0 && this.#ports?.whyUnused(plan) !== undefined;
+    const kernelProblem = this.#kernelProblem;
     return {
       pod,
       plan: this.#isTaken ? { ...plan, fences: [] } : plan,
       why,
       waits,
       ...(hasNoListener && { hasNoListener }),
+      ...(kernelProblem !== undefined && { kernelProblem }),
     };
   }
 
@@ -323,7 +331,14 @@ export class PodKeeper {
       });
       // An app advertises its pod's first address unless it is told otherwise.
       const families = this.#families.length > 0 ? this.#families : pod.addresses.slice(0, 1).map(familyOf);
-      const past = { podUid: pod.uid, foundRunning: pod.running, needsTrial: this.#needsTrial, families, starts };
+      const past: PodPast = {
+        podUid: pod.uid,
+        foundRunning: pod.running,
+        needsTrial: this.#needsTrial,
+        wasRefusedByKernel: this.#kernelProblem !== undefined,
+        families,
+        starts,
+      };
       const guard = await this.#options.guard(file, configs, past);
       if (this.#node.isStopped) return await (this.#node.isRetired ? guard.remove() : guard.leave());
       this.#guard = { ...guard, file, addresses: pod.addresses.join(), fixedSettings: plan.fixedSettings };
@@ -334,6 +349,7 @@ export class PodKeeper {
       for (const fence of guard.fences) rings.add(fence);
       this.#problem = undefined;
       this.#isTaken = false;
+      this.#kernelProblem = undefined;
       this.#wasPortTaken = guard.takenPorts !== undefined;
       this.#needsTrial = this.#wasPortTaken;
       this.#backoff.reset();
@@ -377,8 +393,10 @@ export class PodKeeper {
     const { clock, log } = this.#options;
     const name = `${pod.namespace}/${pod.name}`;
     this.#notBeforeMs = clock.now() + this.#backoff.next();
-    const why = oneLine(error instanceof Error ? error.message : String(error));
-    if (why !== this.#problem) log.warn({ pod: name }, `cannot guard ${name}: ${why}`);
+    const message = oneLine(error instanceof Error ? error.message : String(error));
+    this.#kernelProblem = error instanceof StartError && error.code === 'kernel_lacks' ? message : undefined;
+    const why = this.#kernelProblem === undefined ? message : `has no fence, because ${message}`;
+    if (why !== this.#problem) log.warn({ pod: name }, `cannot guard ${name}: ${message}`);
     this.#problem = why;
     this.#isTaken = error instanceof StartError && TAKEN.includes(error.code);
   }

@@ -178,7 +178,7 @@ export class Follower {
           roster: this.#rosters.get(ring.name)?.digest,
         });
     }
-    const waiting = localPods().flatMap(({ pod, plan, why, waits, waitsOnlyForStage, isPortTaken }) => {
+    const waiting = localPods().flatMap(({ pod, plan, why, waits, waitsOnlyForStage, isPortTaken, kernelProblem }) => {
       const reason = plan.fences.length > 0 ? (why ?? waits) : undefined;
       const rings = plan.fences.map(({ cluster }) => cluster);
       return reason === undefined
@@ -188,6 +188,7 @@ export class Follower {
             text: escapeText(`${nameOf(pod)} ${reason}`, WAITING_MAX_BYTES),
             ...(isPortTaken && { isPortTaken }),
             ...(waitsOnlyForStage && { isOnlyStage: true }),
+            ...(kernelProblem !== undefined && { kernelProblem: escapeText(kernelProblem, WAITING_MAX_BYTES) }),
           };
     });
     const idleRings = ringsWithoutGossip(localPods(), reported);

@@ -357,6 +357,7 @@ export class Leader {
       waiting: waiting.map(({ text }) => text),
       portsTaken: waiting.filter(({ isPortTaken }) => isPortTaken).length,
       waitingForStage: waiting.filter(({ isOnlyStage }) => isOnlyStage).map(({ text }) => text),
+      kernelProblem: waiting.find(({ kernelProblem }) => kernelProblem !== undefined)?.kernelProblem,
       isIdle: last?.report.idleRings?.includes(ring),
       report: report && { ...report, fences: report.fences.filter(({ name }) => counts(name)) },
       isFresh,

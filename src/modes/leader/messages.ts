@@ -136,6 +136,8 @@ export const reportSchema = z.object({
       text: z.string(),
       isPortTaken: z.boolean().optional(),
       isOnlyStage: z.boolean().optional(),
+      /** What the node's kernel lacks for the pod's rules, escaped. Earlier releases leave it out. */
+      kernelProblem: z.string().optional(),
     }),
   ),
   /** The rings none of whose pods on this node listens on the gossip port. */

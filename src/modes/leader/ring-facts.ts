@@ -19,6 +19,8 @@ export interface NodeFacts extends PassedStep {
   readonly portsTaken?: number;
   /** Those of them that have a fence with all its settings, except for their annotated stage. */
   readonly waitingForStage?: readonly string[];
+  /** What its kernel lacks for the rules of those pods, and the remedy. Escaped. */
+  readonly kernelProblem?: string | undefined;
   /** Whether none of its pods of the ring listens on the gossip port. */
   readonly isIdle?: boolean | undefined;
   /** Whether its gateway answered the last question. Otherwise `report` is an older one. */

@@ -52,6 +52,7 @@ export function judgeRing(
     ...oneOfEachCode([...cutOff, ...reports.flatMap(({ findings = [] }) => findings)]).filter(
       ({ code }) => code !== 'idle',
     ),
+    ...unsupportedKernels(nodes),
     refusal !== undefined && found('spec_refused', refusal),
     isHeld && found('held_down', { id: facts.ring, stage: heldAt, next: stageAbove(heldAt) ?? heldAt }),
     Math.max(...indices) - Math.min(...indices) > 1 && found('stages_apart', stages),
@@ -88,6 +89,14 @@ function cutOffOverNodes(reports: readonly ReportedRing[]): Finding[] {
     reports.flatMap(({ cutOff }) => cutOff ?? []),
     ({ why }) => why,
   ).map((alike) => found('cut_off', { ...alike[0], who: [...new Set(alike.flatMap(({ who }) => who))].sort() }));
+}
+
+/** Nodes whose kernels lack the same modules are named together. */
+function unsupportedKernels(nodes: readonly NodeFacts[]): Finding[] {
+  const affected = nodes.flatMap(({ node, kernelProblem: why }) => (why === undefined ? [] : { node, why }));
+  return groups(affected, ({ why }) => why).map((alike) =>
+    found('kernel_unsupported', { nodes: alike.map(({ node }) => node).sort(), why: alike[0].why }),
+  );
 }
 
 /** Without the word of every node, a ring is never called isolated. There is always a gap if no node has reported. */

@@ -472,6 +472,17 @@ const ROWS = {
     hasOwnPlace: true,
     say: (why: string) => `The spec is refused, and the ring keeps its settings: ${why}.`,
   },
+  kernel_unsupported: {
+    scope: 'leader',
+    level: 'problem',
+    alert: alert('RingStalled', 'warning', '15m'),
+    summary:
+      "A node's kernel lacks a module that the nftables rules need. The ring's pods on that node have no fence, and the ring does not advance.",
+    remedy: 'Load the module that the finding names, or move the pods to nodes with another image.',
+    object: { reason: 'KernelUnsupported', effect: 'stalled' },
+    say: ({ nodes, why }: { nodes: Names; why: string }) =>
+      `Pods on ${nodes.length === 1 ? 'node' : 'nodes'} ${nameList(nodes)} have no fence, because ${why}.`,
+  },
   held_down: {
     scope: 'leader',
     level: 'problem',

@@ -8,6 +8,7 @@ import type { GatewayNode } from '../../../src/modes/assembly/gateway-node.ts';
 import type { NamespaceListener, Namespaces } from '../../../src/modes/gateway/node/namespaces.ts';
 import type { PodKernel } from '../../../src/modes/gateway/node/pod-kernel.ts';
 import type { ConfigWatch } from '../../../src/modes/run/reload.ts';
+import { StartError } from '../../../src/proxy/contract.ts';
 import { InspectionScheduler } from '../../../src/proxy/inspection/scheduler.ts';
 import type { Network } from '../../../src/proxy/network.ts';
 import { type AdminOptions, type AdminServer, createAdminServer } from '../../../src/report/admin/server.ts';
@@ -101,6 +102,8 @@ export class SimulatedGatewayNode implements GatewayNode {
     this.#sandboxes.set(network, sandbox);
     const setRules = async (hasRules: boolean) => {
       await this.#process.sleep(RULES_CHANGE_MS);
+      const { kernelProblem } = this.#node;
+      if (hasRules && kernelProblem !== undefined) throw new StartError('kernel_lacks', kernelProblem);
       const changes = sandbox.hasRules === hasRules ? [] : ['the nftables table'];
       sandbox.hasRules = hasRules;
       return { done: changes, changes };

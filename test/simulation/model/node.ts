@@ -14,6 +14,8 @@ export class ClusterNode implements Machine {
   readonly name: string;
   readonly disk = new Disk();
   clockOffsetMs = 0;
+  /** What its kernel lacks for the rules. */
+  kernelProblem: string | undefined;
   /** The pods that have a network namespace, by the name of its file. */
   readonly pods = new Map<string, AppPod>();
   /** Called when `pods` has changed. */

@@ -1,0 +1,66 @@
+/** A gateway on a node whose kernel lacks a module. test/simulation/unsupported-kernel.test.ts has the GossipRing's side. */
+import { chmodSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import type { Status } from '../../src/report/admin/status.ts';
+import { copyDist } from '../lab/dist.ts';
+import { startGateway } from '../lab/gateway.ts';
+import { createLab } from '../lab/lab.ts';
+import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
+import { FAMILIES, startMember, until } from './transparent-kit.ts';
+
+const skip = requireTools([...LAB_TOOLS, 'setcap']);
+
+/** The kernel answers a rule with an unknown counter as it answers one with an unknown expression: ENOENT. */
+const nftWithoutTproxy = (attemptsFile: string) => `#!/bin/sh
+[ "$1" != -f ] || echo attempt >>${attemptsFile}
+sed -E '/^ *#/!s/^(.* )tproxy /counter name absent &/' | /usr/sbin/nft "$@"
+`;
+
+t.test('a kernel without nft_tproxy', { skip }, async (t) => {
+  const lab = createLab({ name: 'nomodule' });
+  const dist = copyDist();
+  t.teardown(() => lab.close().then(dist.remove));
+  const member = await startMember(lab.addHost('member'));
+  const peer = await startMember(lab.addHost('peer'));
+  const gateway = await startGateway(lab.addHost('node'), dist, { stage: 'observe' });
+  const nft = join(gateway.tools, 'nft');
+  const attemptsFile = join(gateway.stateFile, '..', 'attempts');
+  writeFileSync(attemptsFile, '');
+  chmodSync(attemptsFile, 0o666);
+  writeFileSync(nft, nftWithoutTproxy(attemptsFile), { mode: 0o755 });
+  const attempts = () => readFileSync(attemptsFile, 'utf8').match(/attempt/g)?.length ?? 0;
+  const pods = async () => ((await gateway.get('/api/v1/status')) as Status).gateway?.pods;
+  const logged = (pattern: RegExp) =>
+    gateway
+      .process()
+      .lines()
+      .filter((line) => pattern.test(line)).length;
+  const rules = () => member.host.exec('sh', ['-c', 'nft list ruleset; ip -4 rule; ip -6 rule']);
+  const rulesBefore = rules();
+
+  const startMs = Date.now();
+  await gateway.setPods([{ host: member.host, name: 'member', release: 'tempo' }]);
+  await until('three attempts', async () => {
+    for (const family of FAMILIES) {
+      await peer.gets(/^udp /, () => member.udp(peer.host[family], 100));
+      await member.gets(/^udp /, () => peer.udp(member.host[family], 100));
+      await member.gets(/^tcp /, () => peer.tcp(member.host[family], 100));
+    }
+    return attempts() >= 3;
+  });
+  t.ok(Date.now() - startMs >= 5_000, 'the attempts back off');
+  await until('the last attempt leaves no rule', () => rules() === rulesBefore);
+  matches(t, await pods(), [
+    { state: 'waiting', why: /^has no fence, because the kernel lacks the module nft_tproxy: / },
+  ]);
+  t.equal(logged(/cannot guard default\/member: .*nft_tproxy/), 1, 'the problem is logged once');
+  t.equal(logged(/fence started/), 1, 'retries are not logged');
+
+  rmSync(nft);
+  await gateway.process().waitFor(/guards default\/member/);
+  matches(t, await pods(), [{ state: 'fenced' }]);
+  t.equal(logged(/fence started/), 2, 'the attempt that succeeds is logged');
+  await member.gets(/^udp /, () => peer.udp(member.host.ipv4, 100));
+});
