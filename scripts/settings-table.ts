@@ -6,6 +6,7 @@ import { configJsonSchema } from '../src/inputs/config/schema.ts';
 import { DURATION_PATTERN } from '../src/inputs/config/units.ts';
 import { ANNOTATION_PREFIX } from '../src/inputs/kubernetes/pod.ts';
 import { ANNOTATIONS, SIDECAR_ANNOTATIONS } from '../src/modes/gateway/annotations.ts';
+import { withSection } from './generated-section.ts';
 
 /** What the JSON Schema says of a field, as far as the tables show it. */
 interface Field {
@@ -29,15 +30,10 @@ interface Place {
 }
 
 const MIB = 1024 * 1024;
-/** The comments in the page between which the tables stand. */
-const BEGIN = '<!-- Made by `npm run docs` from src/inputs/config. -->';
-const END = '<!-- The end of what is made. -->';
 
 /** `page` with the tables of the schema as it is now. Throws when the page has no place for them. */
 export function withSettings(page: string): string {
-  const [from, to] = [page.indexOf(BEGIN), page.indexOf(END)];
-  if (from < 0 || to < from) throw new Error(`the page needs these two lines: ${BEGIN} ${END}`);
-  return `${page.slice(0, from)}${BEGIN}\n\n${settingsTables()}\n\n${page.slice(to)}`;
+  return withSection(page, 'src/inputs/config', settingsTables());
 }
 
 function settingsTables(): string {

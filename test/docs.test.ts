@@ -4,6 +4,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';
 import { parse } from 'yaml';
+import { withPlatforms } from '../scripts/platforms-table.ts';
 import { withSettings } from '../scripts/settings-table.ts';
 import { DROP_REASONS } from '../src/core/policy/counters.ts';
 import { REASON_SENTENCES, REJECT_REASONS } from '../src/core/policy/reason.ts';
@@ -55,6 +56,11 @@ t.test('every metric is explained, and no page names one that does not exist', a
   for (const page of PAGES) {
     for (const [name] of read(page).matchAll(/\bringfence_[a-z_]+/g)) t.ok(known.has(name), `${page}: ${name}`);
   }
+});
+
+t.test('the platforms are those that `ringfence check` knows: npm run docs', async (t) => {
+  const page = read('docs/install/platforms.md');
+  t.equal(page, withPlatforms(page));
 });
 
 t.test('the settings are those of the schema: npm run docs', async (t) => {

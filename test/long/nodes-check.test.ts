@@ -108,7 +108,8 @@ t.test('ringfence check', { skip }, async (t) => {
         { ring: 'healthy.rings', verdict: 'well', members: 3, labels: ['healthy'] },
       ],
       unread: [],
-      gateway: { fit: 'yes' },
+      // The nodes have this machine's kernel, which the table of platforms may not know.
+      gateway: { fit: /^(yes|unknown)$/, obstacles: [], install: /helm .*install ringfence/ },
     });
   });
 

@@ -1,4 +1,4 @@
-/** Whether gateways could run on a cluster, by what its nodes, namespaces and pods say. docs/install/platforms.md has the grounds for each rule. No I/O. */
+/** Whether gateways could run on a cluster, by what its nodes, namespaces and pods say. No I/O. */
 
 import { groups } from '../../base/process/group-by.ts';
 import { shellWord } from '../../core/protocol/codec/text.ts';
@@ -6,21 +6,18 @@ import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
 import { fieldsOf, listOf, textOf, textsOf } from '../../inputs/kubernetes/pod.ts';
 import { nameOf, type RingSurvey } from '../../modes/gateway/survey.ts';
 import { POD_SECURITY_LABEL } from '../../modes/sidecar/obstacles.ts';
+import { type Evidence, type NodeDescription, platformOf } from './platforms.ts';
 import { someOf } from './some-of.ts';
 import { commandFor, type Target } from './target.ts';
 
-export interface Node {
+export interface Node extends NodeDescription {
   readonly uid: string;
-  readonly name: string;
-  readonly labels: Readonly<Record<string, string>>;
-  /** `status.nodeInfo`. */
-  readonly info: Readonly<Record<string, string>>;
   /** Whether its condition Ready is false or unknown. */
   readonly isDown: boolean;
 }
 
 export interface GatewayFit {
-  /** `partly`: some members would get no fence. */
+  /** `partly`: some members would get no fence. `unknown`: the nodes could not be read, or a node's platform is not known to work. */
   readonly fit: 'installed' | 'yes' | 'partly' | 'no' | 'unknown';
   /** Why members would get no fence. */
   readonly obstacles: readonly string[];
@@ -42,16 +39,28 @@ export interface FitFacts {
 
 const NAMESPACE = 'ringfence';
 
+/** What follows the name of a platform that works. */
+const CONFIDENCE: Readonly<Record<Evidence, string>> = {
+  run: 'has a kernel that is tested',
+  'run on a kernel with the same modules missing':
+    'should work, according to tests on another kernel with the same modules missing',
+  'only read': 'should work according to its kernel configuration, but has not been tested',
+};
+
+const HOW_TO_FIND_OUT =
+  'To find out, install the gateways at observe and run kubectl get gossiprings -A -o wide. If a kernel lacks a module, the message names the node and the module, and gossip is not affected.';
+
 /** Reads an object of `/api/v1/nodes`. */
 export function readNode(object: unknown): Node | undefined {
-  const { metadata, status } = fieldsOf(object);
+  const { metadata, spec, status } = fieldsOf(object);
   const { uid, name, labels } = fieldsOf(metadata);
   if (typeof uid !== 'string') return undefined;
   const { nodeInfo, conditions } = fieldsOf(status);
   const isDown = listOf(conditions)
     .map(fieldsOf)
     .some((one) => one['type'] === 'Ready' && one['status'] !== 'True');
-  return { uid, name: textOf(name), labels: textsOf(labels), info: textsOf(nodeInfo), isDown };
+  const providerId = textOf(fieldsOf(spec)['providerID']);
+  return { uid, name: textOf(name), labels: textsOf(labels), info: textsOf(nodeInfo), providerId, isDown };
 }
 
 export function judgeFit({ rings, nodes, namespaces, isInstalled, target, chart }: FitFacts): GatewayFit {
@@ -79,8 +88,12 @@ export function judgeFit({ rings, nodes, namespaces, isInstalled, target, chart 
   const own = labelsOf.get(NAMESPACE);
   const level = own?.[POD_SECURITY_LABEL] ?? 'privileged';
   const usesDocker = relevant.some((node) => runtimeOf(node) === 'docker');
+  const candidates = relevant.filter(({ name }) => !unfit.has(name));
+  const isKnown = candidates.length > 0 && candidates.every((node) => platformOf(node).works === 'yes');
   const notes = [
-    ...aboutNodes(relevant, whatToMind),
+    ...aboutNodes(candidates, platformNote),
+    ...(isKnown ? [] : [HOW_TO_FIND_OUT]),
+    ...aboutNodes(candidates, runtimeNote),
     ...(usesDocker && relevant.some((node) => runtimeOf(node) !== 'docker')
       ? ['Docker and other runtimes keep network namespaces in different folders, and the chart names only one.']
       : []),
@@ -95,7 +108,8 @@ export function judgeFit({ rings, nodes, namespaces, isInstalled, target, chart 
     `${kubectl} label --overwrite namespace ${NAMESPACE} ${POD_SECURITY_LABEL}=privileged`,
     `${helm} install ringfence ${shellWord(chart)} -n ${NAMESPACE} --wait --set image.repository="$IMAGE"${usesDocker ? ' --set netnsDir=/run/docker/netns' : ''}`,
   ].join(' && ');
-  return { fit: nodes === undefined ? 'unknown' : obstacles.length > 0 ? 'partly' : 'yes', obstacles, notes, install };
+  if (!isKnown) return { fit: 'unknown', obstacles, notes, install };
+  return { fit: obstacles.length > 0 ? 'partly' : 'yes', obstacles, notes, install };
 }
 
 /** One sentence for all nodes of which `say` says the same. */
@@ -105,34 +119,29 @@ function aboutNodes(nodes: readonly Node[], say: (node: Node) => string | undefi
   );
 }
 
-export function whyUnfit({ name, labels, info }: Node): string | undefined {
-  const { operatingSystem, architecture = '', osImage = '' } = info;
+export function whyUnfit(node: Node): string | undefined {
+  const { operatingSystem, architecture = '' } = node.info;
   if (operatingSystem !== 'linux') return 'a gateway needs Linux';
   if (!['amd64', 'arm64'].includes(architecture)) return `a gateway needs amd64 or arm64, and this is ${architecture}`;
-  if (name.startsWith('gk3-')) return 'GKE Autopilot refuses the capabilities of a gateway';
-  if (labels['eks.amazonaws.com/compute-type'] === 'fargate') return 'Fargate runs no DaemonSets';
-  if (labels['type'] === 'virtual-kubelet') return 'a virtual node runs no gateway';
-  if (osImage.startsWith('Talos') && !isBefore(osImage, [1, 12]) && isBefore(osImage, [1, 13, 8]))
-    return 'the kernel of Talos lacks nft_socket from 1.12 until 1.13.8';
-  return undefined;
+  const platform = platformOf(node);
+  return platform.works === 'no' ? `${platform.name} is not supported, because ${platform.because}` : undefined;
 }
 
-function whatToMind(node: Node): string | undefined {
-  const { kernelVersion = '', osImage = '' } = node.info;
-  if (whyUnfit(node) !== undefined) return undefined;
-  if (!['containerd', 'cri-o', 'docker'].includes(runtimeOf(node)))
-    return `the runtime ${runtimeOf(node)} is not known, so set netnsDir to where it keeps network namespaces`;
-  if (osImage.startsWith('Container-Optimized OS')) return 'some builds of Container-Optimized OS lack nftables';
-  if (isBefore(kernelVersion, [5, 17])) return 'the kernel is older than 5.17, and gateways are not tested on those';
-  return undefined;
+function platformNote(node: Node): string {
+  const platform = platformOf(node);
+  if (platform.works === 'yes') return `${platform.name} ${CONFIDENCE[platform.evidence]}`;
+  const { osImage = '', kernelVersion = '' } = node.info;
+  return platform.works === 'as its host'
+    ? `Linux ${kernelVersion} is not known to work. This is ${platform.name}, and ${platform.because}`
+    : `${osImage} with Linux ${kernelVersion} is not known to work, because ${platform.because}`;
+}
+
+function runtimeNote(node: Node): string | undefined {
+  const runtime = runtimeOf(node);
+  if (['containerd', 'cri-o', 'docker'].includes(runtime)) return undefined;
+  return `the runtime ${runtime} is not known, so set netnsDir to where it keeps network namespaces`;
 }
 
 function runtimeOf({ info }: Node): string {
   return info['containerRuntimeVersion']?.split(':')[0] ?? '';
-}
-
-/** Whether the first version number in `text` is lower than `version`. */
-function isBefore(text: string, version: readonly number[]): boolean {
-  const found = (/\d+(\.\d+)+/.exec(text)?.[0] ?? '').split('.').map(Number);
-  return (version.map((part, i) => (found[i] ?? 0) - part).find((difference) => difference !== 0) ?? 0) < 0;
 }

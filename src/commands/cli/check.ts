@@ -54,7 +54,7 @@ const FIT_SENTENCES: Readonly<Record<GatewayFit['fit'], string>> = {
   yes: 'Gateways could run on this cluster.',
   partly: 'Gateways could run on this cluster, but would not guard every member.',
   no: 'Gateways would guard no member of this cluster.',
-  unknown: 'Whether gateways could run on this cluster is not known without its nodes.',
+  unknown: 'It is not known whether gateways could run on this cluster.',
 };
 
 /** How often the progress is shown, in ms: in place on a terminal, and else as a new line. */

@@ -21,29 +21,51 @@ function fit(nodes: readonly object[], pods: readonly object[] = [tempoPod()], m
   });
 }
 
+const FLATCAR = { osImage: 'Flatcar Container Linux by Kinvolk 3815.2.0 (Oklo)', kernelVersion: '6.1.77-flatcar' };
+const ARCH = { osImage: 'Arch Linux', kernelVersion: '6.2.1-arch1-1' };
+
 const namespace = (name: string, labels: Record<string, string>) => ({ uid: name, name, labels, annotations: {} });
 
 t.test('nodes on which no gateway runs', async (t) => {
   for (const [info, why] of [
     [{ operatingSystem: 'windows' }, /needs Linux/],
     [{ architecture: 's390x' }, /this is s390x/],
-    [{ osImage: 'Talos (v1.12.0)' }, /nft_socket/],
-    [{ osImage: 'Talos (v1.13.7)' }, /nft_socket/],
+    [FLATCAR, /^On node-1: Flatcar is not supported, because its kernel lacks `nft_tproxy`\.$/],
   ] as const)
     matches(t, fit([node('node-1', info)]), { fit: 'no', obstacles: [why], install: null });
   matches(t, fit([node('gk3-pool-1')], []), { fit: 'no', obstacles: [/Autopilot/] });
   matches(t, fit([node('node-1', {}, { 'eks.amazonaws.com/compute-type': 'fargate' })]), { fit: 'no' });
-  for (const osImage of ['Talos (v1.11.5)', 'Talos (v1.13.8)']) t.equal(fit([node('node-1', { osImage })]).fit, 'yes');
+  matches(t, fit([node('node-1'), node('node-2', FLATCAR)], []), { fit: 'partly', obstacles: [/^On node-2: Flatcar/] });
   t.equal(fit([node('node-1'), node('unused', { operatingSystem: 'windows' })]).fit, 'yes');
 });
 
-t.test('what to mind', async (t) => {
-  for (const [info, note] of [
-    [{ kernelVersion: '5.15.0-1051-aws' }, /^On node-1: the kernel is older than 5.17/],
-    [{ containerRuntimeVersion: 'other://1' }, /runtime other is not known/],
-    [{ osImage: 'Container-Optimized OS from Google' }, /lack nftables/],
+t.test('a platform that works is named with its evidence', async (t) => {
+  for (const [kernelVersion, note] of [
+    ['6.1.0-40-amd64', /^On node-1: Debian has a kernel that is tested/],
+    ['6.6.85.1-2.azl3', /^On node-1: AKS with Azure Linux 3 should work, .* same modules missing/],
+    ['5.15.0-1051-aws', /^On node-1: Ubuntu should work .* has not been tested/],
   ] as const)
-    matches(t, fit([node('node-1', info)]), { fit: 'yes', notes: [note, /privileged/] });
+    matches(t, fit([node('node-1', { kernelVersion })]), { fit: 'yes', notes: [note, /privileged/] });
+});
+
+t.test('an unknown platform is never a yes, and the notes say how to find out', async (t) => {
+  const howTo = /^To find out, install the gateways at observe/;
+  for (const [info, note] of [
+    [ARCH, /^On node-1: Arch Linux with Linux 6.2.1-arch1-1 is not known to work/],
+    [{ kernelVersion: '6.10.14-linuxkit' }, /only partly known.*nft_numgen/],
+    [{ kernelVersion: '5.4.0-1060-aws' }, /no kernel that old/],
+    [{ ...ARCH, kubeletVersion: 'v1.31.0+k3s1' }, /^On node-1: Linux 6.2.1-arch1-1 is not known to work. This is k3s/],
+  ] as const)
+    matches(t, fit([node('node-1', info)]), { fit: 'unknown', notes: [note, howTo, /privileged/], install: /helm/ });
+  matches(t, fit([], [], { nodes: undefined }), { fit: 'unknown', notes: [howTo, /privileged/], install: /helm/ });
+  const mixed = [node('node-1'), node('node-2', ARCH), node('node-3', FLATCAR)];
+  matches(t, fit(mixed, []), { fit: 'unknown', obstacles: [/^On node-3: Flatcar/] });
+  t.equal(fit(mixed).fit, 'yes', 'only nodes with members count');
+});
+
+t.test('an unknown runtime', async (t) => {
+  const { notes } = fit([node('node-1', { containerRuntimeVersion: 'other://1' })]);
+  matches(t, notes, [/Ubuntu/, /runtime other is not known/, /privileged/]);
 });
 
 t.test('members in a mesh', async (t) => {
@@ -57,7 +79,7 @@ t.test('the command fits the runtime, the namespace and the context', async (t) 
   const namespaces = [namespace('ringfence', { 'pod-security.kubernetes.io/enforce': 'baseline' })];
   const docker = node('node-1', { containerRuntimeVersion: 'docker://27.1.1' });
   matches(t, fit([docker], undefined, { namespaces, target: { context: 'a; b' } }), {
-    notes: [/level baseline/, /privileged/],
+    notes: [/Ubuntu/, /level baseline/, /privileged/],
     install:
       "kubectl --context 'a; b' label --overwrite namespace ringfence pod-security.kubernetes.io/enforce=privileged && " +
       `helm --kube-context 'a; b' install ringfence deploy/chart -n ringfence --wait --set image.repository="$IMAGE" --set netnsDir=/run/docker/netns`,

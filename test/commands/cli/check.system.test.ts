@@ -91,6 +91,7 @@ well    a.default  2 members, label 'a?[2J'
 docs/start/check.md says what to do about each verdict.
 
 Gateways could run on this cluster.
+  - On node-1: Ubuntu should work according to its kernel configuration, but has not been tested.
   - A gateway needs the Pod Security level privileged, and is as good as root on its node. Kernel modules and admission policies cannot be read from here.
 To install them at observe, where they only count, push the image as $IMAGE and run this:
   kubectl create namespace ringfence && kubectl label --overwrite namespace ringfence pod-security.kubernetes.io/enforce=privileged && helm install ringfence deploy/chart -n ringfence --wait --set image.repository="$IMAGE"

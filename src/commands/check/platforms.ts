@@ -1,0 +1,309 @@
+/** The node platforms that are known. `ringfence check` judges nodes by this table, and `npm run docs` writes it into docs/install/platforms.md. No I/O. */
+
+type Version = readonly number[];
+
+/** What a Node object says about its platform. */
+export interface NodeDescription {
+  readonly name: string;
+  readonly labels: Readonly<Record<string, string>>;
+  /** `status.nodeInfo`. */
+  readonly info: Readonly<Record<string, string>>;
+  /** `spec.providerID`. */
+  readonly providerId: string;
+}
+
+/** A node matches if it meets every condition that is set. */
+interface NodeMatch {
+  readonly name?: RegExp;
+  readonly label?: readonly [key: string, value: RegExp];
+  readonly providerId?: RegExp;
+  readonly kubeletVersion?: RegExp;
+  readonly osImage?: RegExp;
+  readonly osImageBefore?: Version;
+  readonly kernelVersion?: RegExp;
+  readonly kernelBefore?: Version;
+}
+
+export type Evidence = 'run' | 'run on a kernel with the same modules missing' | 'only read';
+
+type Support =
+  | { readonly works: 'yes'; readonly evidence: Evidence }
+  /** `because` completes a sentence about the platform. `as its host`: the platform has no kernel of its own. */
+  | { readonly works: 'no' | 'unknown' | 'as its host'; readonly because: string; readonly evidence?: Evidence };
+
+export type Platform = Support & {
+  readonly name: string;
+  readonly match: NodeMatch;
+  /** Markdown, for the documentation only. */
+  readonly notes?: string;
+  readonly source?: string;
+};
+
+/** The oldest kernel that test/long/kernels.test.ts runs. */
+const OLDEST_TESTED_KERNEL: Version = [5, 10];
+
+const SAME_MODULES: Evidence = 'run on a kernel with the same modules missing';
+const CONFIG_COLLECTION = 'nyrahul/linux-kernel-configs 76bbb04';
+const TALOS_CONFIG = 'siderolabs/pkgs: `kernel/build/config-amd64`';
+const TALOS_POD_SECURITY = 'Talos enforces the Pod Security level `baseline` by default, so label the namespace.';
+const SIDECAR_OPTION = '[sidecars need an option](#kernel-requirements)';
+const SHARES_KERNEL = 'it uses the kernel of the machine or VM that it runs on';
+
+const OLD_KERNEL: Platform = {
+  name: 'Linux before 5.10',
+  match: { kernelBefore: OLDEST_TESTED_KERNEL },
+  works: 'unknown',
+  because: 'no kernel that old has been tested',
+  notes: 'This includes RHEL 8 and OpenShift 4.12.',
+};
+
+const ANY_OTHER: Platform = {
+  name: 'Any other node image',
+  match: {},
+  works: 'unknown',
+  because: 'its kernel configuration has not been checked',
+};
+
+/**
+ * The first row that matches applies. With kind, k3d and minikube, `osImage` describes the node's container and not its
+ * kernel, so a row matches `kernelVersion` wherever that identifies the kernel's vendor.
+ */
+export const PLATFORMS: readonly Platform[] = [
+  {
+    name: 'GKE Autopilot',
+    match: { name: /^gk3-/ },
+    works: 'no',
+    because: "it rejects the gateway's capabilities and hostPath volumes",
+    evidence: 'only read',
+    source: "GKE's documentation on Autopilot security",
+  },
+  {
+    name: 'GKE with Container-Optimized OS before Linux 6.1',
+    match: { osImage: /^Container-Optimized OS/, kernelBefore: [6, 1] },
+    works: 'unknown',
+    because: 'builds with Linux 5.4 and 5.10 lack `nf_tables`, and those with 5.15 have not been checked',
+    evidence: 'only read',
+    source: CONFIG_COLLECTION,
+  },
+  {
+    name: 'GKE with Container-Optimized OS',
+    match: { osImage: /^Container-Optimized OS/ },
+    works: 'yes',
+    evidence: SAME_MODULES,
+    notes: 'Lacks `nft_fib_*`. No configuration newer than that of Linux 6.1.85 was found.',
+    source: CONFIG_COLLECTION,
+  },
+  {
+    name: 'GKE with Ubuntu',
+    match: { kernelVersion: /^[\d.]+-\d+-gke\b/ },
+    works: 'yes',
+    evidence: 'only read',
+    notes: `On Linux 5.15, ${SIDECAR_OPTION}.`,
+    source: `${CONFIG_COLLECTION}, which has Ubuntu's \`gcp\` kernels but not its \`gke\` kernels`,
+  },
+  {
+    name: 'EKS Fargate',
+    match: { label: ['eks.amazonaws.com/compute-type', /^fargate$/] },
+    works: 'no',
+    because: 'it does not run DaemonSets',
+    evidence: 'only read',
+    notes: "The chart skips these nodes and runs on the cluster's other nodes.",
+    source: "other charts' node affinities",
+  },
+  {
+    name: 'EKS with Amazon Linux 2',
+    match: { kernelVersion: /\.amzn2\./ },
+    works: 'yes',
+    evidence: 'only read',
+    notes: `On its Linux 5.10, ${SIDECAR_OPTION}.`,
+    source: CONFIG_COLLECTION,
+  },
+  {
+    name: 'EKS with Amazon Linux 2023',
+    match: { kernelVersion: /\.amzn2023\./ },
+    works: 'yes',
+    evidence: 'only read',
+    source: CONFIG_COLLECTION,
+  },
+  {
+    name: 'EKS with Bottlerocket',
+    match: { osImage: /^Bottlerocket/ },
+    works: 'yes',
+    evidence: 'only read',
+    notes: "Only the kernel's configuration was checked, not the SELinux policy.",
+    source: 'bottlerocket-kernel-kit 068c7b4 (Linux 6.12)',
+  },
+  {
+    name: 'AKS with Ubuntu',
+    match: { kernelVersion: /^[\d.]+-\d+-azure\b/ },
+    works: 'yes',
+    evidence: 'only read',
+    notes: `On Ubuntu 22.04 (Linux 5.15), ${SIDECAR_OPTION}.`,
+    source: CONFIG_COLLECTION,
+  },
+  {
+    name: 'AKS with Azure Linux 2 (CBL-Mariner)',
+    match: { kernelVersion: /\.cm2\b/ },
+    works: 'yes',
+    evidence: SAME_MODULES,
+    notes: `Lacks \`nft_socket\` and \`nft_fib_inet\`. On its Linux 5.15, ${SIDECAR_OPTION}.`,
+    source: CONFIG_COLLECTION,
+  },
+  {
+    name: 'AKS with Azure Linux 3',
+    match: { kernelVersion: /\.azl3\b/ },
+    works: 'yes',
+    evidence: SAME_MODULES,
+    notes: 'Lacks `nft_socket` and `nft_fib_inet` on amd64.',
+    source: 'microsoft/azurelinux: `SPECS/kernel/config`',
+  },
+  {
+    name: 'Virtual Kubelet',
+    match: { label: ['type', /^virtual-kubelet$/] },
+    works: 'no',
+    because: 'a virtual node cannot run a gateway',
+    evidence: 'only read',
+    notes: "This includes AKS virtual nodes. The chart skips these nodes and runs on the cluster's other nodes.",
+    source: "other charts' node affinities",
+  },
+  {
+    name: 'OpenShift (RHCOS) or RHEL 9',
+    match: { kernelVersion: /\.el9(_\d+)?\./ },
+    works: 'yes',
+    evidence: 'only read',
+    notes:
+      'See [the SCCs](#other-cluster-components). On its Linux 5.14, [sidecars may need an option](#kernel-requirements).',
+    source: `${CONFIG_COLLECTION} (RHEL 9.2)`,
+  },
+  {
+    name: 'Flatcar',
+    match: { kernelVersion: /-flatcar\b/ },
+    works: 'no',
+    because: 'its kernel lacks `nft_tproxy`',
+    evidence: 'only read',
+    notes: "[iptables' TPROXY is no substitute](../design/kernel.md).",
+    source: 'flatcar/scripts (stable 4593)',
+  },
+  {
+    name: 'Talos before 1.7',
+    match: { kernelVersion: /-talos\b/, osImage: /^Talos/, osImageBefore: [1, 7] },
+    works: 'no',
+    because: 'its kernel lacks `nft_tproxy`',
+    evidence: 'only read',
+    source: TALOS_CONFIG,
+  },
+  {
+    name: 'Talos 1.7 to 1.13.7',
+    match: { kernelVersion: /-talos\b/, osImage: /^Talos/, osImageBefore: [1, 13, 8] },
+    works: 'yes',
+    evidence: SAME_MODULES,
+    notes: `Lacks \`nft_socket\`. ${TALOS_POD_SECURITY}`,
+    source: TALOS_CONFIG,
+  },
+  {
+    name: 'Talos 1.13.8 or later',
+    match: { kernelVersion: /-talos\b/, osImage: /^Talos/ },
+    works: 'yes',
+    evidence: 'only read',
+    notes: TALOS_POD_SECURITY,
+    source: TALOS_CONFIG,
+  },
+  {
+    name: 'Debian',
+    match: { kernelVersion: /^[\d.]+(-\d+|\+deb[\d+]+)-(cloud-)?(amd64|arm64)\b/ },
+    works: 'yes',
+    evidence: 'run',
+    notes: `Debian 11, 12 and 13 (Linux 5.10, 6.1 and 6.12). On Debian 11, ${SIDECAR_OPTION}.`,
+    source: '`npm run ci:long -- kernels`',
+  },
+  {
+    name: 'Ubuntu',
+    match: { kernelVersion: /^[\d.]+-\d+-(generic|aws|gcp)\b/ },
+    works: 'yes',
+    evidence: 'only read',
+    notes: `22.04 and 24.04, with a \`generic\`, \`aws\` or \`gcp\` kernel. On Linux 5.15, ${SIDECAR_OPTION}.`,
+    source: CONFIG_COLLECTION,
+  },
+  {
+    name: 'Docker Desktop with a LinuxKit kernel (macOS)',
+    match: { kernelVersion: /-linuxkit\b/ },
+    works: 'unknown',
+    because:
+      'its kernel configuration is only partly known, and upstream LinuxKit lacks `nft_numgen`, without which no fence starts at `observe`',
+    evidence: 'only read',
+    source: 'linuxkit/linuxkit 3bf33c3',
+  },
+  {
+    name: 'WSL2 before Linux 6.6',
+    match: { kernelVersion: /-microsoft-standard-WSL2\b/, kernelBefore: [6, 6] },
+    works: 'unknown',
+    because: 'its kernel configuration has not been checked',
+    notes: '`wsl --update` installs a newer kernel.',
+  },
+  {
+    name: 'WSL2, or Docker Desktop on it (Windows)',
+    match: { kernelVersion: /-microsoft-standard-WSL2\b/ },
+    works: 'yes',
+    evidence: SAME_MODULES,
+    notes: 'Lacks `nft_socket`. Older builds also lack `nft_fib_inet`.',
+    source: 'microsoft/WSL2-Linux-Kernel 0349083',
+  },
+  {
+    name: 'k3s or k3d',
+    match: { kubeletVersion: /\+k3s/ },
+    works: 'as its host',
+    because: SHARES_KERNEL,
+    evidence: 'only read',
+    notes: "The chart's default directories match those of k3s.",
+    source: 'k3s: `install.sh`',
+  },
+  {
+    name: 'kind',
+    match: { providerId: /^kind:/ },
+    works: 'as its host',
+    because: SHARES_KERNEL,
+    evidence: 'only read',
+    notes: 'Its nodes report Debian or Ubuntu as their image, whatever the kernel is.',
+    source: 'published output of `kubectl get nodes -o wide`',
+  },
+  {
+    name: 'minikube',
+    match: { label: ['minikube.k8s.io/name', /./] },
+    works: 'as its host',
+    because: SHARES_KERNEL,
+    evidence: 'only read',
+    notes:
+      "The kernel of minikube's own VM has not been checked. With the Docker runtime, [set `netnsDir`](#other-cluster-components).",
+    source: 'published output of `kubectl get nodes -o wide`',
+  },
+  OLD_KERNEL,
+  ANY_OTHER,
+];
+
+/** Returns the row for a Linux node. No platform counts as working on a kernel that is older than those tested. */
+export function platformOf(node: NodeDescription): Platform {
+  const platform = PLATFORMS.find(({ match }) => isMatch(node, match)) ?? ANY_OTHER;
+  return platform.works === 'yes' && isMatch(node, OLD_KERNEL.match) ? OLD_KERNEL : platform;
+}
+
+function isMatch({ name, labels, info, providerId }: NodeDescription, match: NodeMatch): boolean {
+  const { osImage = '', kernelVersion = '', kubeletVersion = '' } = info;
+  return [
+    match.name?.test(name),
+    match.label?.[1].test(labels[match.label[0]] ?? ''),
+    match.providerId?.test(providerId),
+    match.kubeletVersion?.test(kubeletVersion),
+    match.osImage?.test(osImage),
+    match.osImageBefore && isBefore(osImage, match.osImageBefore),
+    match.kernelVersion?.test(kernelVersion),
+    match.kernelBefore && isBefore(kernelVersion, match.kernelBefore),
+  ].every((isMet) => isMet !== false);
+}
+
+/** Whether `text` has a version number, and the first one is lower than `version`. */
+function isBefore(text: string, version: Version): boolean {
+  const found = /\d+(\.\d+)+/.exec(text)?.[0].split('.').map(Number);
+  if (found === undefined) return false;
+  const difference = version.map((part, i) => (found[i] ?? 0) - part).find((one) => one !== 0);
+  return (difference ?? 0) < 0;
+}
