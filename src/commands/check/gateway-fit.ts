@@ -41,14 +41,14 @@ const NAMESPACE = 'ringfence';
 
 /** What follows the name of a platform that works. */
 const CONFIDENCE: Readonly<Record<Evidence, string>> = {
-  run: 'has a kernel that is tested',
+  run: 'is covered by the tests',
   'run on a kernel with the same modules missing':
     'should work, according to tests on another kernel with the same modules missing',
   'only read': 'should work according to its kernel configuration, but has not been tested',
 };
 
 const HOW_TO_FIND_OUT =
-  'To find out, install the gateways at observe and run kubectl get gossiprings -A -o wide. If a kernel lacks a module, the message names the node and the module, and gossip is not affected.';
+  'To find out whether gateways work, install them at observe and run kubectl get gossiprings -A -o wide. If a kernel lacks a module, the message names the node and the module, and gossip is not affected.';
 
 /** Reads an object of `/api/v1/nodes`. */
 export function readNode(object: unknown): Node | undefined {

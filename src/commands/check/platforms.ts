@@ -46,7 +46,7 @@ const SAME_MODULES: Evidence = 'run on a kernel with the same modules missing';
 const CONFIG_COLLECTION = 'nyrahul/linux-kernel-configs 76bbb04';
 const TALOS_CONFIG = 'siderolabs/pkgs: `kernel/build/config-amd64`';
 const TALOS_POD_SECURITY = 'Talos enforces the Pod Security level `baseline` by default, so label the namespace.';
-const SIDECAR_OPTION = '[sidecars need an option](#kernel-requirements)';
+const SIDECAR_OPTION = '[sidecars need an option](sidecars.md#linux-before-517)';
 const SHARES_KERNEL = 'it uses the kernel of the machine or VM that it runs on';
 
 const OLD_KERNEL: Platform = {
@@ -134,7 +134,7 @@ export const PLATFORMS: readonly Platform[] = [
     source: 'bottlerocket-kernel-kit 068c7b4 (Linux 6.12)',
   },
   {
-    name: 'AKS with Ubuntu',
+    name: 'AKS or Azure VMs with Ubuntu',
     match: { kernelVersion: /^[\d.]+-\d+-azure\b/ },
     works: 'yes',
     evidence: 'only read',
@@ -172,7 +172,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'yes',
     evidence: 'only read',
     notes:
-      'See [the SCCs](#other-cluster-components). On its Linux 5.14, [sidecars may need an option](#kernel-requirements).',
+      'See [the SCCs](#other-cluster-components). On its Linux 5.14, [sidecars may need an option](sidecars.md#linux-before-517).',
     source: `${CONFIG_COLLECTION} (RHEL 9.2)`,
   },
   {
@@ -229,7 +229,7 @@ export const PLATFORMS: readonly Platform[] = [
     match: { kernelVersion: /-linuxkit\b/ },
     works: 'unknown',
     because:
-      'its kernel configuration is only partly known, and upstream LinuxKit lacks `nft_numgen`, without which no fence starts at `observe`',
+      "Docker Desktop's kernel configuration is only partly known. Upstream LinuxKit lacks `nft_numgen`, without which no fence starts at `observe`",
     evidence: 'only read',
     source: 'linuxkit/linuxkit 3bf33c3',
   },

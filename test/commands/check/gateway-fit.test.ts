@@ -41,7 +41,7 @@ t.test('nodes on which no gateway runs', async (t) => {
 
 t.test('a platform that works is named with its evidence', async (t) => {
   for (const [kernelVersion, note] of [
-    ['6.1.0-40-amd64', /^On node-1: Debian has a kernel that is tested/],
+    ['6.1.0-40-amd64', /^On node-1: Debian is covered by the tests/],
     ['6.6.85.1-2.azl3', /^On node-1: AKS with Azure Linux 3 should work, .* same modules missing/],
     ['5.15.0-1051-aws', /^On node-1: Ubuntu should work .* has not been tested/],
   ] as const)
@@ -49,7 +49,7 @@ t.test('a platform that works is named with its evidence', async (t) => {
 });
 
 t.test('an unknown platform is never a yes, and the notes say how to find out', async (t) => {
-  const howTo = /^To find out, install the gateways at observe/;
+  const howTo = /^To find out whether gateways work, install them at observe/;
   for (const [info, note] of [
     [ARCH, /^On node-1: Arch Linux with Linux 6.2.1-arch1-1 is not known to work/],
     [{ kernelVersion: '6.10.14-linuxkit' }, /only partly known.*nft_numgen/],

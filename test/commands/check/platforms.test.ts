@@ -29,7 +29,7 @@ const NODES: Readonly<Record<string, readonly object[]>> = {
     running('Bottlerocket OS 1.20.0 (aws-k8s-1.30)', '6.1.82'),
     running('Bottlerocket (EKS Auto, Nvidia) 2026.4.23 (aws-k8s-1.34-nvidia)', '6.12.79'),
   ],
-  'AKS with Ubuntu': [running('Ubuntu 24.04.4 LTS', '6.8.0-1063-azure')],
+  'AKS or Azure VMs with Ubuntu': [running('Ubuntu 24.04.4 LTS', '6.8.0-1063-azure')],
   'AKS with Azure Linux 2 (CBL-Mariner)': [running('CBL-Mariner/Linux', '5.15.153.1-2.cm2')],
   'AKS with Azure Linux 3': [running('Microsoft Azure Linux 3.0', '6.6.85.1-2.azl3')],
   'Virtual Kubelet': [labelled({ type: 'virtual-kubelet' }, '')],
