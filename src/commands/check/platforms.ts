@@ -181,7 +181,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'no',
     because: 'its kernel lacks `nft_tproxy`',
     evidence: 'only read',
-    notes: "[iptables' TPROXY is no substitute](../design/kernel.md).",
+    notes: "[iptables' TPROXY is no substitute](../design/kernel.md#kernels-without-nft_tproxy).",
     source: 'flatcar/scripts (stable 4593)',
   },
   {

@@ -54,7 +54,7 @@ function isInboundGossip(fences: readonly Ports[]): readonly string[] {
 
 /** Only TCP needs connection tracking. For UDP it would take a tenth of a datagram's time, and a table entry for each peer. */
 function untracked(sourcePorts: string, destinationPorts: string): readonly string[] {
-  return [`udp sport ${sourcePorts} notrack accept`, `udp dport ${destinationPorts} notrack accept`];
+  return [`udp dport ${destinationPorts} notrack accept`, `udp sport ${sourcePorts} notrack accept`];
 }
 
 function inboundGates({ fences, marksSockets, isTrial }: PodGateOptions): readonly string[] {

@@ -51,8 +51,8 @@ table inet ringfence {
 
   chain untracked_in {
     type filter hook prerouting priority raw; policy accept;
-    udp sport 7946 notrack accept
     udp dport 7946 notrack accept
+    udp sport 7946 notrack accept
   }
 
   chain pod_in {
@@ -78,8 +78,8 @@ table inet ringfence {
 
   chain untracked_out {
     type filter hook output priority raw; policy accept;
-    udp sport 7946 notrack accept
     udp dport { 7946, 7950 } notrack accept
+    udp sport 7946 notrack accept
     meta mark { 0x1, 0x7 } meta l4proto udp meta skuid 7946 @th,64,32 1752132708 notrack
   }
 
@@ -617,7 +617,7 @@ table inet ringfence {
 }
 table inet ringfence {
   chain signature {
-    return comment "rules 0a7875d3d8a4261a"
+    return comment "rules 744edd5082eb88e8"
   }
 }
 add element inet ringfence lease_7946 { 0 }
@@ -653,8 +653,8 @@ table inet ringfence {
 
   chain untracked_in {
     type filter hook prerouting priority raw; policy accept;
-    udp sport { 8301, 8302 } notrack accept
     udp dport { 8301, 8302 } notrack accept
+    udp sport { 8301, 8302 } notrack accept
   }
 
   chain pod_in {
@@ -680,8 +680,8 @@ table inet ringfence {
 
   chain untracked_out {
     type filter hook output priority raw; policy accept;
-    udp sport { 8301, 8302 } notrack accept
     udp dport { 8301, 8302, 8311 } notrack accept
+    udp sport { 8301, 8302 } notrack accept
   }
 
   chain pod_out {
