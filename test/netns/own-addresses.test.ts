@@ -133,6 +133,14 @@ t.test('broadcast, multicast and anycast', { skip }, async (t) => {
   t.strictSame(ours.app.lines(mark), [], 'the app gets none of them, also while the fence is down');
 });
 
+t.test('a connection that another program redirects from a virtual address', { skip }, async (t) => {
+  const { ours, bare } = await pair(t, 'virtual', config('enforce'));
+  const redirect = 'type nat hook prerouting priority dstnat; ip daddr 10.88.0.1 tcp dport 7946 redirect;';
+  ours.host.exec('nft', [`table ip other { chain pre { ${redirect} }; }`]);
+  bare.host.exec('ip', ['route', 'add', '10.88.0.1', 'via', ours.host.ipv4]);
+  t.equal((await bare.tcp('10.88.0.1', 10)).error, undefined, 'is left to that program, as with any mesh');
+});
+
 t.test('gossip that the pod forwards for others is left alone', { skip }, async (t) => {
   const { lab, ours, bare, fence } = await pair(t, 'router', config('enforce'));
   const far = await startMember(lab.addHost('far'));

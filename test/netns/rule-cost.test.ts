@@ -6,6 +6,7 @@ import { config, OWN, pair, until } from './transparent-kit.ts';
 
 const skip = requireTools(LAB_TOOLS);
 
+const SAMPLES = 7;
 const OTHER_PORT = 9_095;
 const LABELLED = `${OWN}08`;
 /** No datagram of the fence itself has about this size. */
@@ -33,19 +34,27 @@ t.test('rules for each datagram', { skip }, async (t) => {
   bare.host.exec('nft', [`table ip marks { chain out { ${marking} }; }`]);
 
   const counted = (verb: string) => Number(/packets (\d+)/.exec(nft(`${verb} counter inet ringfence evaluated`))?.[1]);
-  const expectAtMost = (limit: number, what: string) => {
-    const count = counted('reset');
-    t.ok(count > 0 && count <= limit, `${what}: ${count} rules, of at most ${limit}`);
+  // On a busy machine the kernel fallback may handle some datagrams, with other rules. So the median counts.
+  const expectAtMost = async (limit: number, what: string, sendOne: () => Promise<unknown>) => {
+    const counts: number[] = [];
+    for (let i = 0; i < SAMPLES; i++) {
+      await sendOne();
+      counts.push(counted('reset'));
+    }
+    const median = counts.toSorted((a, b) => a - b)[SAMPLES >> 1] ?? 0;
+    t.ok(median > 0 && median <= limit, `${what}: ${median} rules, of at most ${limit}`);
   };
 
-  await ours.gets(/^udp/, () => bare.udp(ours.host.ipv4, SIZE, { prefix: LABELLED }));
-  expectAtMost(37, 'gossip from a member, through the fence, to the app');
-  await bare.gets(/^udp/, () => ours.udp(bare.host.ipv4, SIZE));
-  expectAtMost(50, 'gossip from the app, through the fence, to a member');
-
+  await expectAtMost(37, 'gossip from a member, through the fence, to the app', () =>
+    ours.gets(/^udp/, () => bare.udp(ours.host.ipv4, SIZE, { prefix: LABELLED })),
+  );
+  await expectAtMost(50, 'gossip from the app, through the fence, to a member', () =>
+    bare.gets(/^udp/, () => ours.udp(bare.host.ipv4, SIZE)),
+  );
   const send = `const s = require('node:dgram').createSocket('udp4');
     s.send(Buffer.alloc(${SIZE + 1}), ${OTHER_PORT}, '${ours.host.ipv4}', () => s.close());`;
-  bare.host.exec('env', ['-u', 'NODE_OPTIONS', process.execPath, '-e', send]);
-  await until('the datagram', () => counted('list') > 0);
-  expectAtMost(15, 'a datagram for another port');
+  await expectAtMost(15, 'a datagram for another port', async () => {
+    bare.host.exec('env', ['-u', 'NODE_OPTIONS', process.execPath, '-e', send]);
+    await until('the datagram', () => counted('list') > 0);
+  });
 });

@@ -180,7 +180,8 @@ t.test('a machine that lacks something', { skip: skip || requireTools(['busybox'
   matches(t, without('tproxy'), /\(1\).*lacks the module nft_tproxy: run .*CONFIG_NFT_TPROXY.*a listen fence/s);
   matches(t, without('tproxy|numgen'), /`modprobe -a nft_tproxy nft_numgen` on the host/);
   matches(t, without('notrack|reject'), /modules nft_ct, nft_reject_inet: /);
-  matches(t, without('oif'), /nft does not say which/);
+  matches(t, without('reject'), /the module nft_reject_inet: /, 'although such a rule needs nft_ct too');
+  matches(t, without('oif'), /nft does not say which: run `modprobe -a nft_tproxy nft_ct nft_numgen nft_reject_inet`/);
   lacks(t, host.exec('ip', ['rule']), /fwmark/, 'no routing rule is left');
   const fails = (tool: string, line: string) => withTool(tool, `echo '${line}' >&2; exit 1`);
   matches(t, fails('nft', 'Unable to initialize Netlink socket: Protocol not supported'), /the module nf_tables: /);

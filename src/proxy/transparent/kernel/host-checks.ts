@@ -41,7 +41,7 @@ export interface IpRoute {
 }
 
 /** The kernel's table `local` and the route type `local`, as `ip -N` writes them. */
-const LOCAL_TABLE = '255';
+export const LOCAL_TABLE = '255';
 const LOCAL_TYPES = ['2', 'local'];
 
 /** The unicast addresses of the namespace. Local routes for a whole prefix are left out. */

@@ -2,13 +2,11 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../../core/policy/admission.ts';
-import { type IpRoute, type IpRule, isRouteToLoopback, selects } from './host-checks.ts';
+import { type IpRoute, type IpRule, isRouteToLoopback, LOCAL_TABLE, selects } from './host-checks.ts';
 import { HOST_LAYOUT, markText } from './layout.ts';
 import { type FamilyFlag, TABLE } from './rules.ts';
 
 const { marks, table: ROUTE_TABLE } = HOST_LAYOUT;
-/** The routing table of the host's own addresses. */
-const LOCAL_TABLE = '255';
 /** The preference of the rule for the main table. */
 const MAIN_PREFERENCE = 32_766;
 

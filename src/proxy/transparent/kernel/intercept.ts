@@ -194,24 +194,24 @@ function isInstalled(options: InterceptOptions, { ruleset }: HostState): boolean
 /** Installs the table, with as much of the hold as the kernel supports. Resolves to InterceptResult.limit. */
 async function installTables(
   options: InterceptOptions,
-  ownAddresses: readonly string[],
+  addresses: readonly string[],
   place: RulesPlace,
 ): Promise<string | undefined> {
   try {
-    await run(place, 'nft', ['-f', '-'], renderTables(options, ownAddresses));
+    await run(place, 'nft', ['-f', '-'], renderTables(options, addresses));
     return undefined;
   } catch (error) {
     const { code, message } = error as StartError;
     if (code === 'no_net_admin' && options.without === undefined) {
       // Newer kernels let no rule change a packet in a pod with a user namespace of its own.
-      const limit = await installTables({ ...options, without: 'marks' }, ownAddresses, place);
+      const limit = await installTables({ ...options, without: 'marks' }, addresses, place);
       return (
         limit ?? 'the hold sends no DSCP marks, because the kernel lets no rule change packets in a user namespace'
       );
     }
     const needsHold = options.fences.some(({ whenDown, isObserving }) => whenDown === 'open' || isObserving);
     if (code !== 'kernel_lacks' || options.without === 'hold' || needsHold) throw error;
-    await installTables({ ...options, without: 'hold' }, ownAddresses, place);
+    await installTables({ ...options, without: 'hold' }, addresses, place);
     return `gossip is dropped while the fence is away, because ${message}`;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The chains that redirect gossip to the fence, in a pod and on a host. They have no hooks: pod-gates.ts and host-gates.ts select the packets for them.
- * docs/design/kernel.md has a diagram.
+ * The chains that redirect gossip to the fence, in a pod and on a host. They have no hooks: pod-hooks.ts and
+ * host-hooks.ts select the packets for them. docs/design/kernel.md has a diagram.
  */
 import { chain } from '../hold/rule-parts.ts';
 import type { HoldRules } from '../hold/rules.ts';
@@ -59,8 +59,9 @@ function fromPeerChains(options: Interception): readonly string[] {
       ...hold.inputTcp,
       ...each(({ port }) => `tcp dport ${port} goto fence_${port}`),
     ]),
-    // The app's sockets also receive broadcast and multicast. No member gossips that way, so such packets are dropped even with --fail-open.
-    chain('to_many', [
+    // The app's sockets also receive broadcast and multicast. No member gossips that way, so such packets are dropped
+    // at every stage.
+    chain('not_unicast', [
       ...each(({ port }, drop) => `${TCP_OR_UDP} th dport ${port} ${drop}`),
       ...each(({ port }, drop) => `udp sport ${port} ${drop}`),
     ]),
@@ -71,7 +72,10 @@ function marksOf({ isHost }: Interception): ReturnType<typeof markTexts> {
   return markTexts((isHost ? HOST_LAYOUT : POD_LAYOUT).marks);
 }
 
-/** A host's chains run after NAT, where `oif` is still the interface for the original destination. */
+/**
+ * The route to a local address leads to lo. A host's chains run after NAT, where `oif` is still the interface for the
+ * original destination, so they look up the new one.
+ */
 function returnIfLocal({ isHost }: Interception): string {
   return isHost ? 'fib daddr type local return' : 'oif "lo" return';
 }
@@ -85,7 +89,8 @@ function outboundUdpChain(options: Interception): string {
   const { fences, uid, hold } = options;
   const marks = marksOf(options);
   return chain('out_udp', [
-    // On kernels before 6.9, a reassembled datagram of the fence's raw socket has no owner. So it is recognised by its mark.
+    // On kernels before 6.9, a reassembled datagram of the fence's raw socket has no owner. So it is recognised by its
+    // mark.
     `meta mark ${marks.fence} return`,
     ...hold.orders,
     `meta skuid ${uid} return`,
@@ -96,7 +101,10 @@ function outboundUdpChain(options: Interception): string {
   ]);
 }
 
-/** Segments in TIME_WAIT and LAST-ACK have no owner, so the fence's connections are also recognised by their conntrack marks. */
+/**
+ * Segments in TIME_WAIT and LAST-ACK have no owner, so the fence's connections are also recognised by their conntrack
+ * marks.
+ */
 function outboundTcpChain(options: Interception): string {
   const { fences, uid, marksSockets, hold } = options;
   const { toFence, asPeer, fence } = marksOf(options);
@@ -126,7 +134,10 @@ function outboundTcpChain(options: Interception): string {
   ]);
 }
 
-/** tproxy finds the fence's socket: that of an established connection, or else its listener. The rules after tproxy apply if there is none. */
+/**
+ * tproxy finds the fence's socket: that of an established connection, or else its listener. The rules after tproxy
+ * apply if there is none.
+ */
 function fenceChain({ fences, hold }: Interception, fence: InterceptedFence): string {
   const { port, proxyPort } = fence;
   return chain(`fence_${port}`, [
@@ -138,7 +149,10 @@ function fenceChain({ fences, hold }: Interception, fence: InterceptedFence): st
   ]);
 }
 
-/** Packets that were marked for the fence and are about to leave, because the routing rule that should send them to lo is gone. */
+/**
+ * Packets that were marked for the fence and are about to leave, because the routing rule that should send them to lo
+ * is gone.
+ */
 function leakedChain({ fences, hold }: Interception): string {
   const drop = (fence: Ports) => `${hold.unlessObserving(fence.port)}${countAndDrop(fences, fence, 'out')}`;
   return chain(
@@ -147,7 +161,10 @@ function leakedChain({ fences, hold }: Interception): string {
   );
 }
 
-/** Rules that apply the action of the right fence to a packet of the app. They find the fence by the source port, or else by the destination port. */
+/**
+ * Rules that apply the action of the right fence to a packet of the app. They find the fence by the source port, or
+ * else by the destination port.
+ */
 function byFence(
   fences: readonly InterceptedFence[],
   actionOf: (fence: InterceptedFence) => string,

@@ -30,8 +30,11 @@ export const POD_LAYOUT: Layout = {
   protocol: 146,
 };
 
-/** In a pod, the mark of gossip from the network whose destination is not a known address of the pod (pod-gates.ts). */
-export const UNKNOWN_ADDRESS_MARK = 0x5;
+/**
+ * In a pod, the mark of gossip from the network whose destination is not a known address of the pod (pod-hooks.ts).
+ * Forwarded packets keep it, so it has a value that other programs are unlikely to set or test.
+ */
+export const UNKNOWN_ADDRESS_MARK = 0x7275_0000;
 
 /**
  * Hand-written rules often have mark 0x1 and table 100, and the bits from 0x80 upwards belong to Cilium, kube-proxy, Calico and Tailscale.

@@ -4,7 +4,7 @@ const UNSUPPORTED = /No such file or directory|not supported/i;
 
 /** The words in our rules (rules.ts) that need a module, and that module. */
 const MODULES: readonly (readonly [RegExp, string])[] = [
-  [/^fib /, 'nft_fib_inet'],
+  [/\bfib /, 'nft_fib_inet'],
   [/\btproxy /, 'nft_tproxy'],
   [/\bsocket /, 'nft_socket'],
   [/\bct |\bnotrack\b/, 'nft_ct'],
@@ -25,11 +25,23 @@ export function missingForNft(stderr: string, input: string): string | undefined
     refused[0]?.startsWith('table ') ??
     /(Netlink socket|cache initialization failed): (Invalid|.*not supported)/.test(stderr);
   if (hasNoTables) return lacks(['nf_tables'], ['CONFIG_NF_TABLES', 'CONFIG_NF_TABLES_INET']);
-  const modules = MODULES.filter(([word]) => refused.some((rule) => word.test(rule))).map(([, name]) => name);
+  const modules = modulesToBlame(refused);
   if (modules.length > 0) return lacks(modules);
   if (!/Could not process rule/.test(stderr) || !UNSUPPORTED.test(stderr)) return undefined;
-  const all = MODULES.map(([, name]) => name).join(' ');
+  const all = modulesFor(input).join(' ');
   return `the kernel lacks a part of nftables, and nft does not say which: run \`modprobe -a ${all}\` on the host. If that fails, ${OTHERWISE}`;
+}
+
+function modulesFor(rules: string): readonly string[] {
+  return MODULES.filter(([word]) => word.test(rules)).map(([, name]) => name);
+}
+
+/** A refused rule may need several modules. If one of them is certainly missing, the others may well be there. */
+function modulesToBlame(refusedRules: readonly string[]): readonly string[] {
+  const needs = refusedRules.map(modulesFor);
+  const certain = needs.filter((modules) => modules.length === 1).flat();
+  const unexplained = needs.filter((modules) => !modules.some((name) => certain.includes(name))).flat();
+  return MODULES.map(([, name]) => name).filter((name) => certain.includes(name) || unexplained.includes(name));
 }
 
 function lacks(modules: readonly string[], options = modules.map((name) => `CONFIG_${name.toUpperCase()}`)): string {

@@ -4,7 +4,7 @@
  * alone, also while no fence runs. port-watch.ts sends the probes and asks the questions.
  */
 import { chain, expiring, FACT, field, hookChain, IS_SYN, set } from '../hold/rule-parts.ts';
-import { IS_FOR_POD } from './pod-gates.ts';
+import { IS_FOR_POD } from './own-addresses.ts';
 import { gossipPorts, ownPorts, type Ports } from './ports.ts';
 
 /** The sequence numbers of the SYNs that are probes. The rules drop `nat` right after NAT, and `exit` when it is about to leave. */

@@ -1,7 +1,7 @@
 /**
  * The kernel rules that bring the gossip port's traffic to the fence, as text: one nftables table, one routing rule and one route
  * for each family. intercept.ts installs them, and layout.ts explains their packet marks. This file assembles the table from the hooks
- * (pod-gates.ts or host-gates.ts), interception-rules.ts, the kernel fallback (hold/rules.ts) and port-watch-rules.ts.
+ * (pod-hooks.ts or host-hooks.ts), interception-rules.ts, the kernel fallback (hold/rules.ts) and port-watch-rules.ts.
  */
 
 import { hash } from 'node:crypto';
@@ -9,10 +9,11 @@ import type { Cidr } from '../../../core/policy/admission.ts';
 import type { HoldSettings } from '../../contract.ts';
 import { chain, section } from '../hold/rule-parts.ts';
 import { endObserving, firstFacts, type HoldRules, holdRules, NO_HOLD_RULES } from '../hold/rules.ts';
-import { hostGates } from './host-gates.ts';
+import { hostHooks } from './host-hooks.ts';
 import { COMMENT_PREFIX, interceptionChains } from './interception-rules.ts';
 import { HOST_LAYOUT, type Layout, markText, POD_LAYOUT } from './layout.ts';
-import { addOwnAddresses, OWN_ADDRESS_SETS, podGates } from './pod-gates.ts';
+import { addOwnAddresses, OWN_ADDRESS_SETS } from './own-addresses.ts';
+import { podHooks } from './pod-hooks.ts';
 import { PORT_WATCH_SETS, portWatchChains } from './port-watch-rules.ts';
 import { counterOf, gossipPorts, type Ports } from './ports.ts';
 
@@ -141,15 +142,15 @@ export function renderRules(options: InterceptOptions): string {
   ].join('\n');
 }
 
-/** The nftables file. It replaces an earlier installation in one transaction, so that nothing gets through meanwhile. `ownAddresses` are a pod's. */
-export function renderTables(options: InterceptOptions, ownAddresses: readonly string[] = []): string {
+/** The nftables file. It replaces an earlier installation in one transaction, so that nothing gets through meanwhile. `podAddresses` are a pod's. */
+export function renderTables(options: InterceptOptions, podAddresses: readonly string[] = []): string {
   const table = `inet ${TABLE}`;
   const signature = `table ${table} {\n  chain signature {\n    ${signatureOf(options)}\n  }\n}`;
   const facts = options.fences.flatMap(({ port, isObserving = false }) => firstFacts(table, port, isObserving));
   return [
     renderRemoval(),
     mainTable(options),
-    ...addOwnAddresses(table, ownAddresses),
+    ...addOwnAddresses(table, podAddresses),
     ...(hasHold(options) ? [signature, ...facts] : []),
   ].join('\n');
 }
@@ -173,7 +174,7 @@ export function renderRemoval(): string {
 }
 
 /** An nftables file for installed rules. It leaves only those that watch the gossip ports, and what they have found. All gossip then passes. */
-export function renderWatchOnly(fences: readonly FencePorts[], ownAddresses: readonly string[]): string {
+export function renderWatchOnly(fences: readonly FencePorts[], podAddresses: readonly string[]): string {
   const table = `inet ${TABLE}`;
   const owners = chain(
     'signature',
@@ -182,7 +183,7 @@ export function renderWatchOnly(fences: readonly FencePorts[], ownAddresses: rea
   return [
     `flush table ${table}`,
     `table ${table} {${OWN_ADDRESS_SETS}${PORT_WATCH_SETS}${portWatchChains(fences, false)}${owners}\n}`,
-    ...addOwnAddresses(table, ownAddresses),
+    ...addOwnAddresses(table, podAddresses),
   ].join('\n');
 }
 
@@ -198,7 +199,7 @@ function mainTable(options: InterceptOptions): string {
     isHost ? '' : OWN_ADDRESS_SETS,
     PORT_WATCH_SETS,
     hold.sets,
-    section('Hooks: select gossip', isHost ? hostGates(fences, uid, hold) : podGates(options, hold)),
+    section('Hooks: select gossip', isHost ? hostHooks(fences, uid, hold) : podHooks(options, hold)),
     section(
       'Redirect gossip to the fence',
       interceptionChains({ fences: intercepted, uid, marksSockets, isHost, hold }),

@@ -73,7 +73,7 @@ table inet ringfence {
   chain from_network {
     ip daddr @own4 goto from_peer
     ip6 daddr @own6 goto from_peer
-    meta mark set 0x5
+    meta mark 0x0 meta mark set 0x72750000
   }
 
   chain untracked_out {
@@ -107,16 +107,18 @@ table inet ringfence {
   }
 
   chain check_address {
-    meta mark 0x5 goto unknown_address
+    meta mark 0x72750000 goto unknown_address
     ip daddr @own4 return
     ip6 daddr @own6 return
     goto unknown_address
   }
 
   chain unknown_address {
-    meta pkttype != host goto to_many
-    ip daddr 224.0.0.0/3 goto to_many
-    ip6 daddr ff00::/8 goto to_many
+    meta l4proto tcp meta mark & 0 @probe_taken return
+    meta l4proto tcp meta mark & 0 @gossip_taken return
+    meta pkttype != host goto not_unicast
+    ip daddr 224.0.0.0/3 goto not_unicast
+    ip6 daddr ff00::/8 goto not_unicast
     add @own4 { ip daddr }
     add @own6 { ip6 daddr }
     meta l4proto { tcp, udp } th dport 17946 counter name bypass_in drop
@@ -154,7 +156,7 @@ table inet ringfence {
     tcp dport 7946 goto fence_7946
   }
 
-  chain to_many {
+  chain not_unicast {
     meta l4proto { tcp, udp } th dport 7946 counter name bypass_in drop
     udp sport 7946 counter name bypass_in drop
   }
@@ -617,7 +619,7 @@ table inet ringfence {
 }
 table inet ringfence {
   chain signature {
-    return comment "rules 744edd5082eb88e8"
+    return comment "rules d2237539cac7ee78"
   }
 }
 add element inet ringfence lease_7946 { 0 }
@@ -675,7 +677,7 @@ table inet ringfence {
   chain from_network {
     ip daddr @own4 goto from_peer
     ip6 daddr @own6 goto from_peer
-    meta mark set 0x5
+    meta mark 0x0 meta mark set 0x72750000
   }
 
   chain untracked_out {
@@ -707,16 +709,18 @@ table inet ringfence {
   }
 
   chain check_address {
-    meta mark 0x5 goto unknown_address
+    meta mark 0x72750000 goto unknown_address
     ip daddr @own4 return
     ip6 daddr @own6 return
     goto unknown_address
   }
 
   chain unknown_address {
-    meta pkttype != host goto to_many
-    ip daddr 224.0.0.0/3 goto to_many
-    ip6 daddr ff00::/8 goto to_many
+    meta l4proto tcp meta mark & 0 @probe_taken return
+    meta l4proto tcp meta mark & 0 @gossip_taken return
+    meta pkttype != host goto not_unicast
+    ip daddr 224.0.0.0/3 goto not_unicast
+    ip6 daddr ff00::/8 goto not_unicast
     add @own4 { ip daddr }
     add @own6 { ip6 daddr }
     meta l4proto { tcp, udp } th dport 17946 counter name bypass_in_8301 drop
@@ -754,7 +758,7 @@ table inet ringfence {
     tcp dport 8302 goto fence_8302
   }
 
-  chain to_many {
+  chain not_unicast {
     meta l4proto { tcp, udp } th dport 8301 counter name bypass_in_8301 drop
     meta l4proto { tcp, udp } th dport 8302 counter name bypass_in_8302 drop
     udp sport 8301 counter name bypass_in_8301 drop

@@ -9,7 +9,7 @@ import type { HoldRules } from '../hold/rules.ts';
 import { HOST_LAYOUT, markTexts } from './layout.ts';
 import { gossipPorts, listeningPorts, ownPorts, type Ports, TCP_OR_UDP } from './ports.ts';
 
-export interface GatedFence extends Ports {
+export interface HostFence extends Ports {
   readonly appUid?: number | undefined;
 }
 
@@ -17,7 +17,7 @@ export interface GatedFence extends Ports {
 const QUOTED_PORT_AT = { icmp: 8 * (8 + 20 + 2), icmpv6: 8 * (8 + 40 + 2) } as const;
 
 /** `uid` is the fence's. */
-export function hostGates(fences: readonly GatedFence[], uid: number, hold: HoldRules): string {
+export function hostHooks(fences: readonly HostFence[], uid: number, hold: HoldRules): string {
   const { toFence, asPeer, fence } = markTexts(HOST_LAYOUT.marks);
   const own = ownPorts(fences);
   const all = gossipPorts(fences);
@@ -63,7 +63,7 @@ export function hostGates(fences: readonly GatedFence[], uid: number, hold: Hold
     ]),
     chain('host_inbound', [
       'fib daddr type local goto from_peer',
-      'fib daddr type { broadcast, anycast, multicast } goto to_many',
+      'fib daddr type { broadcast, anycast, multicast } goto not_unicast',
     ]),
     // With br_netfilter, a packet from a bridge loses the socket that tproxy gave it, and would reach the app unfenced. These two drop such a datagram.
     // Such a connection is never completed, because the app's answer goes to the fence.

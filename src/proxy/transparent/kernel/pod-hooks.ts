@@ -1,44 +1,33 @@
 /**
- * The chains that the kernel calls in a pod. They select gossip by its ports, and pass it to the chains of interception-rules.ts.
+ * The chains that the kernel calls in a pod. They select gossip by its ports, and pass it to the chains of
+ * interception-rules.ts.
  *
- * Many node images lack the FIB modules, so these rules cannot ask the kernel whether a destination is local. They use a set of the pod's addresses instead.
- * The set may be out of date, so the input hook, which only local packets reach, drops gossip for any other address and adds that address to the set.
+ * Many node images lack the FIB modules, so these rules cannot ask the kernel whether a destination is local. They use
+ * a set of the pod's addresses instead. The set may be out of date, so the input hook, which only local packets reach,
+ * drops gossip for any other address and adds that address to the set.
  */
 import { chain, FAMILIES, hookChain, portSet } from '../hold/rule-parts.ts';
 import type { HoldRules } from '../hold/rules.ts';
 import { markText, POD_LAYOUT, UNKNOWN_ADDRESS_MARK } from './layout.ts';
+import { IS_TAKEN } from './port-watch-rules.ts';
 import { countAndDrop, gossipPorts, listeningPorts, ownPorts, type Ports, TCP_OR_UDP } from './ports.ts';
 
-export interface PodGateOptions {
+export interface PodHookOptions {
   readonly fences: readonly Ports[];
-  /** Whether the process is a gateway, which tests the rules (proof.ts). */
+  /**
+   * Whether the process marks all of its sockets. Only a gateway does, and only a gateway tests the rules (proof.ts).
+   */
   readonly marksSockets?: boolean;
   /** Whether the rules apply only to traffic that stays in the namespace. */
   readonly isTrial?: boolean;
 }
 
-export const OWN_ADDRESS_SETS = FAMILIES.map(({ v }) => `\n  set own${v} { type ipv${v}_addr; flags dynamic; }`).join(
-  '',
-);
-
-/** A packet's destination is in the pod if one of these conditions holds. */
-export const IS_FOR_POD = [
-  'ip daddr 127.0.0.0/8',
-  'ip6 daddr ::1',
-  ...FAMILIES.map(({ ip, v }) => `${ip} daddr @own${v}`),
-];
-
-/** Lines of an nftables file that fill the sets. Without them, the first packet for each address is dropped. */
-export function addOwnAddresses(table: string, addresses: readonly string[]): readonly string[] {
-  return addresses.map((address) => `add element ${table} own${address.includes(':') ? 6 : 4} { ${address} }`);
-}
-
-export function podGates(options: PodGateOptions, hold: HoldRules): string {
+export function podHooks(options: PodHookOptions, hold: HoldRules): string {
   const { fences, isTrial } = options;
   return [
-    ...inboundGates(options),
-    ...outboundGates(options, hold),
-    ...(isTrial ? [] : [leavingGate(hold), ...unknownAddressGuard(fences, hold)]),
+    ...inboundHooks(options),
+    ...outboundHooks(options, hold),
+    ...(isTrial ? [] : [leavingHook(hold), ...unknownAddressGuard(fences, hold)]),
   ].join('');
 }
 
@@ -52,16 +41,20 @@ function isInboundGossip(fences: readonly Ports[]): readonly string[] {
   ];
 }
 
-/** Only TCP needs connection tracking. For UDP it would take a tenth of a datagram's time, and a table entry for each peer. */
+/**
+ * Only TCP needs connection tracking. For UDP it would take a tenth of a datagram's time, and a table entry for each
+ * peer.
+ */
 function untracked(sourcePorts: string, destinationPorts: string): readonly string[] {
   return [`udp dport ${destinationPorts} notrack accept`, `udp sport ${sourcePorts} notrack accept`];
 }
 
-function inboundGates({ fences, marksSockets, isTrial }: PodGateOptions): readonly string[] {
+function inboundHooks({ fences, marksSockets, isTrial }: PodHookOptions): readonly string[] {
   const own = ownPorts(fences);
   const toFence = markText(POD_LAYOUT.marks.toFence);
   const trialLimit = isTrial ? ['iif != "lo" return'] : [];
-  // Only a gateway's proof (proof.ts) dials the app from the proxy port. An answer that the rules failed to mark must not reach it.
+  // Only a gateway's proof (proof.ts) dials the app from the proxy port. An answer that the rules failed to mark must
+  // not reach it.
   const proxyPorts = portSet(fences.map(({ proxyPort }) => proxyPort));
   const unmarkedAnswers = marksSockets ? [`tcp sport ${own} tcp dport ${proxyPorts} drop`] : [];
   return [
@@ -76,12 +69,13 @@ function inboundGates({ fences, marksSockets, isTrial }: PodGateOptions): readon
     chain('from_lo', [`meta mark ${toFence} goto from_app`, ...unmarkedAnswers]),
     chain('from_network', [
       ...FAMILIES.map(({ ip, v }) => `${ip} daddr @own${v} goto from_peer`),
-      `meta mark set ${markText(UNKNOWN_ADDRESS_MARK)}`,
+      // The pod forwards this packet, or else `pod_delivered` drops it. Another program's mark is not overwritten.
+      `meta mark 0x0 meta mark set ${markText(UNKNOWN_ADDRESS_MARK)}`,
     ]),
   ];
 }
 
-function outboundGates({ fences, isTrial }: PodGateOptions, hold: HoldRules): readonly string[] {
+function outboundHooks({ fences, isTrial }: PodHookOptions, hold: HoldRules): readonly string[] {
   const trialLimit = isTrial ? ['oif != "lo" return'] : [];
   return [
     hookChain('untracked_out', 'filter hook output priority raw', [
@@ -99,7 +93,7 @@ function outboundGates({ fences, isTrial }: PodGateOptions, hold: HoldRules): re
 }
 
 /** It runs after the mangle chains of other programs, so that they cannot overwrite the DSCP marks. */
-function leavingGate(hold: HoldRules): string {
+function leavingHook(hold: HoldRules): string {
   return hookChain('pod_post', 'filter hook postrouting priority mangle + 1', [
     'oif "lo" return',
     `meta mark ${markText(POD_LAYOUT.marks.toFence)} jump leaked`,
@@ -107,7 +101,10 @@ function leavingGate(hold: HoldRules): string {
   ]);
 }
 
-/** Drops gossip that is about to reach the app although `from_network` did not recognise its destination. That includes broadcast and multicast. */
+/**
+ * Drops gossip that is about to reach the app although `from_network` did not recognise its destination. That includes
+ * broadcast and multicast.
+ */
 function unknownAddressGuard(fences: readonly Ports[], hold: HoldRules): readonly string[] {
   const dropUnlessObserving = fences.flatMap((fence) => {
     const drop = countAndDrop(fences, fence, 'in');
@@ -127,15 +124,18 @@ function unknownAddressGuard(fences: readonly Ports[], hold: HoldRules): readonl
       ...isInboundGossip(fences).map((isGossip) => `${isGossip} goto check_address`),
     ]),
     chain('check_address', [
-      // Another CPU may have added the address since `from_network` ran, and another program may have cleared the mark. So both are checked.
+      // Another CPU may have added the address since `from_network` ran, and another program may have cleared the mark.
+      // So both are checked.
       `meta mark ${markText(UNKNOWN_ADDRESS_MARK)} goto unknown_address`,
       ...FAMILIES.map(({ ip, v }) => `${ip} daddr @own${v} return`),
       'goto unknown_address',
     ]),
     chain('unknown_address', [
-      'meta pkttype != host goto to_many',
-      'ip daddr 224.0.0.0/3 goto to_many',
-      'ip6 daddr ff00::/8 goto to_many',
+      ...IS_TAKEN.map((isTaken) => `meta l4proto tcp ${isTaken} return`),
+      'meta pkttype != host goto not_unicast',
+      // This prefix includes 255.255.255.255.
+      'ip daddr 224.0.0.0/3 goto not_unicast',
+      'ip6 daddr ff00::/8 goto not_unicast',
       ...FAMILIES.map(({ ip, v }) => `add @own${v} { ${ip} daddr }`),
       ...dropUnlessObserving,
     ]),

@@ -1,0 +1,21 @@
+/**
+ * The nftables sets of a pod's own addresses. pod-hooks.ts explains why they exist, and adds addresses that are
+ * missing.
+ */
+import { FAMILIES } from '../hold/rule-parts.ts';
+
+export const OWN_ADDRESS_SETS = FAMILIES.map(({ v }) => `\n  set own${v} { type ipv${v}_addr; flags dynamic; }`).join(
+  '',
+);
+
+/** A packet's destination is in the pod if one of these conditions holds. */
+export const IS_FOR_POD = [
+  'ip daddr 127.0.0.0/8',
+  'ip6 daddr ::1',
+  ...FAMILIES.map(({ ip, v }) => `${ip} daddr @own${v}`),
+];
+
+/** Lines of an nftables file that fill the sets. Without them, the first packet for each address is dropped. */
+export function addOwnAddresses(table: string, addresses: readonly string[]): readonly string[] {
+  return addresses.map((address) => `add element ${table} own${address.includes(':') ? 6 : 4} { ${address} }`);
+}
