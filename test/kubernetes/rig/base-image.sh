@@ -1,23 +1,50 @@
 #!/usr/bin/env bash
-# Makes the base image that the Dockerfile names, where buildah has none and may not pull: Debian with node and npm from the npm registry.
+# Builds a stand-in for the Dockerfile's base image, because the tests may not pull from a registry. Like the real one,
+# it is a slim Debian with Node.js, its headers and docs, npm, corepack and yarn. These come from the npm registry.
 set -euo pipefail
 name=docker.io/library/node:24-slim
+yarn_version=1.22.22
 buildah() { command buildah --storage-driver vfs "$@"; }
-buildah inspect --type image "$name" >/dev/null 2>&1 && exit 0
+# The real image sets this variable too. A cached stand-in without it is incomplete, and is replaced.
+[[ $(buildah inspect --type image "$name" 2>/dev/null) == *YARN_VERSION=* ]] && exit 0
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
+root=$dir/root
+
 mirror=$(cat /etc/apt/sources.list.d/*.sources 2>/dev/null | awk '/^URIs:/ {print $2; exit}')
-debootstrap --variant=minbase --include=ca-certificates bookworm "$dir/root" ${mirror:+"$mirror"} >"$dir/log" 2>&1 || { tail -n 5 "$dir/log" >&2; exit 1; }
-npm install --prefix "$dir/npm" --no-audit --no-fund --loglevel=error node@24 npm@11 >/dev/null
-local=$dir/root/usr/local
-cp "$(readlink -f "$dir/npm/node_modules/node/bin/node")" "$local/bin/node"
-mkdir -p "$local/lib/node_modules" "$local/etc"
-cp -r "$dir/npm/node_modules/npm" "$local/lib/node_modules/"
+debootstrap --variant=minbase bookworm "$root" ${mirror:+"$mirror"} >"$dir/log" 2>&1 || { tail -n 5 "$dir/log" >&2; exit 1; }
+# Debian's slim images have no documentation, translations or package caches, and do not gain them from later installs.
+printf 'path-exclude /usr/share/%s/*\n' doc info locale man >"$root/etc/dpkg/dpkg.cfg.d/slim"
+echo 'path-include /usr/share/doc/*/copyright' >>"$root/etc/dpkg/dpkg.cfg.d/slim"
+cat >"$root/etc/apt/apt.conf.d/slim" <<'END'
+DPkg::Post-Invoke { "rm -f /var/cache/apt/archives/*.deb"; };
+Dir::Cache::pkgcache "";
+Dir::Cache::srcpkgcache "";
+END
+find "$root"/usr/share/{doc,info,locale,man} "$root"/var/{cache/apt,lib/apt/lists} -type f -not -name copyright -delete
+
+npm install --prefix "$dir/npm" --no-audit --no-fund --loglevel=error --no-bin-links \
+  "node-linux-$(node -p process.arch)@24" npm@11 corepack@0.34 "yarn@$yarn_version" >/dev/null
+modules=$dir/npm/node_modules
+local=$root/usr/local
+mkdir -p "$local/lib/node_modules"
+cp -r "$modules"/node-linux-*/{bin,include,share,CHANGELOG.md,LICENSE,README.md} "$local/"
+cp -r "$modules"/{npm,corepack} "$local/lib/node_modules/"
+cp -r "$modules/yarn" "$root/opt/yarn-v$yarn_version"
 ln -s ../lib/node_modules/npm/bin/npm-cli.js "$local/bin/npm"
+ln -s ../lib/node_modules/npm/bin/npx-cli.js "$local/bin/npx"
+ln -s ../lib/node_modules/corepack/dist/corepack.js "$local/bin/corepack"
+ln -s "/opt/yarn-v$yarn_version/bin/yarn" "$local/bin/yarn"
+chmod +x "$local"/bin/{node,npm,npx,corepack}
+# The real image keeps OpenSSL's headers only for its own architecture.
+find "$local/include/node/openssl/archs" -mindepth 1 -maxdepth 1 -not -name "linux-$(uname -m)" -exec rm -r {} +
+
 # What this machine trusts, for registries behind a proxy.
-cp /etc/ssl/certs/ca-certificates.crt "$dir/root/etc/ssl/certs/"
+install -D -m 644 /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/ca-certificates.crt"
 echo 'cafile=/etc/ssl/certs/ca-certificates.crt' >"$local/etc/npmrc"
+
 container=$(buildah from scratch)
-buildah copy -q "$container" "$dir/root" / >/dev/null
-buildah config --env PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin "$container"
+buildah copy -q "$container" "$root" / >/dev/null
+buildah config --env PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
+  --env "YARN_VERSION=$yarn_version" "$container"
 buildah commit -q --rm "$container" "$name" >/dev/null

@@ -1,9 +1,10 @@
 /** The image of the Dockerfile in both of its uses: a gateway as the chart runs it, and a sidecar as it is injected. */
 import { execFileSync } from 'node:child_process';
-import { chownSync, readFileSync, statSync } from 'node:fs';
+import { chownSync, existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { shippedPackages } from '../../../scripts/release/packages.ts';
+import { removalOf } from '../../../src/commands/check/removal.ts';
 import { injectPod, type Patched } from '../../../src/modes/sidecar/inject.ts';
 import { copyDist } from '../../lab/dist.ts';
 import { API_URL, startGateway } from '../../lab/gateway.ts';
@@ -13,14 +14,86 @@ import { lacks, matches, startingWith } from '../../matches.ts';
 import { member, OPTIONS } from '../../modes/sidecar/pods.ts';
 import { config, FOREIGN, type Member, startMember, until } from '../../netns/transparent-kit.ts';
 import { type Container, type PodSpec, startContainer } from './container.ts';
-import { openImage } from './image.ts';
+import { openImage, pathsInLayers } from './image.ts';
 import { renderChart } from './tools.ts';
 
-const skip = requireTools([...LAB_TOOLS, 'setcap', 'go', 'k8s.io modules', 'buildah']);
+const skip = requireTools([...LAB_TOOLS, 'setcap', 'go', 'k8s.io modules', 'buildah', 'iptables-legacy']);
 const UID = 7946;
+
+/** The programs that the manual promises, from the first column of its table. */
+function documentedPrograms(): string[] {
+  const page = readFileSync('docs/reference/releases.md', 'utf8');
+  const [, table = ''] = /^\| Programs \|.*\n((?:\|.*\n)+)/m.exec(page) ?? [];
+  const cells = table.split('\n').map((row) => row.split('|')[1] ?? '');
+  return cells.flatMap((cell) => cell.match(/(?<=`)[\w-]+(?=`)/g) ?? []);
+}
+
+/** The scripts that run in the image during the manual removal that `ringfence check` prints. */
+function removalScripts(): { readonly ofPod: string; readonly checkNode: string; readonly awaitResult: string } {
+  const { command } = removalOf(undefined, [], 'kubectl');
+  const [, ofPod = ''] = /command: \[sh, -c, '([^']+)'/.exec(command) ?? [];
+  const [checkNode = '', awaitResult = ''] = command.match(/(?<=^on_every_node ').*(?='$)/gm) ?? [];
+  return { ofPod: ofPod.replaceAll('\\$', '$'), checkNode, awaitResult };
+}
 
 t.test('the image', { skip }, async (t) => {
   const image = openImage(t);
+
+  t.test('no layer has a package manager, headers or sources', async (t) => {
+    const paths = pathsInLayers(t.testdir());
+    const pathsLike = (pattern: RegExp): string[] => paths.filter((path) => pattern.test(path));
+    t.strictSame(pathsLike(/bin\/node$/), ['usr/local/bin/node'], 'node is stored once');
+    t.strictSame(pathsLike(/(^|\/)(npm|npx|corepack|yarn[^/]*)(\/|$)/), [], 'npm, corepack and yarn');
+    t.strictSame(pathsLike(/(^|\/)include\/|\.(h|hh|cc)$/), [], 'headers and C++ sources');
+    t.equal(pathsLike(/\.node$/).length, 1, 'koffi has one binary');
+  });
+
+  t.test('it has exactly the programs that the manual lists', async (t) => {
+    const programs = ['usr/bin', 'usr/sbin', 'usr/local/bin'].flatMap((path) => readdirSync(join(image.root, path)));
+    t.strictSame(programs.sort(), documentedPrograms().sort());
+  });
+
+  t.test('a scanner finds the Debian packages, and each has its copyright file', async (t) => {
+    matches(t, readFileSync(join(image.root, 'etc/os-release'), 'utf8'), /^ID=debian$/m);
+    const query = [`--admindir=${image.root}/var/lib/dpkg`, '--show'];
+    const packages: string[] = execFileSync('dpkg-query', query, { encoding: 'utf8' }).match(/^[^:\s]+/gm) ?? [];
+    // Owners of programs, of libraries, of a library that only a plugin loads, and of data.
+    for (const name of [
+      'nftables',
+      'dash',
+      'util-linux',
+      'libc6',
+      'libstdc++6',
+      'libnetfilter-conntrack3',
+      'netbase',
+    ]) {
+      t.ok(packages.includes(name), name);
+    }
+    const licenses = [...packages.map((name) => `usr/share/doc/${name}/copyright`), 'usr/local/LICENSE'];
+    t.strictSame(
+      licenses.filter((path) => !existsSync(join(image.root, path))),
+      [],
+    );
+  });
+
+  t.test('its tools read legacy iptables rules, and know protocols and users by name', async (t) => {
+    const lab = createLab({ name: 'tools' });
+    t.teardown(() => lab.close());
+    const host = lab.addHost('pod');
+    const rule = '-A PREROUTING -p tcp -m tcp --dport 7946 -j REDIRECT --to-ports 15006';
+    for (const tool of ['iptables-legacy', 'ip6tables-legacy']) host.exec(tool, ['-t', 'nat', ...rule.split(' ')]);
+    host.exec('nft', ['table inet other { chain one { meta l4proto 17 accept; }; }']);
+    const script = 'iptables-legacy-save; ip6tables-legacy-save; nft list ruleset; id -u ringfence';
+    const securityContext = { runAsUser: 0, capabilities: { drop: ['ALL'], add: ['NET_ADMIN', 'NET_RAW'] } };
+    const tools = startContainer(
+      image,
+      { name: 'tools', command: ['sh', '-ec', script], securityContext },
+      { host, directory: lab.directory('container'), volumes: {} },
+    );
+    t.equal(await tools.exited(), 0, tools.lines().join('\n'));
+    t.equal(tools.lines().filter((line) => line === rule).length, 2, 'for IPv4 and IPv6');
+    matches(t, tools.lines().join('\n'), /meta l4proto udp accept.*^7946$/ms);
+  });
 
   t.test('a scanner finds the manifest of every package that ships', async (t) => {
     const manifestOf = (path: string) =>
@@ -39,6 +112,8 @@ t.test('the image', { skip }, async (t) => {
     const [a1, a2, b1] = await Promise.all([add('a1'), add('a2'), add('b1')]);
     const node = lab.addHost('node');
     const [files, state, netns] = [lab.directory('config'), lab.directory('state'), lab.directory('netns')];
+    const removal = lab.directory('removal');
+    chownSync(removal, UID, UID);
 
     const chart = renderChart({ gateway: { stage: 'accept', api: { server: API_URL } } });
     lab.file('config/ringfence.yaml', chart.find('ConfigMap').data['ringfence.yaml']);
@@ -56,7 +131,7 @@ t.test('the image', { skip }, async (t) => {
         {
           host: node,
           directory: lab.directory(`container-${runs++}`),
-          volumes: { config: files, state, netns, 'cni-results': results },
+          volumes: { config: files, state, netns, removal, 'cni-results': results },
           prepare,
         },
       );
@@ -96,15 +171,19 @@ t.test('the image', { skip }, async (t) => {
     );
     matches(t, container.exec(...dryRun), /pods would be fenced, in 2 rings/);
     matches(t, container.exec(...status), /tempo\.default/);
+    const [, healthCheck = '[]'] = /^HEALTHCHECK .*\n +CMD (.*)$/m.exec(readFileSync('Dockerfile', 'utf8')) ?? [];
+    t.doesNotThrow(() => container.exec(...JSON.parse(healthCheck)), 'the health check of the image');
     const open = /`kubectl exec .* -- (.*) --ring NAME`/.exec(page)?.[1]?.split(' ') ?? [];
     matches(t, container.exec(...open, '--ring', 'tempo.default'), /observe/);
 
     const isBare = () => lacks(t, a1.host.exec('nft', ['list', 'ruleset']), /ringfence/);
     await gateway.process().kill();
     const all = `${first}${mount(a2)}touch ${netns}/left-over`;
-    const remove = run({ ...pod.containers[0], args: ['gateway', '--remove'] }, state, all);
+    const remover: PodSpec = chart.find('DaemonSet', 'ringfence-remover').spec.template.spec;
+    const remove = run(remover.initContainers[0], state, all);
     t.equal(await remove.exited(), 0, remove.lines().join('\n'));
     matches(t, remove.lines(), startingWith([/from 3 of 4 network namespaces/]));
+    t.notOk(existsSync(join(state, 'state.json')), 'the stages are removed with the rules');
     isBare();
 
     gateway.start();
@@ -113,6 +192,16 @@ t.test('the image', { skip }, async (t) => {
       /`kubectl exec -n ringfence POD -- (.*)`/.exec(readFileSync('docs/operate/remove.md', 'utf8')) ?? [];
     matches(t, container.exec(...command.split(' ')), /the gateway here has released all pods/);
     isBare();
+    await gateway.process().kill();
+
+    const { ofPod, checkNode, awaitResult } = removalScripts();
+    const volumeMounts = [...(pod.containers[0].volumeMounts ?? []), { name: 'removal', mountPath: '/removal' }];
+    const waiting = run({ ...pod.containers[0], command: ['sh', '-c', ofPod], args: [], volumeMounts }, state, all);
+    t.teardown(() => waiting.kill());
+    await until('the pod of the removal', () => waiting.hasStarted());
+    waiting.exec('sh', '-c', checkNode);
+    waiting.exec('sh', '-c', `echo ${Number(waiting.exec('date', '+%s')) + 1} >/removal/at`);
+    matches(t, waiting.exec('sh', '-c', awaitResult), /of 4 network namespaces/, 'the removal that check prints');
   });
 
   t.test('an injected sidecar whose configuration is in a ConfigMap', async (t) => {

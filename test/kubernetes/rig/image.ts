@@ -14,6 +14,7 @@ const SOURCES = [
   'package-lock.json',
   'bundled/package.json',
   'scripts/build.mjs',
+  'scripts/image-root.sh',
   'scripts/node-version.cjs',
   'src',
   'config',
@@ -21,6 +22,7 @@ const SOURCES = [
 ];
 /** Packages are fetched from Debian and npm. */
 const BUILD_TIMEOUT_MS = 1_200_000;
+const OUTPUT_MAX_BYTES = 64 * 1024 * 1024;
 
 export interface Image {
   /** Its files, as one folder. */
@@ -36,11 +38,22 @@ export function buildImage(root = ROOT): string {
   const known = (...flags: string[]) => buildah('images', '--format', '{{.Name}}:{{.Tag}}', ...flags).split('\n');
   if (known().includes(name)) return name;
   execFileSync(join(import.meta.dirname, 'base-image.sh'), { stdio: 'inherit', timeout: BUILD_TIMEOUT_MS });
-  // Those of former sources have some 500 MB each. A recent one may be in use by another checkout.
+  // Those of former sources take up to 400 MB each. A recent one may be in use by another checkout.
   const former = known('--filter', 'until=1h').filter((one) => one.startsWith(`${NAME}:`));
   for (const old of former) buildah('rmi', '--force', old);
   buildah('build', '--quiet', '--isolation', 'chroot', '--pull-never', '--format', 'docker', '--tag', name, root);
   return name;
+}
+
+/** The paths in all layers, including those that a later layer deletes. The layers are copied to `directory`. */
+export function pathsInLayers(directory: string): string[] {
+  buildah('push', '--quiet', buildImage(), `dir:${directory}`);
+  const manifest = readFileSync(join(directory, 'manifest.json'), 'utf8');
+  const { layers } = JSON.parse(manifest) as { layers: { digest: string }[] };
+  return layers.flatMap(({ digest }) => {
+    const archive = join(directory, digest.replace('sha256:', ''));
+    return execFileSync('tar', ['-tf', archive], { encoding: 'utf8', maxBuffer: OUTPUT_MAX_BYTES }).trim().split('\n');
+  });
 }
 
 /** Its files are gone when the test ends. */
@@ -56,7 +69,7 @@ export function openImage(t: Test): Image {
 }
 
 export function buildah(...args: readonly string[]): string {
-  const options = { encoding: 'utf8', timeout: BUILD_TIMEOUT_MS, maxBuffer: 64 * 1024 * 1024 } as const;
+  const options = { encoding: 'utf8', timeout: BUILD_TIMEOUT_MS, maxBuffer: OUTPUT_MAX_BYTES } as const;
   // vfs needs no kernel module.
   return execFileSync('buildah', ['--storage-driver', 'vfs', ...args], options).trim();
 }

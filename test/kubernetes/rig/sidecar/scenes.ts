@@ -28,7 +28,7 @@ export async function hasFewRights(t: Test, ring: Ring): Promise<void> {
   t.strictSame(['Uid', 'Gid', 'Seccomp'].map(field), ['7946', '7946', '2']);
   t.equal(Number.parseInt(field('CapBnd'), 16), isListenMode(ring) ? 0 : NET_RAW);
   if (isListenMode(ring)) t.equal(field('NoNewPrivs'), '1');
-  matches(t, await exec(pod, 'touch', '/tmp/file'), /Read-only file system/);
+  matches(t, await exec(pod, 'sh', '-c', 'echo >/tmp/file'), /Read-only file system/);
 }
 
 /** A stream that the app dials before the fence is there gets through by TCP's retries, so the join alone does not show the order. */
