@@ -88,7 +88,10 @@ t.test('an address that is added while the fence is down', { skip }, async (t) =
         ours.gets(/^udp/, () => member.udp(byUdp, 10)),
         "a member's datagram does",
       );
-      t.equal((await member.tcp(byTcp, 10)).error, undefined, 'and so does its stream');
+      await t.resolves(
+        ours.gets(/^tcp/, () => member.tcp(byTcp, 10)),
+        'and so does its stream',
+      );
     }
   }
 });
