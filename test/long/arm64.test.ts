@@ -1,15 +1,10 @@
 /** Tests of everything that makes system calls through koffi, run once more on an emulated arm64 machine. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import t from 'tap';
-import { requireTools } from '../lab/tools.ts';
-import { lacks, matches } from '../matches.ts';
-import { createMachine } from './arm64-machine.ts';
+import { requireEmulator, type TestRun, testOnMachine } from '../lab/emulator.ts';
 
-const skip = requireTools(['root', 'busybox', 'mmdebstrap', 'qemu-system-aarch64']);
+const skip = requireEmulator('arm64');
 
-const RUNS: readonly { readonly name: string; readonly file: string; readonly only?: RegExp }[] = [
+const RUNS: readonly TestRun[] = [
   {
     name: 'datagrams and streams are forwarded, and foreign ones rejected',
     file: 'test/netns/transparent.test.ts',
@@ -21,21 +16,4 @@ const RUNS: readonly { readonly name: string; readonly file: string; readonly on
   { name: 'who listens on a port', file: 'test/proxy/transparent/listeners.test.ts' },
 ];
 
-t.test('on arm64', { skip }, async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'ringfence-arm64-'));
-  t.teardown(() => rmSync(folder, { recursive: true, force: true }));
-  const machine = createMachine(
-    folder,
-    RUNS.map(({ file }) => file),
-  );
-  for (const { name, file, only } of RUNS) {
-    await t.test(name, async (t) => {
-      const output = machine(file, only);
-      matches(t, output, /^machine: aarch64, /m);
-      if (!t.ok(/^exit code: 0$/m.test(output), `${file} passes`)) t.comment(output);
-      matches(t, output, /^ok \d+ - .* # time=/m, 'a test has run');
-      lacks(t, output, /# SKIP(?! filter)/, 'none was left out for want of a tool');
-      t.comment(/^# \{ total.*/m.exec(output)?.[0]);
-    });
-  }
-});
+t.test('on arm64', { skip }, (t) => testOnMachine(t, { name: 'arm64', architecture: 'arm64', linux: '6.1' }, RUNS));
