@@ -23,6 +23,7 @@ export const LONG_PARTS: readonly LongPart[] = [
   { name: 'adoption', minutes: 20, prefixes: ['adoption-', 'encryption'] },
   { name: 'timers', minutes: 25, prefixes: ['default-timers', 'consul-', 'ring-life', 'recycled'] },
   { name: 'frames', minutes: 20, prefixes: ['differential', 'arm64'] },
+  { name: 'kernels', minutes: 30, prefixes: ['kernels'] },
   OTHER,
 ];
 

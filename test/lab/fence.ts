@@ -1,6 +1,7 @@
 /** A fence of the lab: the built program, in a host's namespace, with the rights that it has in production and no more. */
 
 import { chmodSync, chownSync, mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
+import { release } from 'node:os';
 import { join } from 'node:path';
 import { pause } from '../pause.ts';
 import { type Dist, FENCE_UID } from './dist.ts';
@@ -11,14 +12,24 @@ import { type LabProcess, PATIENCE_MS } from './process.ts';
 
 const ADMIN = '127.0.0.1:9746';
 
+/** Before Linux 5.17, NET_RAW is not enough to set a socket's mark. */
+export const MARK_NEEDS_NET_ADMIN = release().localeCompare('5.17', 'en', { numeric: true }) < 0;
+
+/** Converts capabilities from Kubernetes' notation to that of setpriv. */
+export function capabilitySet(capabilities: readonly string[]): string {
+  return ['-all', ...capabilities.map((name) => `+${name.toLowerCase()}`)].join();
+}
+
 export interface FenceOptions {
   /** Whether to run `ringfence intercept` first. Default: when the configuration says `transparent`. */
   readonly intercept?: boolean;
   /** What to wait for: `healthy` (the default, because the app usually comes later), `ready`, or nothing. */
   readonly until?: 'healthy' | 'ready' | 'spawned';
   readonly env?: NodeJS.ProcessEnv;
-  /** Gives the fence NET_ADMIN besides NET_RAW, as the systemd unit for hosts does. */
+  /** Gives the fence NET_ADMIN besides NET_RAW, as the systemd unit for hosts does. Default: where the kernel needs it. */
   readonly hasNetAdmin?: boolean;
+  /** Exactly these capabilities, such as `NET_RAW`. Overrides `hasNetAdmin`. */
+  readonly capabilities?: readonly string[];
 }
 
 export interface Fence {
@@ -67,7 +78,8 @@ export async function startFence(host: Host, dist: Dist, config: unknown, option
     if (code !== 0) throw new Error(`ringfence intercept failed (${code}): ${intercept.lines().join('\n')}`);
   }
 
-  const capabilities = `-all,+net_raw${options.hasNetAdmin ? ',+net_admin' : ''}`;
+  const { hasNetAdmin = MARK_NEEDS_NET_ADMIN } = options;
+  const capabilities = capabilitySet(options.capabilities ?? (hasNetAdmin ? ['NET_RAW', 'NET_ADMIN'] : ['NET_RAW']));
   const launch = () =>
     host.spawn(
       'setpriv',

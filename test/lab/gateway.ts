@@ -2,8 +2,10 @@
 import { chownSync, cpSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Dist, FENCE_UID } from './dist.ts';
+import { MARK_NEEDS_NET_ADMIN } from './fence.ts';
 import { fetchIn } from './http.ts';
 import type { Host } from './lab.ts';
+import { parseMetrics, type Sample } from './metrics.ts';
 import type { LabProcess } from './process.ts';
 
 const ADMIN_PORT = 9746;
@@ -11,7 +13,7 @@ const API_PORT = 8001;
 export const API_URL = `http://127.0.0.1:${API_PORT}`;
 const API_SERVER = readFileSync(join(import.meta.dirname, 'api-server.cjs'), 'utf8');
 /** What the image gives the gateway itself, and what it gives to single tools besides. */
-const RIGHTS = '-all,+sys_admin,+net_raw';
+const RIGHTS = `-all,+sys_admin,+net_raw${MARK_NEEDS_NET_ADMIN ? ',+net_admin' : ''}`;
 const TOOLS_RIGHTS = '+net_admin,+dac_read_search';
 
 /** A pod whose network namespace is a host of the lab. */
@@ -41,6 +43,7 @@ export interface InstalledGateway {
   /** Does what the container runtime does for the pods of this node: it keeps their network namespaces, and the results of the network plugin. */
   setSandboxes(pods: readonly { readonly host: Host; readonly uid: string }[]): void;
   get(path: string): Promise<unknown>;
+  metrics(): Promise<readonly Sample[]>;
   post(path: string, content?: object): Promise<unknown>;
   /** Whether the kubelet's readiness probe would pass. */
   isReady(): Promise<boolean>;
@@ -179,6 +182,7 @@ export function installGateway(
       const url = `http://${admin()}${path}`;
       return JSON.parse(await fetchIn(node, url, { json: content })) as unknown;
     },
+    metrics: async () => parseMetrics(await fetchIn(node, `http://${admin()}/metrics`)),
     get: async (path) => JSON.parse(await fetchIn(node, `http://${admin()}${path}`)) as unknown,
   };
 }
