@@ -29,6 +29,9 @@ export class AppPorts {
   readonly #http2 = new Set<number>();
   readonly #foundMs: number;
   #runningSinceMs: number | undefined;
+  #notReadyAtMs = Number.NEGATIVE_INFINITY;
+  /** Whether the pod is not ready, or has only just become ready. Without a readiness probe, it is ready before its app listens. */
+  #isStarting = false;
   #dueMs = 0;
 
   constructor(file: string | undefined, listens: Listens, nowMs: number) {
@@ -38,7 +41,14 @@ export class AppPorts {
   }
 
   /** Asks the kernel and the pod's running `fences`, if that is due. Returns whether anything was learnt. */
-  check({ pod, origin, plan }: Planned, fences: readonly FenceState[], nowMs: number): boolean {
+  check(planned: Planned, fences: readonly FenceState[], nowMs: number): boolean {
+    const wasStarting = this.#isStarting;
+    if (planned.pod.ready !== true) this.#notReadyAtMs = nowMs;
+    this.#isStarting = planned.origin?.siblingOf !== undefined && nowMs - this.#notReadyAtMs < START_WITHIN_MS;
+    return this.#checkPorts(planned, fences, nowMs) || this.#isStarting !== wasStarting;
+  }
+
+  #checkPorts({ pod, origin, plan }: Planned, fences: readonly FenceState[], nowMs: number): boolean {
     if (pod.running) this.#runningSinceMs ??= nowMs;
     const hasStarted = nowMs - (this.#runningSinceMs ?? nowMs) >= START_WITHIN_MS;
     if (this.file === undefined || nowMs < this.#dueMs || !(hasStarted || origin?.siblingOf)) return false;
@@ -93,8 +103,7 @@ export class AppPorts {
     if (this.#http2.has(port)) return false;
     const isOpen = this.#isOpen.get(port);
     // The webhook cannot tell a sibling that fits a row from a known app, and lets it wait for its fence.
-    if (origin?.siblingOf !== undefined)
-      return isOpen === true || (pod.ready !== true && knownAppOf(pod) !== undefined);
+    if (origin?.siblingOf !== undefined) return isOpen === true || (this.#isStarting && knownAppOf(pod) !== undefined);
     return origin?.app === undefined || origin.app.hasIdlePods === true || isOpen !== false || mayOpen;
   }
 }

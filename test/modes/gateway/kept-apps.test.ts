@@ -119,12 +119,31 @@ t.test('above observe, a pod that is said to be ready keeps its fence although i
 });
 
 t.test('a sibling that fits a row has a fence before its app starts, because the webhook lets it wait', async (t) => {
-  const { rings, world } = start(t, 'observe');
+  const { rings, world, clock } = start(t, 'observe');
   world.listening.clear();
   const [member, ready] = [pod('a', 'tempo', { ...MEMBER, ...PART }), pod('b', 'tempo')];
   const { ready: _, ...starting } = ready;
   t.strictSame(await rings([member, starting]), ['a r.default', 'b r.default']);
-  t.strictSame(await rings([member, ready]), ['a r.default']);
+  await rings([member, ready]);
+  await clock.pass(START_WITHIN_MS);
+  t.strictSame(await rings(), ['a r.default'], 'it loses the fence if it never listens');
+});
+
+t.test('such a sibling keeps its fence if it becomes ready before its app listens', async (t) => {
+  const { rings, world, clock, fences } = start(t, 'enforce');
+  world.listening.delete('b 7946');
+  const [member, ready] = [pod('a', 'tempo', { ...MEMBER, ...PART }), pod('b', 'tempo')];
+  const { ready: _, ...starting } = ready;
+  await rings([member, starting]);
+  const before = [...fences];
+  t.strictSame(await rings([member, ready]), ['a r.default', 'b r.default']);
+  world.listening.add('b 7946');
+  await clock.pass(2 * START_WITHIN_MS);
+  t.strictSame(await rings(), ['a r.default', 'b r.default']);
+  t.ok(
+    before.every((fence) => fences.has(fence)),
+    'no fence is replaced',
+  );
 });
 
 t.test('a known app is left to another installation, unless its ring has advanced here', async (t) => {
