@@ -7,6 +7,7 @@
  */
 import { kernelPathTagOf } from '../../../core/protocol/ring-tag.ts';
 import { markText } from '../kernel/layout.ts';
+import { TCP_OR_UDP } from '../kernel/ports.ts';
 import {
   chain,
   FACT,
@@ -114,10 +115,7 @@ export function markingChains({ fences, uid, sendsDscp, marks }: HoldOptions): r
     );
   const markRules = ({ port, gossipPorts }: HeldFence) => {
     const toMarks = `meta nfproto vmap { ipv4: goto mark4_${port}, ipv6: goto mark6_${port} }`;
-    return [
-      `meta l4proto { tcp, udp } th sport ${port} ${toMarks}`,
-      `meta l4proto { tcp, udp } th dport ${gossipPorts} ${toMarks}`,
-    ];
+    return [`${TCP_OR_UDP} th sport ${port} ${toMarks}`, `${TCP_OR_UDP} th dport ${gossipPorts} ${toMarks}`];
   };
   const errorRules = ({ port }: HeldFence) => {
     const isAway = `${FACT} @unlabelled_${port} ${FACT} != @lease_${port}`;

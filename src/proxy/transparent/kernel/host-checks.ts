@@ -137,7 +137,6 @@ export function isOwnRule({ priority, fwmark, fwmask, table, protocol }: IpRule)
 }
 
 export function isRouteToLoopback({ type, dst, dev }: IpRoute): boolean {
-  // `ip -N` writes RTN_LOCAL as a number.
   return LOCAL_TYPES.includes(type ?? '') && dst === 'default' && dev === 'lo';
 }
 

@@ -142,7 +142,7 @@ export function renderRules(options: InterceptOptions): string {
   ].join('\n');
 }
 
-/** The nftables file. It replaces an earlier installation in one transaction, so that nothing gets through meanwhile. `podAddresses` are a pod's. */
+/** The nftables file. It replaces an earlier installation in one transaction, so that nothing gets through meanwhile. */
 export function renderTables(options: InterceptOptions, podAddresses: readonly string[] = []): string {
   const table = `inet ${TABLE}`;
   const signature = `table ${table} {\n  chain signature {\n    ${signatureOf(options)}\n  }\n}`;
