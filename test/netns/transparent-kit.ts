@@ -52,6 +52,12 @@ export function digest(prefix: string, size: number): string {
   return createHash('md5').update(Buffer.from(prefix, 'hex')).update(bytes).digest('hex').slice(0, 8);
 }
 
+/** Waits for one whole turn of the event loop, which reads everything that child processes have already written. */
+async function readPendingOutput(): Promise<void> {
+  await new Promise(setImmediate);
+  await new Promise(setImmediate);
+}
+
 export async function startMember(
   host: Host,
   port = 7946,
@@ -77,11 +83,13 @@ export async function startMember(
       return app.waitFor(pattern, PATIENCE_MS, mark);
     },
     async during(action) {
+      // The app prints a stream before it answers, but this process may read the answer first.
+      await readPendingOutput();
       const mark = app.mark();
       await action();
       await sleep(SILENCE_MS);
       // If a command of a parallel test has blocked this process, the timer fires before the app's output is read.
-      await new Promise(setImmediate);
+      await readPendingOutput();
       return app.lines(mark);
     },
   };
