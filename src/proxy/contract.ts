@@ -48,6 +48,14 @@ export interface LabelOverMtu {
   readonly sizes: DatagramSizes;
 }
 
+/** A connection that the app opened to a peer, and that the fence could not establish. */
+export interface FailedDial {
+  readonly peer: Endpoint;
+  readonly startedMs: number;
+  /** The error message, in one line. */
+  readonly cause: string;
+}
+
 /** The rules that decide about frames, as plain data for other threads. They are replaced as a whole, so that no frame is decided by half of a change. */
 export interface FenceRules {
   readonly policy: PolicySettings;
@@ -138,6 +146,8 @@ export interface FenceContext {
   onRejection(rejection: Rejection): void;
   /** Only the transparent path calls this, because only it knows MTUs. It omits most repeats. */
   onLabelOverMtu?(datagram: LabelOverMtu): void;
+  /** The engine's thread omits some when many fail at once. The counters have all. */
+  onFailedDial?(dial: FailedDial): void;
   /** Called when the fence is back after an absence, or is running but keeps lagging. Only the transparent path can be away. */
   onAbsence?(absence: Absence): void;
   /** Reports that something on our side went wrong (app unreachable, socket error) or has recovered. `message` is one line, escaped. */

@@ -1,52 +1,22 @@
 /** Real members have the troubles that rings have without fences too. Each is named at observe, and its cure ends it. The scenes mostly wait, so they run side by side. */
-import t, { type Test } from 'tap';
+import t from 'tap';
 import { ALONE_AFTER_MS } from '../../src/control/identity/lone-app.ts';
 import type { Overview } from '../../src/report/admin/overview/model.ts';
-import { copyDist } from '../lab/dist.ts';
-import { type Fence, startFence } from '../lab/fence.ts';
+import type { Fence } from '../lab/fence.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { fetchIn } from '../lab/http.ts';
-import { createLab, type Host } from '../lab/lab.ts';
+import type { Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 import { matches } from '../matches.ts';
 import { ALERTMANAGER_PORT, startAlertmanager } from './alertmanagers.ts';
 import { buildDskitPod } from './build.ts';
+import { BOUND_MS, HEALTHY, headline, stand } from './health-kit.ts';
 import { startMember } from './members.ts';
 import { eventually } from './peers.ts';
 import { allAlive, startAgent } from './serf-agents.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap', 'serf', 'prometheus-alertmanager', 'go']);
-const BOUND_MS = 240_000;
-const HEALTHY = 'isolated';
 t.jobs = 6;
-
-function stand(t: Test, name: string, size: number) {
-  const [lab, dist] = [createLab({ name }), copyDist()];
-  t.teardown(() => lab.close().then(dist.remove));
-  const hosts = Array.from({ length: size }, (_, i) => lab.addHost(`pod-${i}`)) as [Host, Host, Host, ...Host[]];
-  const admit = { cidrs: hosts.map(({ ipv4 }) => ipv4) };
-  const sidecar = (host: Host, port: number) =>
-    startFence(host, dist, {
-      admin: { address: '0.0.0.0:9746' },
-      fences: [{ name: 'ring', cluster: 'red', stage: 'observe', transparent: { port }, admit }],
-    });
-  return { lab, dist, hosts, sidecar };
-}
-
-/** Waits until the headline has the code. Resolves with its sentences. */
-async function headline(t: Test, fence: Pick<Fence, 'get'>, wanted: string): Promise<string> {
-  const startMs = Date.now();
-  for (;;) {
-    const { code, head, text } = ((await fence.get('/api/v1/overview')) as Overview).verdict;
-    const said = `${wanted} after ${Math.round((Date.now() - startMs) / 1_000)} s: ${head}. ${text}`;
-    if (Date.now() - startMs > BOUND_MS) throw new Error(`no ${said}`);
-    if (code === wanted) {
-      t.comment(`NOTE: ${said}`);
-      return `${head}. ${text}`;
-    }
-    await new Promise((resolve) => setTimeout(resolve, 2_000));
-  }
-}
 
 t.test('one ingester is gone for good, and another is being restarted', { skip }, async (t) => {
   const program = await buildDskitPod();
@@ -61,7 +31,7 @@ t.test('one ingester is gone for good, and another is being restarted', { skip }
   const instances = async () => Object.keys(JSON.parse(await fetchIn(first, 'http://127.0.0.1:3200/')).heartbeats);
   await start(first).waitFor(/./);
   const apps = hosts.slice(1).map(start);
-  matches(t, await headline(t, gateway, HEALTHY), /^red.default is healthy, but not protected yet/);
+  matches(t, await headline(t, gateway, HEALTHY), /^Gossip in red.default is healthy, but not protected yet/);
   await eventually('four instances', BOUND_MS, async () => ((await instances()).length === 4 ? undefined : 'fewer'));
 
   await Promise.all([apps[1]?.kill('SIGKILL'), apps[2]?.kill('SIGTERM')]);

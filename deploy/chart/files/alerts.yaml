@@ -437,6 +437,33 @@ groups:
           summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "gossip_past_fence" }}The app advertises its own port, so its gossip goes past the fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip uses a port that the fence does not guard, so rings can merge through it.{{ end }}'
           description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}Let the app advertise the fence's port, or use a transparent fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip on the fenced port, or add the other one to `transparent.peerPorts`. If a mesh takes the port, exclude it from the mesh.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfenceportnotfenced
+      - alert: RingfenceMemberUnreachable
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"member_unreachable"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member is running, but TCP connections to its gossip port fail. It misses updates, and may be declared dead."
+          description: "Run `ringfence status` for the details. Check NetworkPolicies, security groups and firewalls: open the gossip port for TCP and UDP in both directions."
+          runbook_url: docs/oncall/findings.md#ringfencememberunreachable
+      - alert: RingfenceWrongInstanceAddress
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"wrong_instance_address"})
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: An instance has registered an address in a hash ring that does not lead to it, such as 127.0.0.1, so requests to it fail."
+          description: Run `ringfence status` for the details. Set the app's instance_addr to the address of its pod or host, or correct its instance_interface_names.
+          runbook_url: docs/oncall/findings.md#ringfencewronginstanceaddress
+      - alert: RingfenceDuplicateInstanceId
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"duplicate_instance_id"})
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Several running members use the same instance ID in a hash ring, and keep overwriting each other's entry."
+          description: Run `ringfence status` for the details. Give each member its own instance ID. The default is the host name.
+          runbook_url: docs/oncall/findings.md#ringfenceduplicateinstanceid
       - alert: RingfencePartitionWithoutOwner
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"partition_without_owner"})
         for: 5m
@@ -464,6 +491,15 @@ groups:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Datagrams between members do not arrive while connections do, so updates spread only with the next push/pull."
           description: Run `ringfence status` for the details. Open the gossip port for UDP in both directions, in firewalls, security groups and NetworkPolicies.
           runbook_url: docs/oncall/findings.md#ringfenceudpblocked
+      - alert: RingfenceMemberFlapping
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"member_flapping"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member keeps being suspected and refuting it, so its pings or their answers get lost or come late."
+          description: Run `ringfence status` for the details. Check for a firewall or NetworkPolicy that blocks one direction, for packet loss, and for CPU throttling, at the member and at its accusers.
+          runbook_url: docs/oncall/findings.md#ringfencememberflapping
       - alert: RingfenceSeveralRings
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"several_rings"})
         for: 15m
@@ -500,6 +536,15 @@ groups:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The ring has members or instances that its admission rules do not name."
           description: Run `ringfence status` for the details. If they are yours, add them to `admit`.
           runbook_url: docs/oncall/findings.md#ringfenceoutsideofrules
+      - alert: RingfenceMembersBehindNat
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"members_behind_nat"})
+        for: 1h
+        labels:
+          severity: info
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Members advertise another address than their own, such as their node's with a host port, and it is not on the allowlist."
+          description: Run `ringfence status` for the details. To turn on filtering, add the advertised addresses and the pod network to admit.cidrs. All pods of a node share its address, so the allowlist cannot tell them apart. Only the cluster label keeps other rings out, at enforce.
+          runbook_url: docs/oncall/findings.md#ringfencemembersbehindnat
       - alert: RingfenceIsolationUnproven
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_identity_rules|still_looking|members_unproven|members_missing|instances_without_member|pods_unreported"})
         for: 1h

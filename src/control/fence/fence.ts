@@ -6,11 +6,13 @@ import { createPeerTable, type PeerTable, peerTableBytes } from '../../core/goss
 import { lacksListing } from '../../core/policy/admission.ts';
 import { COUNTER_BYTES, createCounters } from '../../core/policy/counters.ts';
 import type { AppModes } from '../../core/policy/learned-label.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { FenceConfig, ListenMode } from '../../inputs/config/resolve.ts';
 import { type FenceTls, openCertificates } from '../../inputs/config/secrets/certificates.ts';
 import { type GossipKeys, openGossipKeys } from '../../inputs/config/secrets/keys.ts';
 import { appSeals } from '../../proxy/app.ts';
-import type { Cut, DataPath, Fault, FenceContext, Rejection, WorkerOptions } from '../../proxy/contract.ts';
+import type { Cut, DataPath, FailedDial, Fault, FenceContext, Rejection, WorkerOptions } from '../../proxy/contract.ts';
 import { isAboutPeer } from '../../proxy/judge.ts';
 import { createLabelProofs, type LabelProofs } from '../../proxy/label-proofs.ts';
 import type { ListenPath } from '../../proxy/listen/listen.ts';
@@ -29,6 +31,7 @@ import { keepHoldCurrent } from './held-members.ts';
 import { composeInspection, type FenceInspection } from './inspection.ts';
 import { KernelPath } from './kernel-path.ts';
 import { NO_LEADER } from './leader.ts';
+import { mergeAlarmsOf, mergeWarningsOf } from './merge-findings.ts';
 import { composeNeighbours } from './neighbours.ts';
 import { isAdvancing } from './pace.ts';
 import type { FenceEnv, FenceParts, FenceRing } from './parts.ts';
@@ -37,6 +40,9 @@ import { composeRepairs, type Repairs } from './repairs.ts';
 import { isWhole, Rest } from './rest.ts';
 import { FenceRuleSet, policyOf, type RulesChange } from './rules.ts';
 import type { FenceState } from './state.ts';
+
+/** How much of an error message is logged. */
+const CAUSE_BYTES = 200;
 
 interface Secrets {
   readonly keys: GossipKeys;
@@ -148,6 +154,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       ...adoption,
       rejoin,
       cutOffs,
+      unreachable: () => adoption.identity.unreachable.all(),
       joinsWithoutKeys: withoutKeys,
       vetoedJoins: vetoed,
       kernelPath: this.#kernelPath,
@@ -307,6 +314,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
           labelState: 'none',
           reason: 'label_over_mtu',
         }),
+      onFailedDial: (dial) => this.#noteFailedDial(dial),
       onAbsence: (absence) => env.sink.absence(name, absence),
       onFault: (fault) => env.sink.fault(name, fault),
     };
@@ -365,9 +373,17 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.env.sink.rejection(this.config.name, noted);
   }
 
+  /** The fence has already accepted the app's connection, so the app only sees a reset or a read timeout. */
+  #noteFailedDial(dial: FailedDial): void {
+    const message = `cannot connect to ${formatEndpoint(dial.peer)} for the app: ${escapeText(dial.cause, CAUSE_BYTES)}`;
+    this.context.onFault({ code: 'dial_failed', message });
+    this.adoption.identity.unreachable.recordFailure(dial);
+  }
+
   /** Runs every few seconds. Its parts read the same evidence, so they come together. */
   async #tick(): Promise<void> {
     void this.#advertisedPort.look();
+    void this.adoption.identity.unreachable.tick();
     const { gossip } = this.inspection;
     const unanswered = gossip?.openJoins.takeUnanswered();
     if (unanswered !== undefined) this.appLabel.noteUnansweredJoin(unanswered);
@@ -378,7 +394,12 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.app.recheck();
     void this.#cutOffs.look();
     if (this.config.stripsOtherRings && this.rules.current.policy.stage !== 'observe') void this.#neighbours?.look();
-    const logFindings = (): void => gossip && this.env.sink.findings(this.config.name, gossip, this.env.clock.now());
+    const findings = gossip && {
+      alarms: (nowMs: number) => mergeAlarmsOf(this, nowMs),
+      warnings: (nowMs: number) => mergeWarningsOf(this, nowMs),
+    };
+    const logFindings = (): void =>
+      findings && this.env.sink.findings(this.config.name, findings, this.env.clock.now());
     // A merge that is known already must not wait for peers that do not answer.
     if (gossip?.alarmsRaised()) logFindings();
     await this.adoption.watchPeers();

@@ -15,6 +15,7 @@ import { createAddressOwners, createForeignerWatch } from '../identity/address-o
 import { type MissingMembers, watchMissingMembers } from '../identity/missing-members.ts';
 import { createRememberedMembers, type RememberedMembers } from '../identity/remembered-members.ts';
 import { createLabelCheck, createTemporaryAdmission } from '../identity/temporary-admission.ts';
+import { UnreachableMembers } from '../identity/unreachable-members.ts';
 import { fencesOfRing } from '../probe/fleet.ts';
 import { createIdentityProbe, type IdentityProbe } from '../probe/identity-probe.ts';
 import { spokenTransport } from '../probe/ping.ts';
@@ -43,6 +44,7 @@ export interface FenceIdentity {
   /** Asks members that look like another cluster's; resolves when all have answered or time is over. Never rejects. */
   findForeigners(): Promise<void>;
   readonly missing: MissingMembers;
+  readonly unreachable: UnreachableMembers;
   /** The label mode of the app's frames when they leave the fence. */
   labelMode(): LabelMode;
   /** Whether another member at the address shows the ring's label or a fence of the ring. */
@@ -134,6 +136,11 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
       return !hasNewOwner;
     },
   });
+  const unreachable = new UnreachableMembers({
+    clock,
+    round,
+    members: () => gossip?.members(context.now()).filter(({ app }) => !app) ?? [],
+  });
   const isProven = async (address: string) => !own.has(address) && (await call(address, [])) === 'answered';
   return {
     async ask(peer) {
@@ -143,6 +150,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     },
     findForeigners,
     missing,
+    unreachable,
     labelMode,
     isProven,
     start: known.start,

@@ -3,7 +3,6 @@
 import type { Clock } from '../../base/process/clock.ts';
 import type { DirectoryPod, PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
 import type { Contact } from '../../core/gossip/open-joins.ts';
-import type { GossipView } from '../../core/gossip/view.ts';
 import type { AppModes, LearnedLabel } from '../../core/policy/learned-label.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
@@ -21,6 +20,7 @@ import type { StateFile } from '../adoption/state-file.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
 import type { SharedAnswers } from '../probe/shared-answers.ts';
 import type { GatewayState } from '../telemetry/gateway-state.ts';
+import type { MergeFindings } from '../telemetry/log/ring-log.ts';
 import type { RecentRejections } from '../telemetry/recent-rejections.ts';
 import type { Engines } from './engines.ts';
 import type { FenceInspection } from './inspection.ts';
@@ -44,8 +44,8 @@ export interface FenceSink {
   absence(fence: string, absence: Absence): void;
   /** Reports what a fence does by itself, such as a change of its stage. */
   say(fence: string, level: 'info' | 'warn', message: string, fields?: object): void;
-  /** Called every few seconds while inspection is on. `gossip` has the present merge findings. */
-  findings(fence: string, gossip: GossipView, nowMs: number): void;
+  /** Called every few seconds while inspection is on. */
+  findings(fence: string, findings: MergeFindings, nowMs: number): void;
 }
 
 /** What a fence gets from its process. */

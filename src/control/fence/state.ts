@@ -29,6 +29,7 @@ import type { VetoedJoin } from '../identity/late-joins.ts';
 import type { LoneApp } from '../identity/lone-app.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { Rejoined } from '../identity/rejoin.ts';
+import type { UnreachableMember } from '../identity/unreachable-members.ts';
 import type { RecentRejections } from '../telemetry/recent-rejections.ts';
 import type { OwnAddresses } from './own-addresses.ts';
 import type { UnusedPort } from './unused-port.ts';
@@ -76,6 +77,8 @@ export interface FenceState {
     readonly evidence: AdoptionEvidence;
     /** The listed addresses that no living member has. Empty while the app's members are not known. */
     missing(): readonly MissingMember[];
+    /** The running members that do not accept the app's connections. */
+    unreachable(): readonly UnreachableMember[];
     readonly loneApp: Pick<LoneApp, 'isAlone' | 'unmet'>;
     readonly unusedPort: Pick<UnusedPort, 'isUnused' | 'isIdle' | 'ringStages'>;
     readonly own: OwnAddresses;
@@ -131,6 +134,12 @@ export function wantedLabelOf({ config, app: { learned } }: FenceState): string 
   if (!takesAppLabel || learnedModes.length === 0 || sources.length === 0 || cidrs.length > 0) return undefined;
   if (learned === undefined) return null;
   return hexOf(learned.label.length > 0 ? learned.label : cluster);
+}
+
+/** The address and port that the app advertises, if the address is not one of its own. Other fences recognise the member by it. */
+export function natEndpointOf({ inspection: { gossip }, adoption }: FenceState): { readonly advertises?: string } {
+  const app = gossip?.member(gossip.app() ?? '');
+  return app === undefined || adoption.own.has(app.address) ? {} : { advertises: formatEndpoint(app) };
 }
 
 type PortFacts = Pick<FenceState, 'config' | 'context' | 'inspection'>;

@@ -24,6 +24,8 @@ export interface MissingMember {
   /** Undefined where neither gossip nor its fence has named it. */
   readonly name: string | undefined;
   readonly address: string;
+  /** The address and port that its app advertises, if its fence says that they are not its own. */
+  readonly advertises?: string | undefined;
   /** Whether it runs, and has stayed outside of the ring for longer than a start or a leave takes. */
   readonly isApart: boolean;
 }
@@ -73,7 +75,9 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
       missingAmong(evidence()).map((row) => {
         const { firstMs = 0, lastMs = 0 } = watched.get(row.address)?.answers ?? {};
         const isApart = lastMs - firstMs >= (row.state === 'left' ? LEFT_APART_AFTER_MS : APART_AFTER_MS);
-        return { name: guardedMember(row) ?? row.name, address: row.address, isApart };
+        const advertises = row.fence?.outcome === 'unknown' ? row.fence.advertises : undefined;
+        const name = guardedMember(row) ?? row.name;
+        return { name, address: row.address, ...(advertises !== undefined && { advertises }), isApart };
       }),
     async look() {
       if (isLooking) return;

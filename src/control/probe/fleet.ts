@@ -258,6 +258,8 @@ export interface AnsweredFence {
   readonly installation?: string | undefined;
   /** The name of its app in gossip; null while it does not know it. */
   readonly member: string | null;
+  /** The address and port that its app advertises, if the address is not its own. */
+  readonly advertises?: string | undefined;
   readonly stage: Stage;
   /** Whether its stage is not known yet. */
   readonly starting: boolean;
@@ -307,6 +309,7 @@ function readFence(value: unknown): AnsweredFence | undefined {
     isLabelConfirmed,
     installation,
     member,
+    advertises,
     stage: named,
     starting,
     isAppAlone,
@@ -326,6 +329,7 @@ function readFence(value: unknown): AnsweredFence | undefined {
     ...(isLabelConfirmed === true && { isLabelConfirmed }),
     ...(typeof installation === 'string' && installation.length <= MEMBER_MAX_CHARS && { installation }),
     member,
+    ...(typeof advertises === 'string' && advertises.length <= MEMBER_MAX_CHARS && { advertises }),
     stage,
     starting,
     ...(isAppAlone === true && { isAppAlone }),
@@ -360,6 +364,7 @@ export function fencesOfRing(answer: AdminAnswer | undefined, ring: OwnRing): re
 interface NoFenceOfMember {
   readonly problem: FenceProblem;
   readonly member?: string;
+  readonly advertises?: string;
   readonly unused?: UnusedFence;
 }
 
@@ -377,8 +382,10 @@ function fenceOf(
   const [fence, ...more] = ours.filter(({ member }) => member !== null && member === name);
   if (fence === undefined) {
     const mayBe = name === undefined || ours.some(({ member }) => member === null);
-    const member = ours.length === 1 ? first.member : undefined;
-    return { problem: mayBe ? 'member_unknown' : 'other_member', ...(member ? { member } : {}) };
+    const problem = mayBe ? 'member_unknown' : 'other_member';
+    const { member, advertises } = first;
+    if (ours.length > 1 || !member) return { problem };
+    return { problem, member, ...(advertises !== undefined && { advertises }) };
   }
   // Two fences of one app that disagree are made up, or broken.
   const agree = more.every(({ stage, starting }) => stage === fence.stage && starting === fence.starting);

@@ -5,10 +5,12 @@ import { groups } from '../../base/process/group-by.ts';
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import { hashRingRows } from '../../core/gossip/hash-ring-table.ts';
 import { isLiving } from '../../core/gossip/members.ts';
+import type { FlappingMember } from '../../core/gossip/suspicions.ts';
 import { keysWithHeartbeats, unusedKeys } from '../../core/gossip/unused-keys.ts';
 import { isHostLocal, type WrongAddress } from '../../core/gossip/wrong-addresses.ts';
 import { knowsMembers, lately } from '../adoption/readiness/situation.ts';
 import type { FenceState } from '../fence/state.ts';
+import type { UnreachableMember } from '../identity/unreachable-members.ts';
 import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
 import { isStale, type ListedHashRing, type ListedInstance, withoutMember } from './orphans.ts';
 
@@ -62,6 +64,8 @@ export interface Ailments {
   /** The members from which connections arrive, and datagrams do not. */
   readonly withoutDatagrams: readonly { readonly name: string; readonly address: string }[];
   readonly wrongAddresses: readonly WrongAddress[];
+  readonly unreachable: readonly UnreachableMember[];
+  readonly flapping: readonly FlappingMember[];
   readonly otherProtocol: string | undefined;
 }
 
@@ -70,19 +74,24 @@ export function ailmentsOf(fence: FenceState, nowMs: number): Ailments {
   const lost = new Set(gossip?.lostDatagrams.all(nowMs));
   const alive = lost.size === 0 ? [] : fence.adoption.evidence.evidence().filter(({ state }) => state === 'alive');
   const withoutDatagrams = alive.flatMap(({ name = '', address }) => (lost.has(address) ? { name, address } : []));
+  const wrong = gossip?.wrongAddresses.all(nowMs) ?? [];
+  const lacksAcks = alive.length > 0 && withoutDatagrams.length === alive.length;
   return {
     unmet: fence.adoption.loneApp.unmet(),
     withoutDatagrams,
-    wrongAddresses: [
-      ...ownWrongAddress(fence, alive.length > 0 && withoutDatagrams.length === alive.length),
-      ...(gossip?.wrongAddresses.all(nowMs) ?? []),
-    ],
+    wrongAddresses: [...ownWrongAddress(fence, wrong, lacksAcks), ...wrong],
+    unreachable: fence.adoption.unreachable(),
+    flapping: gossip?.suspicions.flapping(nowMs) ?? [],
     otherProtocol: otherProtocolOf(fence),
   };
 }
 
 /** NAT may lead from an address that the app does not have to the app. It does not if the acks of all members get lost, or the app is apart from its ring. */
-function ownWrongAddress({ inspection: { gossip }, adoption }: FenceState, lacksAcks: boolean): WrongAddress[] {
+function ownWrongAddress(
+  { inspection: { gossip }, adoption }: FenceState,
+  ofOthers: readonly WrongAddress[],
+  lacksAcks: boolean,
+): WrongAddress[] {
   const [name, advertised] = [gossip?.app(), gossip?.appAddress()];
   if (name === undefined || advertised === undefined) return [];
   const others = adoption.evidence.evidence();
@@ -90,7 +99,10 @@ function ownWrongAddress({ inspection: { gossip }, adoption }: FenceState, lacks
     ? others.some(({ address }) => !isHostLocal(address))
     : !adoption.own.has(advertised) &&
       (lacksAcks || (!others.some(isLiving) && adoption.missing().some(({ isApart }) => isApart)));
-  return isWrong ? [{ name, advertised, sendsFrom: undefined }] : [];
+  // If another host advertises the app's address too, the app is to blame as well only if the address is not allowed.
+  const isShared =
+    ofOthers.some((other) => other.advertised === advertised) && gossip?.member(name)?.outside === 'address';
+  return isWrong || isShared ? [{ name, advertised, sendsFrom: [] }] : [];
 }
 
 /** What the app sends to its peers' gossip port in place of gossip, if no gossip was ever heard. Only its own connections count, because anybody can knock. */

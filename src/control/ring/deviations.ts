@@ -6,8 +6,11 @@ import type { KvInstance } from '../../core/gossip/instances.ts';
 import { isLiving } from '../../core/gossip/members.ts';
 import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
 import { unusedKeys } from '../../core/gossip/unused-keys.ts';
+import { isHostLocal } from '../../core/gossip/wrong-addresses.ts';
+import { withWrongAddress } from '../../core/gossip/wrong-instance-addresses.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';
 import { standingsOf } from '../adoption/readiness/standing.ts';
+import { MemberAddresses } from '../fence/member-addresses.ts';
 import type { FenceState } from '../fence/state.ts';
 import type { JudgedMember } from './members.ts';
 import { isBehindOtherFence, isPresent } from './members.ts';
@@ -15,31 +18,39 @@ import { isBehindOtherFence, isPresent } from './members.ts';
 /** Names are as gossip has them, and not escaped. */
 export interface Split {
   /** The living members of this half. */
-  readonly here: readonly string[];
+  readonly here: readonly { readonly name: string; readonly address: string }[];
   /** Listed members that run, and are not in this half. They may form several rings. */
   readonly apart: readonly { readonly name?: string; readonly address: string }[];
 }
 
 /** Undefined unless the fence's app runs, and listed members run apart from it. */
-export function splitOf({ adoption, inspection, context, path }: FenceState): Split | undefined {
-  const apart = adoption.missing().filter(({ isApart }) => isApart);
+export function splitOf({ inspection, context, path }: FenceState, { missing }: MemberAddresses): Split | undefined {
+  const apart = missing.filter(({ isApart }) => isApart);
   if (apart.length === 0 || path.appUp() === false) return undefined;
   const living = inspection.gossip?.members(context.now()).filter(isLiving) ?? [];
   return {
-    here: living.map(({ name }) => name).sort(),
+    here: living.map(({ name, address }) => ({ name, address })),
     apart: apart.map(({ name, address }) => (name === undefined ? { address } : { name, address })),
   };
 }
 
 /** An instance in one of dskit's rings that is not clearly a member's. Its texts are not escaped. */
-export interface OddInstance extends Pick<KvInstance, 'key' | 'id' | 'ip'> {
-  /** `foreign`: it has the name and address of another ring's member. `outside`: it breaks the admission rules. `no_member`: it was ours and died, or no living member has its name or its address. `unused_key`: no component uses its hash ring any more. */
-  readonly kind: 'foreign' | 'outside' | 'no_member' | 'unused_key';
+export interface OddInstance extends Pick<KvInstance, 'key' | 'id' | 'address' | 'ip'> {
+  /**
+   * - `foreign`: it has the name and address of another ring's member.
+   * - `wrong_address`: it is running, but the other members cannot reach it at its address.
+   * - `outside`: it breaks the admission rules.
+   * - `no_member`: it was ours and died, or no living member has its name or its address.
+   * - `unused_key`: no component uses its hash ring any more.
+   */
+  readonly kind: 'foreign' | 'wrong_address' | 'outside' | 'no_member' | 'unused_key';
   /** The label of a foreign instance's cluster, where gossip showed it. */
   readonly label: Uint8Array | undefined;
 }
 
-export function oddInstancesOf({ inspection: { gossip }, adoption, context, env }: FenceState): OddInstance[] {
+export function oddInstancesOf(fence: FenceState, memberAddresses = new MemberAddresses(fence)): OddInstance[] {
+  const { adoption, context, env } = fence;
+  const { gossip } = fence.inspection;
   const nowMs = context.now();
   const instances = gossip?.instances(nowMs).instances.filter(({ state }) => state !== 'LEFT') ?? [];
   if (gossip === undefined || instances.length === 0) return [];
@@ -48,14 +59,20 @@ export function oddInstancesOf({ inspection: { gossip }, adoption, context, env 
   const addresses = new Set(living.map(({ address }) => address));
   const ids = new Set(living.flatMap(({ name }) => instanceIds(name)));
   const unused = unusedKeys(instances, wallTime(env.clock, nowMs));
-  return instances.flatMap(({ key, id, ip }): OddInstance[] => {
+  const wrong = withWrongAddress(instances, living, nowMs);
+  return instances.flatMap((instance): OddInstance[] => {
+    const { key, id, address, ip } = instance;
     const standing = standingOf(id, ip);
-    const found = { key, id, ip, label: undefined };
-    if (standing.is === 'foreign') return [{ ...found, kind: 'foreign', label: standing.label }];
+    const found = { key, id, address, ip, label: undefined };
+    const isApp = ip !== undefined && memberAddresses.isApp(id, ip);
+    if (standing.is === 'foreign' && !isApp) return [{ ...found, kind: 'foreign', label: standing.label }];
+    if (wrong.has(instance)) return [{ ...found, kind: 'wrong_address' }];
+    const isExplained = ip !== undefined && (isHostLocal(ip) || memberAddresses.explains(id, ip));
+    const isOutside = standing.is === 'outside' && (standing.isMisnamed || !isExplained);
     const hasMember = ip === undefined || addresses.has(ip) || ids.has(id);
-    if (hasMember && standing.is !== 'outside' && standing.is !== 'former') return [];
+    if (hasMember && !isOutside && standing.is !== 'former') return [];
     if (unused.has(key)) return [{ ...found, kind: 'unused_key' }];
-    return [{ ...found, kind: standing.is === 'outside' ? 'outside' : 'no_member' }];
+    return [{ ...found, kind: isOutside ? 'outside' : 'no_member' }];
   });
 }
 

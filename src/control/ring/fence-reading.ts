@@ -9,6 +9,7 @@ import type { Absences } from '../../proxy/contract.ts';
 import { autoWaitMs } from '../adoption/readiness/fully-fenced.ts';
 import type { Step } from '../adoption/readiness/readiness.ts';
 import { hasOtherLabel, knowsMembers, whyUnreadable } from '../adoption/readiness/situation.ts';
+import { mergeAlarmsOf, mergeWarningsOf } from '../fence/merge-findings.ts';
 import { bypassOf, type FenceState, type KernelPathState, nextStage, readyToAdvance } from '../fence/state.ts';
 import type { CutOff } from '../identity/cut-off.ts';
 import type { KnockReading } from '../telemetry/knock-counts.ts';
@@ -111,8 +112,8 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     warmingUp: gossip?.warmingUp(nowMs) ?? true,
     cutOffs: fence.adoption.cutOffs(),
     ailments: ailmentsOf(fence, nowMs),
-    alarms: gossip?.alarms(nowMs) ?? [],
-    warnings: gossip?.warnings(nowMs) ?? [],
+    alarms: mergeAlarmsOf(fence, nowMs),
+    warnings: mergeWarningsOf(fence, nowMs),
     knocks: fence.rejections.knocks(nowMs),
     rejections: fence.rejections.rejections(REJECTION_ROWS_MAX),
     absences: fence.path.absences?.(),

@@ -10,6 +10,7 @@ import {
   type Standing,
   standingOf,
 } from '../adoption/readiness/standing.ts';
+import { MemberAddresses } from '../fence/member-addresses.ts';
 import type { FenceState } from '../fence/state.ts';
 
 export interface JudgedMember extends Belonging {
@@ -20,18 +21,30 @@ export interface JudgedMember extends Belonging {
 }
 
 /** Every member that one fence knows; none while inspection is off. */
-export function judgedMembers({ inspection: { gossip }, adoption, context }: FenceState): JudgedMember[] {
+export function judgedMembers(fence: FenceState, addresses = new MemberAddresses(fence)): JudgedMember[] {
+  const { adoption, context } = fence;
+  const { gossip } = fence.inspection;
   if (gossip === undefined) return [];
   const situation = adoption.evidence.situation();
   const rows = new Map(situation.evidence.map((row) => [row.name, row]));
-  return gossip.members(context.now()).map((member) => {
+  return gossip.members(context.now()).map((view) => {
+    const member = view.app ? { ...view, foreignLabel: undefined } : view;
     const row = rows.get(member.name);
     // The evidence may be a second older, and the member may have moved.
     const shown = row?.address === member.address ? row : undefined;
-    const standing = standingOf(member, shown);
+    const standing = reportedStanding(member, standingOf(member, shown), addresses);
     const { belongs, evidence } = belongingOf(standing);
     return { member, shown, standing, belongs, evidence };
   });
+}
+
+/** `standing` goes by the advertised address alone, as admission does. A report also considers the member's other addresses. */
+function reportedStanding(member: MemberView, standing: Standing, addresses: MemberAddresses): Standing {
+  const { isStripped, isMisnamed } = standing;
+  if (isMisnamed || (standing.is !== 'outside' && standing.is !== 'unknown')) return standing;
+  if (addresses.behindNatOf(member)?.isConfirmed) return { is: 'own', by: 'fence', isStripped, isMisnamed };
+  const isExplained = standing.is === 'outside' && addresses.explains(member.name, member.address);
+  return isExplained ? { is: 'unknown', why: 'unproven', isStripped, isMisnamed } : standing;
 }
 
 /** Fences of one ring whose members are read. All know much the same, and a gateway may have a hundred with a thousand members each. */

@@ -3,6 +3,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Clock } from '../../base/process/clock.ts';
 import { groups } from '../../base/process/group-by.ts';
+import type { DuplicateId } from '../../core/gossip/duplicate-ids.ts';
 import { tupleKey } from '../../core/gossip/gossip.ts';
 import type { MergeAlarm } from '../../core/gossip/merge/alarms.ts';
 import type { ForeignTuple } from '../../core/gossip/merge/foreigners.ts';
@@ -13,6 +14,7 @@ import type { CounterReading } from '../../core/policy/counters.ts';
 import { STAGE_INDEX } from '../../core/policy/stage.ts';
 import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
 import { joinMarks, type Marks, marksOf } from '../adoption/readiness/marks.ts';
+import { MemberAddresses, type MemberBehindNat } from '../fence/member-addresses.ts';
 import { type FenceState, foreignAddresses, peerRecords } from '../fence/state.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { LabelCount } from '../telemetry/foreign-labels.ts';
@@ -57,7 +59,10 @@ interface JoinedFences {
   readonly missing: readonly MissingMember[];
   /** As the fence in the largest half sees it. */
   readonly split: Split | undefined;
+  readonly behindNat: readonly MemberBehindNat[];
   readonly oddInstances: readonly OddInstance[];
+  /** As the fence that knows most sees them. */
+  readonly duplicateIds: readonly DuplicateId[];
   /** As the fence that knows most sees them. */
   readonly orphans: readonly Orphan[];
   /** As the fence that knows most sees them. */
@@ -87,6 +92,7 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
   const foreignNames = new Map<string, string | null>();
   const claims = new Map<string, Uint8Array>();
   const missing = new Map<string, MissingMember>();
+  const behindNat = new Map<string, MemberBehindNat>();
   const oddInstances: OddInstance[] = [];
   const otherKeys = new Set<string>();
   let orphans: readonly Orphan[] = [];
@@ -100,13 +106,15 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
     const { gossip } = fence.inspection;
     nowMs = fence.context.now();
     const reading = readFence(fence, nowMs);
+    const addresses = new MemberAddresses(fence);
     fences.push(reading);
-    if (informed.includes(fence)) memberLists[informed.indexOf(fence)] = judgedMembers(fence);
-    if (informed.includes(fence)) oddInstances.push(...oddInstancesOf(fence));
+    if (informed.includes(fence)) memberLists[informed.indexOf(fence)] = judgedMembers(fence, addresses);
+    if (informed.includes(fence)) oddInstances.push(...oddInstancesOf(fence, addresses));
     if (informed[0] === fence) orphans = orphansOf(fence);
     if (informed[0] === fence) partitions = partitionFactsOf(fence);
-    if (fence.path.appUp() !== false) for (const one of fence.adoption.missing()) missing.set(one.address, one);
-    const half = splitOf(fence);
+    if (fence.path.appUp() !== false) for (const one of addresses.missing) missing.set(one.address, one);
+    for (const one of addresses.behindNat) behindNat.set(one.listedAddress, one);
+    const half = splitOf(fence, addresses);
     if (half !== undefined && half.here.length > (split?.here.length ?? -1)) split = half;
     for (const address of otherKeysOf(fence)) otherKeys.add(address);
     if (gossip !== undefined) memberStates.push(gossip.memberCounts(nowMs));
@@ -143,6 +151,8 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
     warnings: groups(warnings, warningKey).map(([first]) => first),
     missing: [...missing.values()],
     split,
+    behindNat: [...behindNat.values()],
+    duplicateIds: informed[0]?.inspection.gossip?.duplicateIds(nowMs) ?? [],
     oddInstances: groups(oddInstances, ({ key, id }) => JSON.stringify([key, id])).map(([first]) => first),
     orphans,
     partitions,

@@ -9,6 +9,7 @@ import {
   type RingInstance,
 } from '../protocol/dskit-ring.ts';
 import { BoundedTable } from './bounded.ts';
+import { DuplicateIds } from './duplicate-ids.ts';
 import { hostOf, NAME_MAX_CHARS } from './gossip.ts';
 import { isLiving, type Member } from './members.ts';
 import { PartitionRings, type ValueKind } from './partition-rings.ts';
@@ -51,6 +52,8 @@ export interface KvInstance extends RingInstance {
   readonly wasListed: boolean;
   /** The latest `timestamp` that was seen, in seconds by the instance's wall clock. Gossip also repeats older ones. */
   readonly latestTimestamp: number;
+  /** When a new heartbeat last came; 0 = never. */
+  readonly heartbeatMs: number;
   /** When a new heartbeat last came while it broke the identity rules; 0 = never. */
   readonly outsideBeatMs: number;
   readonly outside: Outside | undefined;
@@ -80,6 +83,7 @@ export class Instances {
   readonly #instances: BoundedTable<Writable<KvInstance>>;
   readonly #wallTime: (ms: number) => number;
   readonly partitionRings = new PartitionRings();
+  readonly duplicateIds: DuplicateIds;
   #tooLong = 0;
   /** Grows whenever an instance comes, moves or changes its state. */
   changes = 0;
@@ -93,6 +97,7 @@ export class Instances {
     this.#wallTime = wallTime;
     this.#keys = new BoundedTable(limits.kvKeys);
     this.#instances = new BoundedTable(limits.instances);
+    this.duplicateIds = new DuplicateIds(limits.instances);
   }
 
   get keyEvictions(): number {
@@ -193,10 +198,12 @@ export class Instances {
     const same = known?.address === instance.address ? known : undefined;
     const ip = same === undefined ? hostOf(instance.address) : same.ip;
     if (same?.state !== instance.state) this.changes++;
+    if (known !== undefined) this.duplicateIds.record(tableKey, instance, known, atMs);
+    const isNewHeartbeat = same !== undefined && instance.timestamp > same.latestTimestamp;
     // At first, a later heartbeat may only come from a better informed peer.
     const beatsOutside =
       same?.outside !== undefined &&
-      instance.timestamp > same.latestTimestamp &&
+      isNewHeartbeat &&
       (atMs - same.firstSeenMs > JUST_NAMED_MS || instance.timestamp * 1_000 > this.#wallTime(same.firstSeenMs));
     this.#instances.put(
       tableKey,
@@ -212,6 +219,7 @@ export class Instances {
         memberMs: same?.memberMs ?? 0,
         wasListed: same?.wasListed ?? false,
         latestTimestamp: Math.max(instance.timestamp, same?.latestTimestamp ?? 0),
+        heartbeatMs: isNewHeartbeat ? atMs : (same?.heartbeatMs ?? 0),
         outsideBeatMs: beatsOutside ? atMs : (same?.outsideBeatMs ?? 0),
         outside: same === undefined ? this.#outside(instance.id, ip) : same.outside,
       },

@@ -59,6 +59,7 @@ import { type IsUnfenced, OtherPorts } from './other-ports.ts';
 import type { GossipedPartitionRing } from './partition-rings.ts';
 import { SecondAddresses } from './second-addresses.ts';
 import { ANY_PORT, SenderTable } from './senders.ts';
+import { Suspicions } from './suspicions.ts';
 import { WrongAddresses } from './wrong-addresses.ts';
 
 export interface GossipViewOptions {
@@ -175,6 +176,7 @@ export class GossipView {
   readonly indirectJoins: IndirectJoins;
   readonly lostDatagrams: LostDatagrams;
   readonly wrongAddresses: WrongAddresses;
+  readonly suspicions: Suspicions;
   /** When our own gossip last came from a peer, readable or not; 0: never. The pings of fences do not count. */
   readonly heardMs = () => this.#heardMs;
   /** When a whole member table was last read from somebody who was not just joining; 0: never. */
@@ -198,6 +200,10 @@ export class GossipView {
   readonly secondAddress = (address: string) => this.#secondAddresses.of(address);
   /** When the address last pinged the app with the own label over TCP, which cannot be spoofed; 0: never. The sender is a member or its fence. */
   readonly labelledPingMs = (address: string) => this.#labelledPings.get(address) ?? 0;
+  /** The live record of a member, which the caller must not keep. */
+  readonly member = (name: string): Member | undefined => this.#members.get(name);
+  /** The instance IDs that several running processes use. */
+  readonly duplicateIds = (nowMs: number) => this.#instances.duplicateIds.all(nowMs);
   /** The state of a member; undefined for an unknown name. */
   readonly stateOf = (name: string) => this.#members.get(name)?.state;
 
@@ -232,7 +238,8 @@ export class GossipView {
     this.#secondAddresses = new SecondAddresses(members, limits.members);
     this.indirectJoins = new IndirectJoins(members);
     this.lostDatagrams = new LostDatagrams(limits.members);
-    this.wrongAddresses = new WrongAddresses(members, limits.members);
+    this.wrongAddresses = new WrongAddresses(members, isLocal, limits.members);
+    this.suspicions = new Suspicions(members, limits.members);
     this.#addressRules = trackAddressRules(members, foreign, merge, () => this.#identity);
     const { quarantineScope = () => ({ byGossip: true, pods: NO_OTHER_PODS }) } = options;
     const scope = (nowMs: number): QuarantineScope => {
@@ -284,6 +291,10 @@ export class GossipView {
     if (message.type === 'alive') this.#unconfirmed.note(tupleOf(message.Node, message), source.atMs, byApp);
     if (set !== undefined && fateOfMessage(message, set) !== 'pass') return;
     const said = { atMs: source.atMs, byApp };
+    if (message.type === 'suspect' || message.type === 'dead') {
+      const { Node: name, Incarnation: incarnation, From: accuser } = message;
+      this.suspicions.record({ name, incarnation, accuser, atMs: source.atMs });
+    }
     if (message.type === 'alive') this.#members.alive(said, message);
     else if (message.type === 'suspect') this.#members.suspect(said, message);
     else if (message.type === 'dead') this.#members.dead(said, message);
@@ -308,6 +319,8 @@ export class GossipView {
     const byApp = !isFromPeer(source);
     if (node.State === NODE_STATE.alive) this.#unconfirmed.note(tupleOf(node.Name, node), source.atMs, byApp);
     if (set !== undefined && fateOfRow(node, set, byApp || this.#tellsOfLeave(node)) !== 'pass') return;
+    if (node.State === NODE_STATE.suspect || node.State === NODE_STATE.dead)
+      this.suspicions.record({ name: node.Name, incarnation: node.Incarnation, accuser: undefined, atMs: source.atMs });
     this.#members.row({ atMs: source.atMs, byApp }, node);
   }
 
@@ -315,7 +328,10 @@ export class GossipView {
   tableRead(source: FrameSource, { header: { join }, names, listsPeer = false }: ReadTable): void {
     this.openJoins.tableRead(source);
     if (isOwnGossip(source)) this.indirectJoins.table(source, join, names, listsPeer);
-    if (isOwnGossip(source) && isFromPeer(source)) this.#secondAddresses.table(source, names, listsPeer);
+    if (isOwnGossip(source) && isFromPeer(source)) {
+      this.#secondAddresses.table(source, names, listsPeer);
+      this.wrongAddresses.table(source, names);
+    }
     // A joining member's table lists little more than itself.
     if (!isOwnGossip(source) || (join && !source.answer)) return;
     this.#tableMs = source.atMs;

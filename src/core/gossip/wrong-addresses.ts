@@ -1,8 +1,11 @@
-/** Finds the members that advertise an address at which they cannot be reached. Such a member goes on pinging, from the address that it really has. */
+/**
+ * Finds the members that advertise an address at which they cannot be reached. Such a member still sends its pings and
+ * member tables from the address that it really has.
+ */
 import type { MessageOf } from '../protocol/messages.ts';
 import { BoundedTable } from './bounded.ts';
 import { addressText, type FrameSource, isFromPeer } from './gossip.ts';
-import type { Members } from './members.ts';
+import { type IsLocal, isLiving, type Members, SILENT_MS } from './members.ts';
 
 /** How long such pings must have gone on, how long after the last one the member is still named, and how long a member must stay alive to show that it is reached, ms. */
 export const WRONG_ADDRESS_MS = { lasts: 20_000, kept: 60_000, reached: 15_000 } as const;
@@ -14,9 +17,12 @@ export interface WrongAddress {
   /** Not escaped. */
   readonly name: string;
   readonly advertised: string;
-  /** Undefined for our own app. */
-  readonly sendsFrom: string | undefined;
+  /** The addresses that it may really have. Empty for our own app. */
+  readonly sendsFrom: readonly string[];
 }
+
+/** How many senders are kept for a member that advertises our app's address. */
+const SENDERS_MAX = 16;
 
 /** Whether it is a loopback, link-local or unspecified address, which no other host can dial. */
 export function isHostLocal(address: string): boolean {
@@ -28,10 +34,39 @@ export class WrongAddresses {
   readonly #table: BoundedTable<
     WrongAddress & { readonly firstMs: number; readonly lastMs: number; readonly pings: number }
   >;
+  /** The members on other hosts that advertise our app's address and port, such as docker0's, which every host has. */
+  readonly #atOwnAddress: BoundedTable<WrongAddress & { readonly atMs: number }>;
+  readonly #isLocal: IsLocal;
 
-  constructor(members: Members, limit: number) {
+  constructor(members: Members, isLocal: IsLocal, limit: number) {
     this.#members = members;
+    this.#isLocal = isLocal;
     this.#table = new BoundedTable(limit);
+    this.#atOwnAddress = new BoundedTable(limit);
+  }
+
+  /**
+   * Records a peer's member table. A table always lists its writer. So if all of its members have our app's address and
+   * port, the writer advertises those. The app's pings to such a member never leave its host.
+   */
+  table({ peer, atMs }: FrameSource, names: readonly string[]): void {
+    const app = this.#members.get(this.#members.app.name ?? '');
+    const hasOwnAddress = (name: string): boolean => {
+      const member = this.#members.get(name);
+      if (member === undefined) return false;
+      const { address, port } = member;
+      return this.#isLocal(address, port) || (address === app?.address && port === app.port);
+    };
+    if (!names.every(hasOwnAddress)) return;
+    for (const member of names.flatMap((name) => this.#members.get(name) ?? [])) {
+      const { name, address } = member;
+      // An app can also join itself, directly or through a load balancer.
+      const isFromHere = peer.address === address || this.#isLocal(peer.address, member.port);
+      if (isFromHere || this.#members.isApp(name) || !isLiving(member)) continue;
+      const senders = new Set([peer.address, ...(this.#atOwnAddress.get(name)?.sendsFrom ?? [])]);
+      const sendsFrom = [...senders].slice(0, SENDERS_MAX);
+      this.#atOwnAddress.put(name, { name, advertised: address, sendsFrom, atMs }, false);
+    }
   }
 
   /** Notes a ping of our own gossip. NAT may lead from an advertised address to its member. It does not if the app goes on taking that member for failed. */
@@ -51,7 +86,7 @@ export class WrongAddresses {
         {
           name,
           advertised,
-          sendsFrom: peer.address,
+          sendsFrom: [peer.address],
           firstMs,
           lastMs: atMs,
           pings: firstMs === atMs ? 1 : (known?.pings ?? 0) + 1,
@@ -63,8 +98,22 @@ export class WrongAddresses {
 
   all(nowMs: number): readonly WrongAddress[] {
     this.#table.prune(({ lastMs }) => nowMs - lastMs > WRONG_ADDRESS_MS.kept);
-    return this.#table
+    const pinging = this.#table
       .values()
       .filter(({ firstMs, lastMs, pings }) => pings >= PINGS_MIN && lastMs - firstMs >= WRONG_ADDRESS_MS.lasts);
+    return [...pinging, ...this.#sharingOwnAddress(nowMs)];
+  }
+
+  /** Such members are soon declared dead, but the fault lasts. So a record outlives its member, until one is reached. */
+  #sharingOwnAddress(nowMs: number): readonly WrongAddress[] {
+    if (this.#atOwnAddress.size === 0) return [];
+    // A member that was fixed may come back under another name.
+    const reached = new Set(this.#members.living().map(({ address }) => address));
+    this.#atOwnAddress.prune(({ name, advertised, sendsFrom, atMs }) => {
+      const hasMoved = (this.#members.get(name)?.address ?? advertised) !== advertised;
+      const isFixed = hasMoved || sendsFrom.some((address) => reached.has(address));
+      return isFixed || this.#members.isApp(name) || nowMs - atMs > SILENT_MS;
+    });
+    return this.#atOwnAddress.values();
   }
 }

@@ -6,7 +6,7 @@ import type { Evidence } from '../../control/adoption/readiness/evidence.ts';
 import { isForeigner } from '../../control/adoption/readiness/standing.ts';
 import { foreignAddressesIn, nearestPossible } from '../../control/adoption/stage-guard.ts';
 import type { GatewayAddress, RingLeader } from '../../control/fence/leader.ts';
-import type { FenceState } from '../../control/fence/state.ts';
+import { type FenceState, natEndpointOf } from '../../control/fence/state.ts';
 import { objectionKey } from '../../control/ring/next-step.ts';
 import type { RingReport } from '../../control/ring/report.ts';
 import type { Ring } from '../../control/ring/ring.ts';
@@ -260,7 +260,10 @@ function wayBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfen
     (ring.leader.fencesAt(address) !== undefined ||
       fence?.outcome === 'none' ||
       unfenced.some((one) => one.address === address));
-  const canGoBack = ring.fences.every(({ adoption }) => {
+  const canGoBack = ring.fences.every(({ adoption, inspection: { gossip }, context }) => {
+    // Reports leave out the signs of a merge that have another explanation. This decision counts all of them.
+    if (gossip !== undefined && gossip.alarms(context.now()).length + gossip.warnings(context.now()).length > 0)
+      return false;
     const { admitsOnlyPods, evidence } = adoption.evidence.situation();
     return admitsOnlyPods && evidence.filter(isLiving).every(follows);
   });
@@ -298,6 +301,7 @@ function reportOf(
           appLabel,
           hasKeys: inspection.keys.count() > 0,
           ...refusedLabelsOf(fence),
+          ...natEndpointOf(fence),
           ...(adoption.loneApp.isAlone() && { isAppAlone: true }),
           ...(adoption.unusedPort.isUnused() && { isUnused: true }),
         },

@@ -24,6 +24,8 @@ const rosterFence = z.object({
   cluster: z.string().optional(),
   label: z.string(),
   member: z.string().nullable(),
+  /** The address and port that its app advertises, if the address is not its own. */
+  advertises: z.string().optional(),
   /** The label that its app was found to have, in hex. Empty: none. */
   appLabel: z.string().max(510).optional(),
   /** The labels of joins that it has refused from the ring's pods, in hex. Such a pod's app may send nothing more that would show its fence the label. */

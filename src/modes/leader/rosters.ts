@@ -39,6 +39,7 @@ function rosterFenceOf(fence: RosterFence): RosterFence {
     cluster,
     label,
     member,
+    ...(fence.advertises !== undefined && { advertises: fence.advertises }),
     appLabel,
     ...(refusedLabels && { refusedLabels }),
     stage,

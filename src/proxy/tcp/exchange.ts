@@ -465,6 +465,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   #dial(): StreamSocket | undefined {
     const { connectTimeoutMs } = this.#parts.settings.limits;
     let upstream: StreamSocket;
+    this.#dialledMs = this.#parts.context.now();
     try {
       upstream = this.#stream.dial(this.#pod);
     } catch (cause) {
@@ -475,7 +476,6 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
       upstream.destroy(new Error(`no connection within ${connectTimeoutMs} ms`));
     });
     upstream.owner = this;
-    this.#dialledMs = this.#parts.context.now();
     this.#upstream = upstream;
     return upstream;
   }
@@ -511,9 +511,14 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   /** The other side could not be dialled: counts the fault and resets the dialler. */
   #unreachable(why: string): void {
     const isInbound = this.#stream.direction === 'inbound';
-    this.#parts.context.counters.dropped(isInbound ? 'app_unreachable' : 'peer_unreachable');
-    if (isInbound) this.#parts.health.failed(why);
-    else this.#record.noteHandshake(false);
+    const { context, health } = this.#parts;
+    context.counters.dropped(isInbound ? 'app_unreachable' : 'peer_unreachable');
+    if (isInbound) health.failed(why);
+    else {
+      const { address, port } = this.#pod ?? this.#stream.peer;
+      this.#record.noteHandshake(false);
+      context.onFailedDial?.({ peer: { address, port }, startedMs: this.#dialledMs, cause: why });
+    }
     reset(this.#socket);
   }
 }

@@ -320,6 +320,7 @@ export function engineEvents(
 ): EngineFenceEvents {
   return {
     onRejection: context.onRejection,
+    onFailedDial: (dial) => context.onFailedDial?.(dial),
     onLabelOverMtu: (datagram) => context.onLabelOverMtu?.(datagram),
     onFault: context.onFault,
     onUnclearPeer: worker.ask,

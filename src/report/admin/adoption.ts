@@ -8,7 +8,7 @@ import { marksOf } from '../../control/adoption/readiness/marks.ts';
 import type { Step } from '../../control/adoption/readiness/readiness.ts';
 import type { Belonging } from '../../control/adoption/readiness/standing.ts';
 import type { FenceState } from '../../control/fence/state.ts';
-import { labelledSenders, nextStage, readyToAdvance, wantedLabelOf } from '../../control/fence/state.ts';
+import { labelledSenders, natEndpointOf, nextStage, readyToAdvance, wantedLabelOf } from '../../control/fence/state.ts';
 import { REFUSALS_MAX } from '../../control/probe/fleet.ts';
 import { judgedMembers } from '../../control/ring/members.ts';
 import { sourceText } from '../../core/policy/source.ts';
@@ -74,6 +74,7 @@ function briefOf(fence: FenceState) {
     ...(config.isLabelConfirmed && { isLabelConfirmed: true }),
     ...(config.installation !== undefined && { installation: config.installation }),
     member: inspection.gossip?.app() ?? null,
+    ...natEndpointOf(fence),
     stage: machine.stage(),
     origin: machine.origin(),
     since: time(clock, machine.sinceMs()),

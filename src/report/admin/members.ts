@@ -1,6 +1,7 @@
 /** `/api/v1/members` as a value: the ring as its gossip shows it. Text from the network is escaped. */
 
 import type { Clock } from '../../base/process/clock.ts';
+import { mergeAlarmsOf, mergeWarningsOf } from '../../control/fence/merge-findings.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { type JudgedMember, judgedMembers } from '../../control/ring/members.ts';
 import type { KvInstance, KvKey } from '../../core/gossip/instances.ts';
@@ -42,8 +43,8 @@ function ringOf(fence: FenceState, limit: number): unknown {
     ),
     kvKeys: list(keys, showKey),
     instances: list(instances, showInstance),
-    alarms: list(gossip.alarms(nowMs), showAlarm),
-    warnings: list(gossip.warnings(nowMs), showWarning),
+    alarms: list(mergeAlarmsOf(fence, nowMs), showAlarm),
+    warnings: list(mergeWarningsOf(fence, nowMs), showWarning),
   };
 }
 

@@ -2,6 +2,7 @@
 
 import { marksOf } from '../../control/adoption/readiness/marks.ts';
 import { objectionText } from '../../control/adoption/readiness/readiness.ts';
+import { mergeAlarmsOf, mergeWarningsOf } from '../../control/fence/merge-findings.ts';
 import { type FenceState, foreignAddresses, nextStage, readyToAdvance } from '../../control/fence/state.ts';
 import { alarmText, warningText } from '../../core/gossip/merge/texts.ts';
 import { type CounterReading, readCounters } from '../../core/policy/counters.ts';
@@ -112,7 +113,9 @@ function sumBy<Row extends { readonly value: number }, Key extends string>(
 }
 
 /** Null while inspection is off. */
-function ringStatus({ inspection: { gossip }, env: { clock } }: FenceState, nowMs: number) {
+function ringStatus(fence: FenceState, nowMs: number) {
+  const { gossip } = fence.inspection;
+  const { clock } = fence.env;
   if (gossip === undefined) return null;
   const { keys, instances } = gossip.instances(nowMs);
   const findings = <Row>(
@@ -128,12 +131,12 @@ function ringStatus({ inspection: { gossip }, env: { clock } }: FenceState, nowM
     kvKeys: keys.length,
     instances: instances.length,
     // The newest first.
-    mergeAlarms: findings(gossip.alarms(nowMs), (alarm) => ({
+    mergeAlarms: findings(mergeAlarmsOf(fence, nowMs), (alarm) => ({
       since: time(clock, alarm.atMs),
       text: alarmText(alarm),
     })),
     // Those that last longest first.
-    mergeWarnings: findings(gossip.warnings(nowMs), (warning) => ({
+    mergeWarnings: findings(mergeWarningsOf(fence, nowMs), (warning) => ({
       since: time(clock, warning.sinceMs),
       text: warningText(warning),
     })),

@@ -4,6 +4,7 @@ import type { Evidence } from '../../control/adoption/readiness/evidence.ts';
 import type { Marks } from '../../control/adoption/readiness/marks.ts';
 import { isForeigner } from '../../control/adoption/readiness/standing.ts';
 import { whoText } from '../../control/adoption/readiness/texts.ts';
+import { mergeAlarmsOf } from '../../control/fence/merge-findings.ts';
 import { type FenceState, guardsOutbound, otherPortsNote } from '../../control/fence/state.ts';
 import { hasOddApp } from '../../control/ring/deviations.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
@@ -177,10 +178,12 @@ function whyLabelIsFixed({ config, adoption }: FenceState): string | undefined {
   return `${learnedModes.includes('sends') ? 'app.takes' : 'app.sends'} is written`;
 }
 
-function inspectionNotes({ inspection: { gossip }, context }: FenceState): Candidates {
+function inspectionNotes(fence: FenceState): Candidates {
+  const { context } = fence;
+  const { gossip } = fence.inspection;
   if (gossip === undefined) return [found('inspection_off')];
   return [
-    gossip.alarms(context.now()).length > 0 && found('merge_alarm', PART_RINGS_TEXT),
+    mergeAlarmsOf(fence, context.now()).length > 0 && found('merge_alarm', PART_RINGS_TEXT),
     !gossip.canTellMerges() && found('merges_undetectable'),
     gossip.warmingUp(context.now()) && found('warming_up'),
   ];

@@ -1,10 +1,11 @@
 /** The findings about a ring's own health: troubles that it would have without fences too. */
-import { groups } from '../../base/process/group-by.ts';
 import type { Orphan } from '../../control/ring/ailments.ts';
 import { gracePeriodS, percentEncoded } from '../../control/ring/orphans.ts';
 import { pagesOf } from '../../core/gossip/hash-ring-table.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found } from './finding.ts';
+import { addressFindings, unexplainedSplit, wrongAddressesIn } from './of-addresses.ts';
+import { reachabilityFindings } from './of-reachability.ts';
 import { type RingReading, whoAt } from './reading.ts';
 import { compareText } from './words.ts';
 
@@ -14,18 +15,23 @@ const DEAD_AFTER_MIN_MS = 45_000;
 /** How many requests the finding prints. One process is in at most this many hash rings. */
 const REQUESTS_MAX = 8;
 
-/** Of findings that explain each other only the cause is given: a wrong address loses the acks, and a member that is apart leaves its instance behind. */
 export function healthFindings(reading: RingReading): (Finding | false)[] {
-  const { cluster: ring, fences, split, doubt } = reading;
+  const misaddressed = new Set(wrongAddressesIn(reading).map(({ name }) => name));
+  // A wrong address also loses the acks over UDP, and leaves the member's instance without a member.
+  return [
+    ...addressFindings(reading),
+    ...reachabilityFindings(reading, misaddressed),
+    ...(misaddressed.size > 0 ? [] : otherFindings(reading)),
+  ];
+}
+
+function otherFindings(reading: RingReading): (Finding | false)[] {
+  const { cluster: ring, fences, doubt } = reading;
   const all = fences.filter(({ isAppUp }) => isAppUp !== false).map(({ ailments }) => ailments);
-  const wrong = groups(
-    all.flatMap(({ wrongAddresses }) => wrongAddresses),
-    ({ name }) => name,
-  ).map(([{ name, advertised }]) => `${escapeText(name)} (${advertised})`);
-  if (wrong.length > 0) return [found('wrong_address', { ring, who: wrong.sort() })];
   const [protocol] = all.flatMap(({ otherProtocol }) => otherProtocol ?? []);
   if (protocol !== undefined) return [found('not_gossip', { ring, protocol })];
-  if (split !== undefined || doubt !== undefined) return [];
+  // A member that is apart leaves its instance behind.
+  if (unexplainedSplit(reading) !== undefined || doubt !== undefined) return [];
   const unmet = all.flatMap(({ unmet }) => unmet.map((address) => ({ address })));
   const withoutDatagrams = all.flatMap(({ withoutDatagrams }) => withoutDatagrams);
   return [

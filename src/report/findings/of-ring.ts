@@ -4,6 +4,7 @@ import { whyText } from '../../core/gossip/seals.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found, ranked } from './finding.ts';
+import { natFinding, unexplainedSplit } from './of-addresses.ts';
 import { cutOffFacts } from './of-cut-off.ts';
 import { healthFindings } from './of-health.ts';
 import { clustersOf, clustersOfInstances, foreignersIn, type RingReading, whoAt } from './reading.ts';
@@ -33,8 +34,9 @@ export function gossipFindings(reading: RingReading): Finding[] {
   if (faults.length > 0) return [...cutOff, ...faults];
   // A member that is cut off explains who is missing, but not who is too many.
   if (cutOff.length > 0) return ranked([...cutOff, outsideRules(reading, living)]);
+  const nat = natFinding(reading);
   const gap = blind(reading, living) ?? outsideRules(reading, living) ?? unproven(reading, living);
-  if (gap !== undefined) return [gap];
+  if (gap !== undefined || nat?.headline !== undefined) return ranked([gap, nat]);
   const { missing, oddInstances } = reading;
   const unused = inUnusedKeys(reading);
   const withoutMember = oddInstances.filter(
@@ -46,6 +48,7 @@ export function gossipFindings(reading: RingReading): Finding[] {
     missing.length > 0 && found('members_missing', { ...among, who: whoAt(reading, missing) }),
     withoutMember.length > 0 && found('instances_without_member', { ...among, who: idsOf(withoutMember) }),
     unusedKeys.length > 0 && found('hash_ring_unused', unusedKeys.sort()),
+    nat,
     found('isolated', { ...among, stage: reading.lowest.stage }),
   ]);
 }
@@ -91,9 +94,13 @@ function suspected({ cluster, warnings, disputed }: RingReading, living: Living)
 }
 
 function split(reading: RingReading): Finding | undefined {
-  if (reading.split === undefined) return undefined;
-  const [here, apart] = [reading.split.here.map((name) => escapeText(name)), whoAt(reading, reading.split.apart)];
-  return found('split', { ring: reading.cluster, id: reading.id, here, apart });
+  const halves = unexplainedSplit(reading);
+  if (halves === undefined) return undefined;
+  // Two members can have the same name. Their addresses then tell them apart.
+  const namesApart = new Set(halves.apart.map(({ name }) => name));
+  const here = halves.here.flatMap((one) => (namesApart.has(one.name) ? whoAt(reading, [one]) : escapeText(one.name)));
+  const apart = whoAt(reading, halves.apart);
+  return found('split', { ring: reading.cluster, id: reading.id, here: here.sort(), apart });
 }
 
 /** Members cannot decrypt each other's gossip. */

@@ -7,7 +7,7 @@ import type { VetoedJoin } from '../../control/identity/late-joins.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import { escapeText, shellWord } from '../../core/protocol/codec/text.ts';
 import type { FindingAlert, FindingRow, Headline } from './row.ts';
-import { asSentence, figure, healthyAt, nameList, sentences, some, withFullStop } from './words.ts';
+import { asSentence, figure, healthyAt, nameList, sentences, shortName, some, withFullStop } from './words.ts';
 
 type Names = readonly string[];
 
@@ -34,6 +34,9 @@ export const DEAD_INSTANCE_ADVICE =
 /** What helps a partition without a live owner. control/ring/partitions.ts says what was seen to work. */
 export const UNOWNED_PARTITION_ADVICE =
   'Start its owner again, for example by scaling the StatefulSet back up. Making the partition inactive stops writes to it, but queries can keep failing until it is deleted, by default 13 hours later.';
+
+const SHARED_ADDRESS_LIMIT =
+  'All pods of a node share its address, so the allowlist cannot tell them apart. Only the cluster label keeps other rings out, at enforce.';
 
 /** Partitions without a live owner. `pods` should own them, and `deadOwners` are still registered. */
 export type UnownedFacts = Readonly<Record<'ids' | 'keys' | 'pods' | 'deadOwners', Names>>;
@@ -147,6 +150,53 @@ const ROWS = {
       short: 'Gossip goes past the fence',
     }),
   },
+  member_unreachable: {
+    level: 'problem',
+    verdict: 'unsure',
+    alert: alert('MemberUnreachable', 'warning'),
+    summary:
+      'A member is running, but TCP connections to its gossip port fail. It misses updates, and may be declared dead.',
+    remedy:
+      'Check NetworkPolicies, security groups and firewalls: open the gossip port for TCP and UDP in both directions.',
+    object: { reason: 'MemberUnreachable', effect: 'unready', hasEvent: true },
+    say: ({ ring, who, from, since }: InRing<{ who: Names; from: Names; since: string }>, remedy: string) => ({
+      head: `${who.length === 1 ? 'A member' : some(who.length, 'member')} of ${ring} cannot be reached`,
+      text: `TCP connections from ${nameList(from)} to ${nameList(who)} have failed since ${since}, although ${who.length === 1 ? 'that member is' : 'those members are'} running. ${remedy}`,
+      short: `${some(who.length, 'member')} unreachable`,
+    }),
+  },
+  wrong_instance_address: {
+    level: 'problem',
+    verdict: 'unsure',
+    alert: alert('WrongInstanceAddress', 'critical'),
+    summary:
+      'An instance has registered an address in a hash ring that does not lead to it, such as 127.0.0.1, so requests to it fail.',
+    remedy: "Set the app's instance_addr to the address of its pod or host, or correct its instance_interface_names.",
+    object: { reason: 'WrongInstanceAddress', effect: 'unready', hasEvent: true },
+    say: ({ ring, who, keys }: InRing<{ who: Names; keys: Names }>, remedy: string) => ({
+      head: `${new Set(who).size === 1 ? 'An instance' : 'Instances'} of ${ring} registered a wrong address`,
+      text: `The other members cannot reach ${nameList(who)} at the address in the hash ring ${nameList(keys)}, so writes and queries can fail. ${remedy}`,
+      short: 'A wrong instance address',
+    }),
+  },
+  duplicate_instance_id: {
+    level: 'problem',
+    verdict: 'unsure',
+    alert: alert('DuplicateInstanceId', 'critical'),
+    summary:
+      "Several running members use the same instance ID in a hash ring, and keep overwriting each other's entry.",
+    remedy: 'Give each member its own instance ID. The default is the host name.',
+    object: { reason: 'DuplicateInstanceId', effect: 'unready', hasEvent: true },
+    say: (facts: InRing<{ id: string; key: string; addresses: Names; otherIds: Names }>, remedy: string) => ({
+      head: `Members of ${facts.ring} share an instance ID`,
+      text: sentences(
+        `${nameList(facts.addresses)} keep overwriting ${shortName(facts.id)} in the hash ring ${shortName(facts.key)}, so requests alternate between them.`,
+        facts.otherIds.length > 0 && `The same happens to ${nameList(facts.otherIds)}.`,
+        remedy,
+      ),
+      short: 'A duplicate instance ID',
+    }),
+  },
   partition_without_owner: {
     level: 'problem',
     verdict: 'unsure',
@@ -211,6 +261,31 @@ const ROWS = {
       text: `Pings to ${nameList(who)} are answered only over TCP. Updates then spread only with the next push/pull, and an app that waits for them, such as Alertmanager, acts twice. Open port ${port} for UDP in both directions, in firewalls, security groups and NetworkPolicies.`,
       short: 'UDP does not arrive',
     }),
+  },
+  member_flapping: {
+    level: 'problem',
+    verdict: 'unsure',
+    alert: alert('MemberFlapping', 'warning'),
+    summary: 'A member keeps being suspected and refuting it, so its pings or their answers get lost or come late.',
+    remedy:
+      'Check for a firewall or NetworkPolicy that blocks one direction, for packet loss, and for CPU throttling, at the member and at its accusers.',
+    object: { reason: 'MemberFlapping', effect: 'unready', hasEvent: true },
+    say: (
+      facts: InRing<{ who: Names; count: number; accusers: Names; since: string; port: number }>,
+      remedy: string,
+    ) => {
+      const { ring, who, count, accusers, since, port } = facts;
+      const by = accusers.length > 0 ? ` by ${nameList(accusers)}` : '';
+      return {
+        head: `${who.length === 1 ? `A member of ${ring} keeps` : `${who.length} members of ${ring} keep`} being suspected`,
+        text: sentences(
+          `${nameList(who.slice(0, 1))} was suspected ${figure(count)} times${by} since ${since}, and refuted it. Pings to port ${port} fail on every protocol that the app uses.`,
+          who.length > 1 && `The same happens to ${nameList(who.slice(1))}.`,
+          remedy,
+        ),
+        short: `${some(who.length, 'member')} flapping`,
+      };
+    },
   },
   merge_suspected: {
     level: 'warning',
@@ -313,6 +388,19 @@ const ROWS = {
       head: `${ring} has ${what} outside of its rules`,
       text: `The admission rules do not name ${nameList(who)}. For a new member of yours, this clears within admit.grace.`,
       short: `${figure(who.length)} outside of the rules`,
+    }),
+  },
+  members_behind_nat: {
+    level: 'warning',
+    verdict: 'unsure',
+    alert: alert('MembersBehindNat', 'info', '1h'),
+    summary:
+      "Members advertise another address than their own, such as their node's with a host port, and it is not on the allowlist.",
+    remedy: `To turn on filtering, add the advertised addresses and the pod network to admit.cidrs. ${SHARED_ADDRESS_LIMIT}`,
+    say: ({ ring, who }: InRing<{ who: Names }>, remedy: string) => ({
+      head: `Members of ${ring} gossip through a host port or NAT`,
+      text: `The advertised address of ${nameList(who)} is not on the allowlist. ${remedy}`,
+      short: 'Behind a host port or NAT',
     }),
   },
   no_identity_rules: {
@@ -453,9 +541,10 @@ const ROWS = {
   isolated: {
     level: 'note',
     verdict: 'own',
-    summary: 'Every living member is known to belong, and every listed one is there.',
+    summary:
+      'Every live member is known to belong, and every listed one is there. This covers gossip and hash rings, not the app itself.',
     say: ({ ring, living, stage }: InRing<{ living: number; stage: Stage }>) => ({
-      head: `${ring} is ${healthyAt(stage)}`,
+      head: `Gossip in ${ring} is ${healthyAt(stage)}`,
       text: '',
       short: `Healthy, ${some(living, 'member')}`,
     }),
@@ -895,6 +984,10 @@ const ROWS = {
     level: 'note',
     say: (keys: Names) =>
       `These keys are forwarded unread, because they hold neither a hash ring nor a partition ring: ${nameList(keys)}.`,
+  },
+  nat_address_allowed: {
+    level: 'note',
+    say: (who: Names) => `Gossip reaches ${nameList(who)} through a host port or NAT. ${SHARED_ADDRESS_LIMIT}`,
   },
   wan_port_unfenced: { level: 'note', say: withFullStop },
   admits_by_address: {

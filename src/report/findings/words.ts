@@ -30,7 +30,7 @@ export function nameList(names: readonly string[]): string {
   return andList([...all.slice(0, NAMED_MAX).map(shortName), ...(more > 0 ? [`${figure(more)} more`] : [])]);
 }
 
-/** What a headline says of a ring without a fault: that it is healthy, and how far its stage protects it. */
+/** What a headline says of gossip without a fault: that it is healthy, and how far its stage protects it. */
 export function healthyAt(stage: Stage): string {
   if (stage === 'enforce') return 'healthy and protected';
   return stage === 'observe' ? 'healthy, but not protected yet' : 'healthy, and partly protected';

@@ -24,6 +24,7 @@ export interface StateChange {
     readonly evidence?: Partial<AdoptionEvidence>;
     readonly rejoin?: Adoption['rejoin'];
     readonly missing?: Adoption['missing'];
+    readonly unreachable?: Adoption['unreachable'];
     readonly loneApp?: Adoption['loneApp'];
     readonly unusedPort?: Adoption['unusedPort'];
     readonly own?: Adoption['own'];
@@ -54,6 +55,7 @@ export function changed(fence: FenceState, change: StateChange): FenceState {
     adoption: {
       rejoin: change.adoption?.rejoin ?? fence.adoption.rejoin,
       missing: change.adoption?.missing ?? fence.adoption.missing,
+      unreachable: change.adoption?.unreachable ?? fence.adoption.unreachable,
       loneApp: change.adoption?.loneApp ?? fence.adoption.loneApp,
       unusedPort: change.adoption?.unusedPort ?? fence.adoption.unusedPort,
       own: change.adoption?.own ?? fence.adoption.own,
@@ -122,6 +124,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
       },
       admission: { expected: () => [], namedBy: () => undefined, sources: () => [] },
       missing: () => [],
+      unreachable: () => [],
       loneApp: { isAlone: () => false, unmet: () => [] },
       unusedPort: { isUnused: () => false, isIdle: () => false, ringStages: () => [] },
       own: { has: () => true, port: 7946 },

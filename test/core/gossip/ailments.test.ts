@@ -3,7 +3,7 @@ import t from 'tap';
 import { LOST_PING_KEPT_MS } from '../../../src/core/gossip/lost-datagrams.ts';
 import { createGossipView } from '../../../src/core/gossip/view.ts';
 import { WRONG_ADDRESS_MS } from '../../../src/core/gossip/wrong-addresses.ts';
-import { addressBytes, alive, appFrame, frame, ping, START_MS, suspect } from './frames.ts';
+import { addressBytes, alive, appFrame, dead, frame, ping, row, START_MS, suspect } from './frames.ts';
 
 function ring() {
   const gossip = createGossipView({
@@ -101,4 +101,44 @@ t.test('an address behind NAT is wrong only while the app takes its member for f
   gossip.message(frame(), alive('odd', '192.0.2.1', { Incarnation: 2 }));
   pings('10.0.0.5', '192.0.2.1');
   t.strictSame(wrong(), [], 'it has stayed alive');
+});
+
+t.test("a member whose table has only our app's address advertises that address too", async (t) => {
+  const DOCKER0 = '172.17.0.1';
+  const scene = (isLocal: boolean) => {
+    const gossip = createGossipView({
+      startedMs: START_MS,
+      identity: { cidrs: [], names: [] },
+      graceMs: 0,
+      proven: () => false,
+      isLocal: (address) => address === '10.0.0.1' || (isLocal && address === DOCKER0),
+    });
+    gossip.message(appFrame(), ping('', 'app'));
+    gossip.message(appFrame(), alive('app', DOCKER0));
+    const table = (address: string, rows: Record<string, string>, unread: string[] = []) => {
+      const source = frame({ kind: 'stream', peer: { address, port: 50_000 } });
+      for (const [name, advertised] of Object.entries(rows)) gossip.node(source, row(name, 'alive', advertised));
+      gossip.tableRead(source, { header: { join: true }, names: [...Object.keys(rows), ...unread] });
+    };
+    const wrong = (afterMs = 0) =>
+      gossip.wrongAddresses.all(START_MS + afterMs).map(({ name, sendsFrom }) => `${name} from ${sendsFrom}`);
+    return { gossip, table, wrong };
+  };
+  for (const isLocal of [true, false]) {
+    const { gossip, table, wrong } = scene(isLocal);
+    table('10.0.0.9', { 'former-app': DOCKER0, healthy: '10.0.0.9' });
+    table('10.0.0.1', { 'former-app': DOCKER0 });
+    table('10.0.0.8', { app: DOCKER0 });
+    table('10.0.0.7', { 'former-app': DOCKER0 }, ['stripped']);
+    t.strictSame(wrong(), [], 'a restart of the app, and joins with itself');
+    table('10.0.0.2', { other: DOCKER0, app: DOCKER0 });
+    table('10.0.0.3', { other: DOCKER0 });
+    gossip.message(appFrame(), dead('other'));
+    gossip.members(START_MS + 1_800_000);
+    t.strictSame(wrong(1_800_000), ['other from 10.0.0.3,10.0.0.2'], 'also after it was declared dead and forgotten');
+    table('10.0.0.2', { renamed: '10.0.0.2' });
+    t.strictSame(wrong(), []);
+    table('10.0.0.4', { gone: DOCKER0 });
+    t.strictSame([wrong(), wrong(3_600_001)], [['gone from 10.0.0.4'], []]);
+  }
 });

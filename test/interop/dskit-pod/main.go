@@ -165,7 +165,7 @@ func (m *member) gossip(role string) error {
 	must(err)
 	client, err := memberlist.NewClient(kv, ring.GetCodec())
 	must(err)
-	m.ingester.ID, m.ingester.Addr, m.ingester.Port = m.instance, m.address, 9095
+	m.ingester.ID, m.ingester.Addr, m.ingester.Port = m.instance, cmp.Or(m.ingester.Addr, m.address), 9095
 	m.ingester.RingConfig.KVStore.Store, m.ingester.RingConfig.KVStore.Prefix = "memberlist", ""
 	m.ingester.RingConfig.KVStore.MemberlistKV = m.service.GetMemberlistKV
 	// A lifecycler serves the ring's page also if it is never started.

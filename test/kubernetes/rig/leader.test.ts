@@ -64,7 +64,7 @@ t.test('the elected gateway', { skip }, async (t) => {
       await until(
         'every gateway speaks of both rings',
         async () => (await overviewOf(gateway)).verdict,
-        /Both rings are healthy/,
+        /Gossip in both rings is healthy/,
       );
   });
 

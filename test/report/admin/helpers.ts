@@ -78,7 +78,11 @@ export function adminFence(change: StateChange = {}, more: MachineChange = {}): 
     },
     ...(member === undefined
       ? {}
-      : { inspection: { gossip: { app: () => member, members: () => [] } as unknown as GossipView } }),
+      : {
+          inspection: {
+            gossip: { app: () => member, member: () => undefined, members: () => [] } as unknown as GossipView,
+          },
+        }),
     adoption: {
       machine,
       evidence: { situation: () => known, evidence: () => known.evidence, step, removable: () => removable(known) },

@@ -57,7 +57,7 @@ t.test('a ring that has opted out is not in doubt, and one that merely lacks its
     const [overview] = await Promise.all((await overNodes([well()], { others: [other] })).gateways.map(overviewAt));
     return [other.verdict, overview?.verdict.head];
   };
-  t.strictSame(await beside(true), ['OptedOut', 'tempo.prod is healthy and protected']);
+  t.strictSame(await beside(true), ['OptedOut', 'Gossip in tempo.prod is healthy and protected']);
   t.strictSame(await beside(false), ['Unsure', '1 of 2 rings is in doubt']);
 });
 

@@ -138,5 +138,5 @@ t.test('an app behind NAT blames its own address only if no ack reaches it', asy
 t.test('a healthy ring is no better protected than at its lowest fence', async (t) => {
   const fences = [fedFence(), fedFence({ stage: 'label', app: 1 })];
   for (const fence of fences) fence.pass(60_000);
-  t.equal((await overNodes(fences)).object.findings?.head, 'tempo.prod is healthy, and partly protected');
+  t.equal((await overNodes(fences)).object.findings?.head, 'Gossip in tempo.prod is healthy, and partly protected');
 });

@@ -14,14 +14,14 @@ import type { Log } from './log.ts';
 export const FINDING_LINES_MAX = 5;
 
 /** The present findings of a fence. */
-interface Findings {
+export interface MergeFindings {
   alarms(nowMs: number): readonly MergeAlarm[];
   warnings(nowMs: number): readonly MergeWarning[];
 }
 
 export interface MergeLog {
   /** Logs what changed since the fence's last look. */
-  look(fence: string, findings: Findings, nowMs: number): void;
+  look(fence: string, findings: MergeFindings, nowMs: number): void;
 }
 
 /** A fence that has not looked for so long has gone with its pod, ms. */
@@ -83,7 +83,7 @@ export function createMergeLog(log: Levels, ringOf = (fence: string) => fence): 
 }
 
 /** The ring bounds its findings, and so what is kept here. */
-function takeLook(ring: string, findings: Findings, atMs: number): Look {
+function takeLook(ring: string, findings: MergeFindings, atMs: number): Look {
   const [alarms, warnings] = [findings.alarms(atMs), findings.warnings(atMs)];
   const isFromOtherRing = ({ broughtBy, fromOtherRing }: MergeWarning) =>
     broughtBy !== undefined || fromOtherRing === true;

@@ -85,7 +85,8 @@ export function createLinuxEngine(): LinuxEngine {
 }
 
 /** What a fence in the engine's thread reports to the main thread. */
-export interface EngineFenceEvents extends Pick<FenceContext, 'onRejection' | 'onLabelOverMtu' | 'onFault'> {
+export interface EngineFenceEvents
+  extends Pick<FenceContext, 'onRejection' | 'onLabelOverMtu' | 'onFailedDial' | 'onFault'> {
   onAbsence?(absence: Absence): void;
   onUnmarked?(addresses: readonly string[]): void;
   /** The members were seen to encrypt with this gossip key. */
@@ -222,6 +223,9 @@ export class EngineFence {
         break;
       case 'unmarked':
         this.#events.onUnmarked?.(message.addresses);
+        break;
+      case 'failed_dial':
+        this.#events.onFailedDial?.(message.dial);
         break;
       case 'label_over_mtu':
         this.#events.onLabelOverMtu?.(message.datagram);

@@ -8,6 +8,7 @@ import type { SharedFlag } from '../../app.ts';
 import type {
   Absence,
   Cut,
+  FailedDial,
   Fault,
   FenceRules,
   LabelOverMtu,
@@ -68,6 +69,7 @@ export type FromFence =
   /** A frame waits until this unknown peer has been looked up. `question` numbers these requests from 1. */
   | { readonly type: 'unclear_peer'; readonly peer: UnclearPeer; readonly question: number }
   | { readonly type: 'rejection'; readonly rejection: Rejection }
+  | { readonly type: 'failed_dial'; readonly dial: FailedDial }
   | { readonly type: 'label_over_mtu'; readonly datagram: LabelOverMtu }
   | { readonly type: 'absence'; readonly absence: Absence }
   | { readonly type: 'unmarked'; readonly addresses: readonly string[] }

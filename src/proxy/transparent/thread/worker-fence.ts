@@ -10,6 +10,7 @@ import { createSnapshot, type Snapshot } from '../../../core/policy/decide.ts';
 import { createKeyring, type Keyring } from '../../../core/protocol/encryption.ts';
 import { sameBytes } from '../../../core/protocol/label.ts';
 import { shareAppSeals, watchKeyOfRing } from '../../app.ts';
+import { createTokenBucket } from '../../collections.ts';
 import {
   type FenceContext,
   type FenceRules,
@@ -31,6 +32,9 @@ import type { DatagramBatches } from '../udp/batch.ts';
 import type { Loop } from './loop.ts';
 import { clockFrom, type FenceStart, FenceStatus, type FromFence, STATUS } from './messages.ts';
 import { type PacedReports, paceReports } from './paced-reports.ts';
+
+/** The rate limit on the failed dials that are reported to the main thread. */
+const FAILED_DIALS = { burst: 20, perSecond: 10 } as const;
 
 /** What the fences of the thread share. */
 export interface WorkerThread {
@@ -96,6 +100,7 @@ export function createWorkerFence(
     ask: (peer, question) => post({ type: 'unclear_peer', peer, question }),
     now,
   });
+  const failedDials = createTokenBucket(FAILED_DIALS.burst, FAILED_DIALS.perSecond);
   const publishWaiting = () => status.set(STATUS.waitingFrames, queue.waiting());
   const context: FenceContext = {
     name: start.name,
@@ -126,6 +131,9 @@ export function createWorkerFence(
       if (isReported(rejection)) reports.add(rejection);
     },
     onLabelOverMtu: (datagram) => post({ type: 'label_over_mtu', datagram }),
+    onFailedDial(dial) {
+      if (failedDials.take(now())) post({ type: 'failed_dial', dial });
+    },
     onFault: (fault) => post({ type: 'fault', fault }),
   };
   shareAppSeals(context, status.flag(STATUS.appSeals));

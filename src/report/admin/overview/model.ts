@@ -67,7 +67,7 @@ export type StageName = 'observe' | 'accept' | 'label' | 'enforce';
 /** The answer to one of an operator's questions. */
 export interface Answer<Kind extends string> {
   readonly kind: Kind;
-  /** A heading, without a full stop: "tempo.prod is healthy and protected". */
+  /** A heading, without a full stop: "Gossip in tempo.prod is healthy and protected". */
   readonly head: string;
   /** The sentences that follow it: "3 members of tempo.dev knocked 42 times in the last hour." May be empty. */
   readonly text: string;

@@ -93,7 +93,7 @@ function severalRings(rings: readonly JudgedRing[]): Verdict {
 }
 
 function allHealthy(rings: readonly JudgedRing[]): string {
-  const all = `${rings.length === 2 ? 'Both' : `All ${rings.length}`} rings are`;
+  const all = `Gossip in ${rings.length === 2 ? 'both' : `all ${rings.length}`} rings is`;
   const enforced = rings.filter(({ stage }) => stage === 'enforce').length;
   if (enforced > 0 && enforced < rings.length)
     return `${all} healthy, and ${enforced} of them ${enforced === 1 ? 'is' : 'are'} fully protected`;

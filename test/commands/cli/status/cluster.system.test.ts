@@ -57,7 +57,7 @@ t.test("without a leader the verdict is this node's, and says so", async (t) => 
   matches(
     t,
     await status(),
-    /^tempo\.prod is healthy and protected\..*This shows only this node.*no gateway holds the Lease\./s,
+    /^Gossip in tempo\.prod is healthy and protected\..*This shows only this node.*no gateway holds the Lease\./s,
   );
   matches(t, await metrics(), /^ringfence_gateway_has_leader 0$/m);
 });

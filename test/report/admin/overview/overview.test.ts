@@ -34,7 +34,10 @@ t.test('a quiet ring gives the same answer as time passes', async (t) => {
   const before = await ringOf(fence);
   fence.pass(20 * MINUTE_MS);
   t.strictSame(await ringOf(fence), before);
-  t.equal(await verdictOf(fence), 'own: tempo.prod is healthy and protected. Nobody knocked since the fence started.');
+  t.equal(
+    await verdictOf(fence),
+    'own: Gossip in tempo.prod is healthy and protected. Nobody knocked since the fence started.',
+  );
   t.strictSame(
     before.ladder.rungs.map(({ fences }) => fences),
     [0, 0, 0, 3],
@@ -52,7 +55,7 @@ t.test('knocks are those of the last hour', async (t) => {
   }
   t.equal(
     await verdictOf(fence),
-    'own: tempo.prod is healthy and protected. 3 members of tempo.dev knocked 42 times in the last hour.',
+    'own: Gossip in tempo.prod is healthy and protected. 3 members of tempo.dev knocked 42 times in the last hour.',
   );
   matches(t, (await ringOf(fence)).outsideClusters.rows, [
     { cluster: 'tempo.dev', members: 3, rejected: 42, letIn: 0 },
@@ -241,7 +244,10 @@ t.test('a ring that lacks listed members is not isolated, and is split if they r
     'split: tempo.prod is split. In one half: prod-0 and prod-1. Running, but not in that half: 10.0.0.4 and prod-\\x1b3 (10.0.0.3). The command "ringfence rejoin --ring tempo.prod" joins them.',
   );
   t.strictSame((await ringsOf([lacking(fedFence({ members: 1 }), true), half]).reports())[0]?.split, {
-    here: ['prod-0', 'prod-1'],
+    here: [
+      { name: 'prod-0', address: '10.0.0.0' },
+      { name: 'prod-1', address: '10.0.0.1' },
+    ],
     apart: [{ name: 'prod-\u001b3', address: '10.0.0.3' }, { address: '10.0.0.4' }],
   });
   matches(t, await verdictOf(changed(half, { path: { appUp: () => false } })), /^own/, 'its own app is down');

@@ -1,0 +1,149 @@
+/**
+ * Finds the members that are running, but do not accept the app's TCP connections. Connections to a member that has
+ * died fail too, so a member is reported only if it keeps showing signs of life between the failures. In a large ring
+ * the app rarely dials the same member again, so the fence confirms and clears a failure with its own pings.
+ */
+import type { Clock } from '../../base/process/clock.ts';
+import { endpointKey } from '../../core/gossip/gossip.ts';
+import { isLiving, type MemberView } from '../../core/gossip/members.ts';
+import type { Endpoint, FailedDial } from '../../proxy/contract.ts';
+import type { PingRound } from '../probe/prober.ts';
+
+/** How long connections must have failed, and for how much of that time the member must have been running, in ms. */
+export const UNREACHABLE_AFTER = { failingMs: 30_000, runningMs: 15_000 } as const;
+/** The pause between two pings of one member, in ms. */
+const PING_EVERY_MS = 10_000;
+/** A member that was declared dead is watched for this long after its last sign of life, in ms. It may refute that. */
+const DEAD_KEPT_MS = 60_000;
+/** A record ends this long after its last failure, in ms. In a ring of 100, a member is heard about every 100 s. */
+const FAILURE_KEPT_MS = 180_000;
+const PINGED_AT_ONCE = 8;
+/** The most members that are watched. Further failures are only logged. */
+const WATCHED_MAX = 1_024;
+
+export interface UnreachableMember extends Endpoint {
+  /** Not escaped. */
+  readonly name: string;
+  readonly sinceMs: number;
+}
+
+type WatchedMember = Pick<MemberView, 'name' | 'address' | 'port' | 'state' | 'incarnation' | 'lastHeardMs'>;
+
+export interface UnreachableMembersOptions {
+  readonly clock: Pick<Clock, 'now'>;
+  /** The other members. It is called only while a connection has failed recently. */
+  members(): readonly WatchedMember[];
+  /** Undefined while nobody can be pinged. */
+  round(): PingRound | undefined;
+}
+
+interface Failures {
+  readonly firstMs: number;
+  lastMs: number;
+  /** The member as of the last tick. */
+  member: WatchedMember | undefined;
+  /** The member's first and last sign of life after the first failure. */
+  life: { readonly firstMs: number; readonly lastMs: number } | undefined;
+  isConfirmed: boolean;
+  pingedMs: number;
+}
+
+export class UnreachableMembers {
+  readonly #options: UnreachableMembersOptions;
+  /** By `endpointKey`. */
+  readonly #watched = new Map<string, Failures>();
+  #isPinging = false;
+
+  constructor(options: UnreachableMembersOptions) {
+    this.#options = options;
+  }
+
+  recordFailure({ peer, startedMs }: Pick<FailedDial, 'peer' | 'startedMs'>): void {
+    const key = endpointKey(peer.address, peer.port);
+    const lastMs = this.#options.clock.now();
+    const failures = this.#watched.get(key);
+    if (failures !== undefined) extend(failures, lastMs);
+    else if (this.#watched.size < WATCHED_MAX) {
+      this.#watched.set(key, {
+        firstMs: startedMs,
+        lastMs,
+        member: undefined,
+        life: undefined,
+        isConfirmed: false,
+        pingedMs: 0,
+      });
+    }
+  }
+
+  all(): readonly UnreachableMember[] {
+    return [...this.#watched.values()].flatMap(({ member, isConfirmed, firstMs }) =>
+      member && isConfirmed ? { name: member.name, address: member.address, port: member.port, sinceMs: firstMs } : [],
+    );
+  }
+
+  /** Call it every few seconds. It does nothing unless a connection has failed. Never rejects. */
+  async tick(): Promise<void> {
+    if (this.#watched.size === 0) return;
+    const nowMs = this.#options.clock.now();
+    const members = byEndpoint(this.#options.members());
+    for (const [key, failures] of this.#watched) {
+      const member = members.get(key);
+      const isReplaced = failures.member !== undefined && failures.member.name !== member?.name;
+      if (member !== undefined && !isReplaced) recordLife(failures, member, nowMs);
+      if (isReplaced || isOver(failures, nowMs)) this.#watched.delete(key);
+    }
+    if (!this.#isPinging) await this.#pingDue(nowMs);
+  }
+
+  async #pingDue(nowMs: number): Promise<void> {
+    const due = [...this.#watched]
+      .filter(([, { life, pingedMs }]) => life !== undefined && nowMs - pingedMs >= PING_EVERY_MS)
+      .sort(([, a], [, b]) => a.pingedMs - b.pingedMs)
+      .slice(0, PINGED_AT_ONCE);
+    const round = due.length > 0 ? this.#options.round() : undefined;
+    if (round === undefined) return;
+    this.#isPinging = true;
+    await Promise.allSettled(due.map(([key, failures]) => this.#ping(round, key, failures)));
+    this.#isPinging = false;
+    round.close();
+  }
+
+  async #ping(round: PingRound, key: string, failures: Failures): Promise<void> {
+    const { clock } = this.#options;
+    const { name, address, port } = failures.member as WatchedMember;
+    failures.pingedMs = clock.now();
+    const result = await round.stream({ name, address, port });
+    if (result.outcome === 'unable') return;
+    if (result.outcome === 'silent' && result.because === 'absent') extend(failures, clock.now());
+    // Any other result means that the connection was accepted.
+    else this.#watched.delete(key);
+  }
+}
+
+/** A restarted member may have its predecessor's address and port, so a living member takes precedence. */
+function byEndpoint(members: readonly WatchedMember[]): ReadonlyMap<string, WatchedMember> {
+  const sorted = members.toSorted((a, b) => Number(isLiving(a)) - Number(isLiving(b)));
+  return new Map(sorted.map((member) => [endpointKey(member.address, member.port), member]));
+}
+
+function extend(failures: Failures, nowMs: number): void {
+  const { firstMs, life } = failures;
+  failures.lastMs = nowMs;
+  failures.isConfirmed ||=
+    life !== undefined &&
+    life.lastMs - life.firstMs >= UNREACHABLE_AFTER.runningMs &&
+    nowMs - firstMs >= UNREACHABLE_AFTER.failingMs;
+}
+
+/** A sign of life is a frame from the member, or a higher incarnation number, which only the member itself can set. */
+function recordLife(failures: Failures, member: WatchedMember, nowMs: number): void {
+  const hasRefuted = member.state === 'alive' && member.incarnation > (failures.member ?? member).incarnation;
+  const lastMs = hasRefuted ? nowMs : Math.max(member.lastHeardMs ?? 0, failures.life?.lastMs ?? 0);
+  failures.member = member;
+  if (lastMs > failures.firstMs) failures.life = { firstMs: failures.life?.firstMs ?? lastMs, lastMs };
+}
+
+function isOver({ member, life, lastMs }: Failures, nowMs: number): boolean {
+  if (member === undefined || member.state === 'left' || nowMs - lastMs > FAILURE_KEPT_MS) return true;
+  return member.state === 'dead' && (life === undefined || nowMs - life.lastMs > DEAD_KEPT_MS);
+}

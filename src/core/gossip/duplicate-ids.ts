@@ -1,0 +1,70 @@
+/**
+ * Finds instance IDs that several running processes use in one hash ring. Each process overwrites the entry with its
+ * own address at every heartbeat, so new heartbeats alternate between the addresses. After a restart, gossip also
+ * alternates between the old and the new address for a while, but the old one has no new heartbeats.
+ */
+import type { KeyedInstance } from '../protocol/dskit-ring.ts';
+import { BoundedTable } from './bounded.ts';
+
+/** An ID is reported after `count` overwrites. The record ends `keptMs` after the last one. */
+export const OVERWRITES = { count: 5, keptMs: 90_000 } as const;
+
+/** How many addresses are kept for one ID. */
+const ADDRESSES_MAX = 8;
+
+/** Texts are not escaped. */
+export interface DuplicateId {
+  readonly key: string;
+  readonly id: string;
+  readonly addresses: readonly string[];
+}
+
+type Heartbeat = Pick<KeyedInstance, 'key' | 'id' | 'address' | 'timestamp'>;
+
+interface Contest {
+  readonly key: string;
+  readonly id: string;
+  /** The latest heartbeat of each address, in seconds. */
+  readonly heartbeats: Map<string, number>;
+  /** The address of the last new heartbeat. */
+  writer: string;
+  overwrites: number;
+  lastMs: number;
+}
+
+export class DuplicateIds {
+  /** Only IDs whose address changed recently have a record. */
+  readonly #contests: BoundedTable<Contest>;
+
+  constructor(limit: number) {
+    this.#contests = new BoundedTable(limit);
+  }
+
+  /** `tableKey` identifies the hash ring and the ID. `previous` is the entry that gossip showed before. */
+  record(tableKey: string, next: Pick<Heartbeat, 'address' | 'timestamp'>, previous: Heartbeat, atMs: number): void {
+    let contest = this.#contests.get(tableKey);
+    if (contest === undefined || atMs - contest.lastMs > OVERWRITES.keptMs) {
+      if (previous.address === next.address) return;
+      const { key, id, address, timestamp } = previous;
+      contest = { key, id, heartbeats: new Map([[address, timestamp]]), writer: address, overwrites: 0, lastMs: atMs };
+      this.#contests.put(tableKey, contest, false);
+    }
+    const known = contest.heartbeats.get(next.address);
+    if (known === undefined ? contest.heartbeats.size >= ADDRESSES_MAX : next.timestamp <= known) return;
+    contest.heartbeats.set(next.address, next.timestamp);
+    // A pod that keeps restarting has a new address each time. Only a return to an earlier address is an overwrite.
+    if (known !== undefined && contest.writer !== next.address) {
+      contest.overwrites++;
+      contest.lastMs = atMs;
+    }
+    contest.writer = next.address;
+  }
+
+  all(nowMs: number): readonly DuplicateId[] {
+    this.#contests.prune(({ lastMs }) => nowMs - lastMs > OVERWRITES.keptMs);
+    return this.#contests
+      .values()
+      .filter(({ overwrites }) => overwrites >= OVERWRITES.count)
+      .map(({ key, id, heartbeats }) => ({ key, id, addresses: [...heartbeats.keys()].sort() }));
+  }
+}

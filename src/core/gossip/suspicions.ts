@@ -1,0 +1,102 @@
+/**
+ * Finds the members that keep being suspected. A member refutes a suspicion by raising its incarnation number, so a
+ * suspicion with a higher number is a new one, and shows that the member is still running.
+ */
+import { BoundedTable } from './bounded.ts';
+import { isLiving, type Members, REAPED_MS } from './members.ts';
+
+/**
+ * A member is reported once it has refuted `count` suspicions that span at least `spanMs`. A restart or one slow
+ * moment causes fewer. The record ends `keptMs` after the last suspicion.
+ */
+export const REPEATED_SUSPICIONS = { count: 3, spanMs: 45_000, keptMs: 90_000 } as const;
+
+/** How many accusers are kept for one member. */
+const ACCUSERS_MAX = 8;
+
+/** Names are not escaped. */
+export interface FlappingMember {
+  readonly name: string;
+  readonly address: string;
+  /** How many suspicions it has refuted. */
+  readonly count: number;
+  readonly sinceMs: number;
+  /** The members that suspected it. Empty if only member tables showed the suspicions, because these name no accuser. */
+  readonly accusers: readonly string[];
+}
+
+/** A suspect or dead message, or a member table's row in one of these states. */
+export interface Accusation {
+  readonly name: string;
+  readonly incarnation: number;
+  readonly accuser: string | undefined;
+  readonly atMs: number;
+}
+
+interface Series {
+  readonly name: string;
+  readonly address: string;
+  readonly sinceMs: number;
+  readonly accusers: Set<string>;
+  count: number;
+  /** The incarnation number and the time of the last suspicion. */
+  incarnation: number;
+  lastMs: number;
+}
+
+export class Suspicions {
+  readonly #members: Members;
+  readonly #table: BoundedTable<Series>;
+
+  constructor(members: Members, limit: number) {
+    this.#members = members;
+    this.#table = new BoundedTable(limit);
+  }
+
+  /** Call this before the member table gets the accusation. */
+  record({ name, incarnation, accuser, atMs }: Accusation): void {
+    const member = this.#members.get(name);
+    // A dead message from the member itself announces that it leaves.
+    if (member === undefined || member.state === 'left' || accuser === name) return;
+    if (incarnation < member.incarnation) return;
+    let series = this.#table.get(name);
+    if (series?.incarnation !== incarnation) {
+      if (!continues(series, member.address, incarnation, atMs)) {
+        const { address } = member;
+        series = { name, address, sinceMs: atMs, accusers: new Set(), count: 0, incarnation, lastMs: atMs };
+      }
+      series.count++;
+      series.incarnation = incarnation;
+      series.lastMs = atMs;
+      this.#table.put(name, series, false);
+    }
+    const isKnownAccuser = accuser !== undefined && this.#members.get(accuser) !== undefined;
+    if (isKnownAccuser && series.accusers.size < ACCUSERS_MAX) series.accusers.add(accuser);
+  }
+
+  flapping(nowMs: number): readonly FlappingMember[] {
+    // Member tables repeat an old suspicion for as long as the member is listed, and it must not count again.
+    this.#table.prune(({ name }) => this.#members.get(name) === undefined);
+    return this.#table.values().flatMap((series) => this.#report(series, nowMs) ?? []);
+  }
+
+  #report(series: Series, nowMs: number): FlappingMember | undefined {
+    const { name, address, sinceMs, lastMs } = series;
+    const member = this.#members.get(name);
+    if (member?.address !== address || nowMs - lastMs > REPEATED_SUSPICIONS.keptMs) return undefined;
+    const mayReturn = member.state === 'dead' && nowMs - member.stateSinceMs <= REAPED_MS;
+    const count = member.incarnation > series.incarnation ? series.count : series.count - 1;
+    const isRepeated = count >= REPEATED_SUSPICIONS.count && lastMs - sinceMs >= REPEATED_SUSPICIONS.spanMs;
+    if (!isRepeated || !(isLiving(member) || mayReturn)) return undefined;
+    return { name, address, count, sinceMs, accusers: [...series.accusers].sort() };
+  }
+}
+
+/** A lower incarnation number or another address means that the member was restarted. */
+function continues(series: Series | undefined, address: string, incarnation: number, atMs: number): series is Series {
+  return (
+    series?.address === address &&
+    incarnation > series.incarnation &&
+    atMs - series.lastMs <= REPEATED_SUSPICIONS.keptMs
+  );
+}

@@ -1,0 +1,39 @@
+/** Finds the instances in hash rings that have registered an address at which the other members cannot reach them. */
+import type { KvInstance } from './instances.ts';
+import { isLiving, type Member } from './members.ts';
+import { isHostLocal } from './wrong-addresses.ts';
+
+/** An instance counts as running for this long after a new heartbeat, in ms. This is dskit's default heartbeat timeout. */
+const RUNNING_MS = 60_000;
+
+/** How long two instances must both have sent heartbeats from one address, in ms. A successor overlaps only briefly. */
+const OVERLAP_MS = 30_000;
+
+type Instance = Pick<KvInstance, 'key' | 'address' | 'ip' | 'state' | 'firstSeenMs' | 'heartbeatMs'>;
+
+/** An address is wrong if it is host-local in a ring that spans hosts, or if several running instances share it. */
+export function withWrongAddress<One extends Instance>(
+  instances: readonly One[],
+  members: readonly Pick<Member, 'address' | 'state'>[],
+  nowMs: number,
+): ReadonlySet<One> {
+  const running = instances.filter(
+    ({ state, heartbeatMs }) => state !== 'LEFT' && heartbeatMs > 0 && nowMs - heartbeatMs <= RUNNING_MS,
+  );
+  const hosts = new Set(members.filter(isLiving).flatMap(({ address }) => (isHostLocal(address) ? [] : address)));
+  const hostLocal = hosts.size > 1 ? running.filter(({ ip = '' }) => isHostLocal(ip)) : [];
+  const byAddress = new Map<string, One[]>();
+  for (const instance of running) {
+    const key = JSON.stringify([instance.key, instance.address]);
+    const others = byAddress.get(key);
+    if (others === undefined) byAddress.set(key, [instance]);
+    else others.push(instance);
+  }
+  return new Set([...hostLocal, ...[...byAddress.values()].flatMap(concurrent)]);
+}
+
+function concurrent<One extends Instance>(atOneAddress: readonly One[]): readonly One[] {
+  const newestMs = atOneAddress.reduce((latest, { firstSeenMs }) => Math.max(latest, firstSeenMs), 0);
+  const overlapping = atOneAddress.filter(({ heartbeatMs }) => heartbeatMs - newestMs >= OVERLAP_MS);
+  return overlapping.length > 1 ? overlapping : [];
+}

@@ -1,0 +1,58 @@
+/** The findings about the addresses that members advertise, and that their instances register. */
+import { groups } from '../../base/process/group-by.ts';
+import type { Split } from '../../control/ring/deviations.ts';
+import type { WrongAddress } from '../../core/gossip/wrong-addresses.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import { type Finding, found } from './finding.ts';
+import type { RingReading } from './reading.ts';
+
+export function wrongAddressesIn({ fences }: RingReading): readonly WrongAddress[] {
+  return fences.filter(({ isAppUp }) => isAppUp !== false).flatMap(({ ailments }) => ailments.wrongAddresses);
+}
+
+export function addressFindings(reading: RingReading): (Finding | false)[] {
+  const ring = reading.cluster;
+  const members = groups(wrongAddressesIn(reading), ({ name }) => name).map(
+    ([{ name, advertised }]) => `${escapeText(name)} (${advertised})`,
+  );
+  const instances = reading.oddInstances.filter(({ kind }) => kind === 'wrong_address');
+  const [duplicate, ...more] = reading.duplicateIds;
+  return [
+    members.length > 0 && found('wrong_address', { ring, who: members.sort() }),
+    instances.length > 0 &&
+      found('wrong_instance_address', {
+        ring,
+        who: instances.map(({ id, address }) => `${escapeText(id)} (${escapeText(address)})`).sort(),
+        keys: instances.map(({ key }) => escapeText(key)).sort(),
+      }),
+    duplicate !== undefined &&
+      found('duplicate_instance_id', {
+        ring,
+        id: escapeText(duplicate.id),
+        key: escapeText(duplicate.key),
+        addresses: duplicate.addresses.map((address) => escapeText(address)),
+        otherIds: more.flatMap(({ id }) => (id === duplicate.id ? [] : escapeText(id))).sort(),
+      }),
+  ];
+}
+
+/** What remains of a split without the members that are apart because of their wrong address. */
+export function unexplainedSplit(reading: RingReading): Split | undefined {
+  const { split } = reading;
+  if (split === undefined) return undefined;
+  const wrong = wrongAddressesIn(reading);
+  const names = new Set<string | undefined>(wrong.map(({ name }) => name));
+  const senders = new Set(wrong.flatMap(({ sendsFrom }) => sendsFrom));
+  if (wrong.length > 0 && split.here.every(({ name }) => names.has(name))) return undefined;
+  const apart = split.apart.filter(({ name, address }) => !names.has(name) && !senders.has(address));
+  return apart.length === 0 ? undefined : { here: split.here, apart };
+}
+
+/** A headline while the allowlist lacks an advertised address, and otherwise a note. */
+export function natFinding({ cluster: ring, behindNat, lowest }: RingReading): Finding | undefined {
+  if (behindNat.length === 0) return undefined;
+  const who = behindNat.map((member) => `${escapeText(member.name)} (${formatEndpoint(member)})`).sort();
+  const areAllowed = behindNat.every(({ address }) => lowest.admission.admits(address));
+  return areAllowed ? found('nat_address_allowed', who) : found('members_behind_nat', { ring, who });
+}

@@ -1,0 +1,60 @@
+/** The findings about members that are running, but cannot be reached or keep being suspected. */
+import { wallTime } from '../../base/process/clock.ts';
+import { groups } from '../../base/process/group-by.ts';
+import type { FlappingMember } from '../../core/gossip/suspicions.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import { type Finding, found } from './finding.ts';
+import { type RingReading, whoAt } from './reading.ts';
+import { compareText } from './words.ts';
+
+/** `explained` are the names of members that another finding covers. */
+export function reachabilityFindings(reading: RingReading, explained: ReadonlySet<string>): (Finding | false)[] {
+  // Separating two rings makes the other ring's members fail, on purpose.
+  const foreign = reading.members.flatMap(({ member, standing }) => (standing.is === 'foreign' ? member.name : []));
+  const skipped = new Set([...explained, ...foreign]);
+  const fences = reading.fences.filter(({ isAppUp }) => isAppUp !== false);
+  const unreachable = fences
+    .flatMap(({ ailments, app, config }) =>
+      ailments.unreachable.map((member) => ({ ...member, from: app ?? config.name })),
+    )
+    .filter(({ name }) => !skipped.has(name));
+  // A member that receives nothing misses the answers to its own pings, so it suspects healthy members too.
+  const causes = new Set([...explained, ...unreachable.map(({ name }) => name)]);
+  const flapping = fences
+    .flatMap(({ ailments }) => ailments.flapping)
+    .filter(({ name }) => !skipped.has(name) && !causes.has(name))
+    .filter(({ accusers }) => causes.size === 0 || (accusers.length > 0 && !accusers.some((one) => causes.has(one))));
+  return [unreachable.length > 0 && unreachableFinding(reading, unreachable), flappingFinding(reading, flapping)];
+}
+
+type Unreachable = RingReading['lowest']['ailments']['unreachable'][number] & { readonly from: string };
+
+function unreachableFinding(reading: RingReading, members: readonly Unreachable[]): Finding {
+  const who = [...new Set(members.map((one) => `${escapeText(one.name)} (${formatEndpoint(one)})`))].sort();
+  const from = members.map((one) => escapeText(one.from)).sort();
+  return found('member_unreachable', { ring: reading.cluster, who, from, since: since(reading, members) }, who.join());
+}
+
+/** The member that was suspected most often comes first, because it is the likely cause. */
+function flappingFinding(reading: RingReading, reports: readonly FlappingMember[]): Finding | false {
+  const sorted = reports.toSorted((a, b) => b.count - a.count || compareText(a.name, b.name));
+  const members = groups(sorted, ({ name }) => name);
+  const [worst] = members;
+  if (worst === undefined) return false;
+  const facts = {
+    ring: reading.cluster,
+    who: members.flatMap(([member]) => whoAt(reading, [member])),
+    count: worst[0].count,
+    accusers: worst.flatMap(({ accusers }) => accusers.map((name) => escapeText(name))).sort(),
+    since: since(reading, worst),
+    port: reading.lowest.port,
+  };
+  return found('member_flapping', facts, facts.who.toSorted().join());
+}
+
+/** The earliest time, as in "2026-01-31 09:30:00 UTC". */
+function since({ clock }: RingReading, rows: readonly { readonly sinceMs: number }[]): string {
+  const firstMs = rows.reduce((earliest, { sinceMs }) => Math.min(earliest, sinceMs), Number.POSITIVE_INFINITY);
+  return `${new Date(wallTime(clock, firstMs)).toISOString().slice(0, 19).replace('T', ' ')} UTC`;
+}
