@@ -1,4 +1,5 @@
 /** A pod, as far as a gateway needs to know it: thousands are kept, so the rest of the API's object is dropped. */
+import { isHostLocal } from '../../core/gossip/wrong-addresses.ts';
 import { formatAddress, parseAddress } from '../../core/protocol/address.ts';
 import { type MeshSettings, readMeshSettings } from './mesh.ts';
 
@@ -20,6 +21,8 @@ export interface Pod {
   readonly addresses: readonly string[];
   /** Whether it uses the network namespace of its node. */
   readonly hostNetwork: boolean;
+  /** Set if it declares host ports, once its node's addresses are known. */
+  readonly hostEndpoints?: readonly HostEndpoint[];
   /** Whether its containers have started. */
   readonly running: boolean;
   /** Set while it is ready, so that Services lead to it. */
@@ -37,6 +40,13 @@ export interface Pod {
   readonly awaitsFence?: true;
   /** Set if a container may enter the network namespaces of other pods, as a gateway must. */
   readonly isPrivileged?: true;
+}
+
+/** An address of a node, and a host port that leads to one pod there. */
+export interface HostEndpoint {
+  readonly address: string;
+  readonly port: number;
+  readonly containerPort: number;
 }
 
 export interface Container {
@@ -70,6 +80,7 @@ export function readPod(object: unknown): Pod | undefined {
   const addresses = [podIP, ...listOf(podIPs).map((entry) => fieldsOf(entry)['ip'])].flatMap(readAddress);
   const running = [...sidecars, ...listOf(containers)];
   const httpPorts = [...new Set(running.flatMap(readHttpPorts))];
+  const hostEndpoints = readHostEndpoints(running, status);
   const unschedulable = readUnschedulable(affinity, conditions);
   const mesh = readMeshSettings(textsOf(labels), textsOf(annotations));
   return {
@@ -82,6 +93,7 @@ export function readPod(object: unknown): Pod | undefined {
     annotations: readAnnotations(annotations),
     addresses: [...new Set(addresses)],
     hostNetwork: hostNetwork === true,
+    ...(hostEndpoints.length > 0 && { hostEndpoints }),
     running: phase === 'Running',
     ...(listOf(conditions).some(isReadyCondition) && { ready: true }),
     finished: phase === 'Succeeded' || phase === 'Failed',
@@ -145,6 +157,22 @@ function readContainer(container: unknown): Container {
       return typeof containerPort === 'number' ? [{ name: textOf(portName), port: containerPort }] : [];
     }),
   };
+}
+
+function readHostEndpoints(containers: readonly unknown[], status: unknown): readonly HostEndpoint[] {
+  const { hostIP, hostIPs } = fieldsOf(status);
+  const nodeIps = [hostIP, ...listOf(hostIPs).map((entry) => fieldsOf(entry)['ip'])];
+  // A port that is declared for both TCP and UDP is kept once.
+  const endpoints = new Map<string, HostEndpoint>();
+  for (const declared of containers.flatMap((container) => listOf(fieldsOf(container)['ports']))) {
+    const { hostPort: port, containerPort, hostIP: boundIp } = fieldsOf(declared);
+    if (typeof port !== 'number' || port === 0 || typeof containerPort !== 'number') continue;
+    const isOnAllAddresses = ['', '0.0.0.0', '::'].includes(textOf(boundIp));
+    for (const address of (isOnAllAddresses ? nodeIps : [boundIp]).flatMap(readAddress)) {
+      if (!isHostLocal(address)) endpoints.set(`${address} ${port}`, { address, port, containerPort });
+    }
+  }
+  return [...endpoints.values()];
 }
 
 function readHttpPorts(container: unknown): readonly number[] {

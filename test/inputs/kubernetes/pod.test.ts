@@ -57,3 +57,18 @@ t.test('what is no pod is refused, and what a pod should not hold is left out', 
   const odd = { ...OBJECT, spec: { containers: [null, { ports: 'x' }] }, status: { podIP: 'nowhere', podIPs: 7 } };
   matches(t, readPod(odd), { addresses: [], containers: [{ name: '' }, { name: '' }] });
 });
+
+t.test("host ports are kept with the node's addresses, once for both protocols", async (t) => {
+  const status = { ...OBJECT.status, hostIP: '192.0.2.1', hostIPs: [{ ip: '192.0.2.1' }, { ip: 'FD00:0::1' }] };
+  const withPorts = (...ports: object[]) => readPod({ ...OBJECT, spec: { containers: [{ ports }] }, status });
+  const gossip = { containerPort: 7946, hostPort: 8301 };
+  t.strictSame(withPorts(gossip, { ...gossip, protocol: 'UDP', hostIP: '0.0.0.0' })?.hostEndpoints, [
+    { address: '192.0.2.1', port: 8301, containerPort: 7946 },
+    { address: 'fd00::1', port: 8301, containerPort: 7946 },
+  ]);
+  t.strictSame(withPorts({ ...gossip, hostIP: '192.0.2.9' })?.hostEndpoints, [
+    { address: '192.0.2.9', port: 8301, containerPort: 7946 },
+  ]);
+  t.equal(withPorts({ ...gossip, hostIP: '127.0.0.1' })?.hostEndpoints, undefined, 'every node has that address');
+  t.strictSame(Object.keys(readPod({ ...OBJECT, status }) ?? {}), Object.keys(readPod(OBJECT) ?? {}));
+});
