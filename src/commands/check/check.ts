@@ -10,7 +10,7 @@ import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import { listRingObjects } from '../../inputs/kubernetes/gossip-ring.ts';
 import { listNamespaces } from '../../inputs/kubernetes/namespace-watch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { listPods, listPodsAt, searchPods } from '../../inputs/kubernetes/pod-watch.ts';
+import { listPods, searchPods } from '../../inputs/kubernetes/pod-watch.ts';
 import { listAll } from '../../inputs/kubernetes/watch.ts';
 import { likelyGossipPorts } from '../../modes/gateway/gossip-ports.ts';
 import { knownAppOf } from '../../modes/gateway/known-apps.ts';
@@ -24,14 +24,15 @@ import { type GatewayFit, judgeFit, readNode } from './gateway-fit.ts';
 import { findGoneGateways } from './gone-gateways.ts';
 import { readHashRings } from './hash-rings.ts';
 import type { HashRings } from './instances.ts';
+import { lookUpOtherPods } from './other-pods.ts';
 import { PodClient } from './pod-client.ts';
 import type { PortForwarder } from './port-forward.ts';
 import { MemberReader } from './read-members.ts';
 import { INSTALLATIONS, type Removal, removalOf } from './removal.ts';
-import { peerKey, peersOf, podsOf } from './rings.ts';
+import { peerKey, peersOf } from './rings.ts';
 import { findStrays, sortStrays } from './strays.ts';
 import { commandFor, type Target } from './target.ts';
-import { checkRings, type RingCheck, unexplainedAddresses } from './verdict.ts';
+import { checkRings, type RingCheck } from './verdict.ts';
 
 /** How long all pages together may take, in ms. The pods that are left then count as unread. */
 export const PAGES_MAX_MS = 45_000;
@@ -46,9 +47,6 @@ const SEARCH_FAILED = 'Any pods that no selector matches, because the search for
 
 /** A pod that has just started is alone for a moment. So a ring that looks split is read again after this long, in ms. */
 export const SECOND_LOOK_MS = 3_000;
-
-/** How many addresses outside of all rings are looked up. A merge shows in the first of them. */
-const LOOKUPS_MAX = 50;
 
 export interface CheckOptions {
   readonly api: KubernetesApi & PageReader;
@@ -149,12 +147,12 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
         const reading = readings.get(peerKey(peer));
         return reading?.kind === 'read' ? { pod: peer.pod, reading } : [];
       });
-      const found = await readHashRings(client, members, podsOf(ring), deadline);
+      const found = await readHashRings(client, members, ring, deadline);
       if (found !== undefined) hashRings.set(ring.cluster, found);
     }),
   );
 
-  const otherPods = await lookUp(unexplainedAddresses({ rings, readings, hashRings }), options);
+  const otherPods = await lookUpOtherPods(api, { rings, readings, hashRings }, gateway.namespaces);
   const isInstalled = gateways !== undefined && gateways.length > 0;
   return {
     rings: checkRings({ ...facts, rings, otherPods, statuses: gateways?.some(({ ready }) => ready) ? statuses : [] }),
@@ -166,16 +164,6 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
     // The removal takes the rules of every installation, so there is none while any gateway runs.
     removal: hasNoGateway && gone.size > 0 ? removalOf(installation, nodes ?? [], kubectl) : null,
   };
-}
-
-/** The pods at these addresses, in all namespaces that the user may see. An address that cannot be looked up stays unexplained. */
-async function lookUp(addresses: readonly string[], { api, gateway }: CheckOptions): Promise<readonly Pod[]> {
-  const at = (address: string) =>
-    listPodsAt(api, address, [])
-      .catch(() => listPodsAt(api, address, gateway.namespaces))
-      .catch(() => []);
-  const found = await Promise.all(addresses.slice(0, LOOKUPS_MAX).map(at));
-  return found.flat().filter(({ finished }) => !finished);
 }
 
 /** The stage of each ring whose pods all have a fence. An object outlasts its gateways, so it counts only while one runs beside every member. */

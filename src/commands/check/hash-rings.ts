@@ -1,7 +1,7 @@
 /** Reads the hash rings and partition rings of a ring of dskit members. Gossip brings all of them to every member, so one of them is asked. */
 
 import { groups } from '../../base/process/group-by.ts';
-import { isStale, type ListedInstance, withoutMember } from '../../control/ring/orphans.ts';
+import { isStale } from '../../control/ring/orphans.ts';
 import { hashRingRows, pagesOf } from '../../core/gossip/hash-ring-table.ts';
 import { HEARTBEAT_MS } from '../../core/gossip/instances.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -10,11 +10,13 @@ import { ANSWER_MAX_BYTES, type PageLimits } from '../../inputs/kubernetes/api.t
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { COMPONENT_LABEL } from '../../modes/gateway/known-apps.ts';
+import { peerIndexOf } from './endpoints.ts';
 import type { RingPage } from './forget-command.ts';
-import type { HashRing, HashRings } from './instances.ts';
-import { readHashRing, readPartitionRing, readRingPage } from './pages.ts';
+import { type HashRing, type HashRings, instancesWithoutMember } from './instances.ts';
+import { type Instance, readHashRing, readPartitionRing, readRingPage } from './pages.ts';
 import type { PodClient, PodSession } from './pod-client.ts';
 import { type ReadPod, TIME_IS_OVER, whyUnread } from './read-pod.ts';
+import { type CheckedRing, podsOf } from './rings.ts';
 
 /** 500 instances with 512 tokens each make some 3 MB. */
 const LIMITS: PageLimits = { maxMs: 5_000, maxBytes: ANSWER_MAX_BYTES };
@@ -32,7 +34,7 @@ export interface ReadMember {
 export async function readHashRings(
   client: PodClient,
   members: readonly ReadMember[],
-  pods: readonly Pod[],
+  ring: CheckedRing,
   deadline: AbortSignal,
 ): Promise<HashRings | undefined> {
   // A member that has just started may not have heard of all instances yet.
@@ -48,11 +50,12 @@ export async function readHashRings(
   const { reading, hashRings, partitionRings } = store;
   const { nowS = Number.NaN, otherKeys = [] } = reading.store ?? {};
   const { values } = hashRings;
-  const hasHeartbeat = (instance: ListedInstance) => !isStale(instance, nowS, HEARTBEAT_MS / 1_000);
+  const hasHeartbeat = (instance: Instance) => !isStale(instance, nowS, HEARTBEAT_MS / 1_000);
   const keysInUse = [...values].filter(([, instances]) => instances.some(hasHeartbeat)).map(([key]) => key);
+  const pods = podsOf(ring);
   const rings: HashRing[] = [];
   for (const [key, instances] of values) {
-    const orphans = withoutMember(instances, reading.members, nowS);
+    const orphans = instancesWithoutMember(instances, reading.members, peerIndexOf(ring), nowS);
     const podless = orphans.filter(({ id }) => !pods.some(({ name }) => name === id));
     const page =
       podless[0] && (await findPage(client, key, podless[0].id, likelyServersFirst(informed, instances), deadline));
@@ -68,7 +71,7 @@ export async function readHashRings(
     rings,
     nowS,
     whyUnread: hashRings.whyUnread,
-    partitionRings: Array.from(partitionRings.values, ([key, ring]) => ({ key, ...ring })),
+    partitionRings: Array.from(partitionRings.values, ([key, value]) => ({ key, ...value })),
     whyPartitionsUnread: partitionRings.whyUnread,
     otherKeys,
   };
@@ -77,7 +80,7 @@ export async function readHashRings(
 /** What one member has in dskit's store. */
 interface Store {
   readonly reading: ReadPod;
-  readonly hashRings: Values<readonly ListedInstance[]>;
+  readonly hashRings: Values<readonly Instance[]>;
   readonly partitionRings: Values<PartitionRingDesc>;
 }
 
@@ -125,7 +128,7 @@ async function readValues<Value>(
 }
 
 /** One pod of each component. The components that are in a hash ring usually serve its page, so they come first. */
-function likelyServersFirst(all: readonly ReadMember[], instances: readonly ListedInstance[]): readonly ReadMember[] {
+function likelyServersFirst(all: readonly ReadMember[], instances: readonly Instance[]): readonly ReadMember[] {
   const ids = new Set(instances.map(({ id }) => id));
   const isInstance = ({ pod }: ReadMember) => Number(ids.has(pod.name));
   // Grafana's jsonnet puts the component into the label `name`, followed by the zone.

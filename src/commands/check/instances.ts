@@ -7,7 +7,6 @@ import {
   gracePeriodS,
   isStale,
   type ListedHashRing,
-  type ListedInstance,
   RESTART_MAX_S,
   withoutMember,
 } from '../../control/ring/orphans.ts';
@@ -16,12 +15,14 @@ import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { DEAD_INSTANCE_ADVICE } from '../../report/findings/table.ts';
 import { sentences } from '../../report/findings/words.ts';
+import type { PeerIndex } from './endpoints.ts';
 import { type Finding, findingOf } from './finding.ts';
 import { forgetCommand, type RingPage } from './forget-command.ts';
-import type { ListedMember, StoreIndex } from './pages.ts';
+import type { Instance, ListedMember, StoreIndex } from './pages.ts';
 import { someOf } from './some-of.ts';
 
 export interface HashRing extends ListedHashRing {
+  readonly instances: readonly Instance[];
   /** The page that forgets its instances. It is looked for only if one of them has neither a member nor a pod. */
   readonly page: RingPage | undefined;
   /** No instance has a recent heartbeat, and no component shows the key on a page. */
@@ -44,10 +45,11 @@ export interface InstanceFacts extends HashRings {
   readonly members: readonly ListedMember[];
   /** The ring's pods, also those that do not run. */
   readonly pods: readonly Pod[];
+  readonly peers: PeerIndex;
   /** Whether members are cut off, split or foreign. A cut-off instance looks dead too, and a foreign member would bring its instance back. */
   readonly areMembersWrong: boolean;
   /** The other ring or pod that the instance surely belongs to. */
-  ownerOf(instance: ListedInstance): string | undefined;
+  ownerOf(instance: Instance): string | undefined;
   /** How a printed command calls kubectl. */
   readonly kubectl: string;
 }
@@ -55,7 +57,7 @@ export interface InstanceFacts extends HashRings {
 /** The commands that one finding prints. */
 const COMMANDS_MAX = 20;
 
-type Placed = ListedInstance & { readonly ring: HashRing };
+type Placed = Instance & { readonly ring: HashRing };
 
 export interface InstanceVerdict {
   readonly findings: readonly Finding[];
@@ -79,13 +81,27 @@ function stateOf(orphan: Placed, { pods, nowS }: InstanceFacts): OrphanState {
   return isStale(orphan, nowS) && autoForgetS(orphan.ring) !== undefined ? 'expiring' : 'restarting';
 }
 
+/** A member and its instance can use different addresses of one pod, so both are compared by the pod's first address. */
+export function instancesWithoutMember(
+  instances: readonly Instance[],
+  members: readonly ListedMember[],
+  peers: PeerIndex,
+  nowS: number,
+): readonly Instance[] {
+  const atPods = instances.map((instance) => ({ ...instance, ip: peers.primaryAddressOf(instance), instance }));
+  const membersAtPods = members.map((member) => ({ name: member.name, address: peers.primaryAddressOf(member) }));
+  return withoutMember(atPods, membersAtPods, nowS).map(({ instance }) => instance);
+}
+
 export function judgeInstances(facts: InstanceFacts): InstanceVerdict {
   const { rings, members, nowS, areMembersWrong, whyUnread } = facts;
   const owners = new Set<string>();
   const foreign: Placed[] = [];
   const orphans: Placed[] = [];
   for (const ring of rings.filter(({ isUnused }) => !isUnused)) {
-    const memberless = new Set(areMembersWrong ? [] : withoutMember(ring.instances, members, nowS));
+    const memberless = new Set(
+      areMembersWrong ? [] : instancesWithoutMember(ring.instances, members, facts.peers, nowS),
+    );
     for (const instance of ring.instances) {
       const owner = facts.ownerOf(instance);
       if (owner !== undefined) {

@@ -22,6 +22,14 @@ export interface ListedMember {
   readonly port: number;
 }
 
+/** An instance of a hash ring, with the endpoint that it has registered. */
+export interface Instance extends ListedInstance {
+  /** Its `ip`, or else its host name. */
+  readonly address: string;
+  /** 0 if it has registered none. */
+  readonly port: number;
+}
+
 export interface MemberList {
   readonly members: readonly ListedMember[];
   /** The app's own name in gossip, where the page says it. */
@@ -73,18 +81,21 @@ export function readDskitMembers(text: string): MemberList | 'off' | undefined {
 }
 
 /** One key of dskit's store, from `/memberlist?viewKey=KEY&format=json`. A value that is no hash ring has no instances. */
-export function readHashRing(text: string): readonly ListedInstance[] | undefined {
+export function readHashRing(text: string): readonly Instance[] | undefined {
   const value = parseJson(text);
   // Releases that cannot show a key answer with their member list.
   if (typeof value !== 'object' || 'SortedMembers' in fieldsOf(value)) return undefined;
-  const instances: ListedInstance[] = [];
+  const instances: Instance[] = [];
   for (const [id, instance] of Object.entries(fieldsOf(fieldsOf(value)['ingesters']))) {
     // Go leaves out the fields that are zero. A state is written as its name or as its number, by the release.
     const { addr = '', timestamp = 0, state: written = 0 } = fieldsOf(instance);
     if (typeof addr !== 'string' || typeof timestamp !== 'number') return undefined;
     const state = typeof written === 'number' ? INSTANCE_STATES[written] : written;
-    if (state !== 'LEFT')
-      instances.push({ id, ip: hostOf(addr), heartbeatS: timestamp, isLeaving: state === 'LEAVING' });
+    if (state === 'LEFT') continue;
+    const ip = hostOf(addr);
+    const [, host = addr, port = 0] = /^(.*):(\d{1,5})$/.exec(addr) ?? [];
+    const isLeaving = state === 'LEAVING';
+    instances.push({ id, ip, address: ip ?? host, port: Number(port), heartbeatS: timestamp, isLeaving });
   }
   return instances;
 }

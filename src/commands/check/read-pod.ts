@@ -5,6 +5,7 @@ import type { PageLimits } from '../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { APP_LABEL } from '../../modes/gateway/known-apps.ts';
+import { isPeerAt, mayPeerBeAt } from './endpoints.ts';
 import {
   type LabelSettings,
   type ListedMember,
@@ -27,6 +28,8 @@ export interface ReadPod extends MemberList {
   readonly kind: 'read';
   readonly app: AppName;
   readonly httpPort: number;
+  /** The members that stand for the pod itself. There is at least one, and after a restart there can be more. */
+  readonly selves: readonly ListedMember[];
   readonly settings: LabelSettings | undefined;
 }
 
@@ -44,15 +47,6 @@ export interface UnreadPod {
   readonly hasNoPage: boolean;
   /** Set if it has HTTP ports, and each has answered 404. */
   readonly isNotFound?: boolean;
-  /** Set if the app lists itself at an address that is not its pod's. */
-  readonly advertises?: Advertised;
-}
-
-export interface Advertised {
-  readonly app: AppName;
-  readonly address: string;
-  /** Whether the app lists no other member. */
-  readonly isAlone: boolean;
 }
 
 /** A list of 10,000 members has some 2.5 MB. Many pods are asked at a time, so a larger bound could fill the memory. */
@@ -98,8 +92,8 @@ const ALERTMANAGER: App = {
   name: 'alertmanager',
   membersPath: '/api/v2/status',
   readMembers: readAlertmanagerMembers,
-  async readLabel(_session, { client, pod, deadline }) {
-    const manifest = await client.manifest(pod, PAGE_LIMITS, deadline);
+  async readLabel(_session, { client, peer, deadline }) {
+    const manifest = await client.manifest(peer.pod, PAGE_LIMITS, deadline);
     return manifest instanceof ApiError ? undefined : readAlertmanagerLabel(manifest);
   },
 };
@@ -118,11 +112,12 @@ export async function readPodPages(client: PodClient, peer: Peer, role: Role, de
   const usesAlertmanagerPort = role === 'member' && port === ALERTMANAGER_PORTS.gossip;
   const ports = httpPortsOf(pod, usesAlertmanagerPort ? [ALERTMANAGER_PORTS.http] : []);
   const [likely, ...others] = appsToTry(peer, role);
-  const first = await readAs(likely, { client, pod, ports, deadline });
+  const asking = { client, peer, ports, deadline };
+  const first = await readAs(likely, asking);
   if (first.kind !== 'unread' || !first.hasNoPage) return first;
   for (const app of others) {
-    const reading = await readAs(app, { client, pod, ports, deadline });
-    if (reading.kind !== 'unread' || reading.advertises !== undefined) return reading;
+    const reading = await readAs(app, asking);
+    if (reading.kind !== 'unread') return reading;
   }
   return first;
 }
@@ -139,17 +134,17 @@ function appsToTry({ pod, port }: Peer, role: Role): readonly [App, ...App[]] {
 
 interface Asking {
   readonly client: PodClient;
-  readonly pod: Pod;
+  readonly peer: Peer;
   readonly ports: readonly number[];
   readonly deadline: AbortSignal;
 }
 
 async function readAs(app: App, asking: Asking): Promise<Reading> {
-  const { client, pod, ports, deadline } = asking;
+  const { client, peer, ports, deadline } = asking;
   const failures: UnreadPod[] = [];
   for (const port of ports) {
-    const reading = await client.visit(pod, port, deadline, (session) => readPort(app, session, asking));
-    if (reading.kind !== 'unread' || reading.advertises !== undefined) return reading;
+    const reading = await client.visit(peer.pod, port, deadline, (session) => readPort(app, session, asking));
+    if (reading.kind !== 'unread') return reading;
     if (deadline.aborted) return { kind: 'unread', why: TIME_IS_OVER, hasNoPage: false };
     failures.push(reading);
   }
@@ -163,20 +158,14 @@ async function readAs(app: App, asking: Asking): Promise<Reading> {
 
 async function readPort(app: App, session: PodSession, asking: Asking): Promise<Reading> {
   const page = await session.get(app.membersPath, PAGE_LIMITS);
-  const { pod, port } = session.server();
+  const { port } = session.server();
   const list = page instanceof ApiError ? undefined : app.readMembers(page);
   if (list === 'off') return { kind: 'off' };
-  // A reverse proxy, such as Loki's gateway, shows the page of another pod.
-  if (list?.members.some(({ address }) => pod.addresses.includes(address)))
-    return { kind: 'read', app: app.name, httpPort: port, ...list, settings: await app.readLabel(session, asking) };
-  const self = list && selfIn(list, pod);
-  if (self !== undefined) {
-    return {
-      kind: 'unread',
-      why: `it advertises ${self.address}, which its pod does not have`,
-      hasNoPage: false,
-      advertises: { app: app.name, address: self.address, isAlone: list?.members.length === 1 },
-    };
+  // A reverse proxy, such as Loki's gateway, shows the page of another pod. So the list must contain this pod.
+  const selves = list === undefined ? [] : selvesIn(list, asking.peer);
+  if (list !== undefined && selves.length > 0) {
+    const settings = await app.readLabel(session, asking);
+    return { kind: 'read', app: app.name, httpPort: port, ...list, selves, settings };
   }
   const what = `${app.membersPath} on port ${port}`;
   return {
@@ -187,9 +176,15 @@ async function readPort(app: App, session: PodSession, asking: Asking): Promise<
   };
 }
 
-/** dskit's page does not say which member wrote it, but by default a member is named after its pod. */
-function selfIn({ members, ownName }: MemberList, pod: Pod): ListedMember | undefined {
-  return members.find(({ name }) => name === ownName || instanceIds(name).includes(pod.name));
+/**
+ * dskit's page does not say which member wrote it. A pod that advertises an address that is not its own can still be
+ * found by name, because by default a member is named after its pod.
+ */
+function selvesIn({ members, ownName }: MemberList, peer: Peer): readonly ListedMember[] {
+  const byEndpoint = members.filter((member) => isPeerAt(peer, member));
+  if (byEndpoint.length > 0) return byEndpoint;
+  const byName = members.filter(({ name }) => name === ownName || instanceIds(name).includes(peer.pod.name));
+  return byName.length > 0 ? byName : members.filter((member) => mayPeerBeAt(peer, member));
 }
 
 function httpPortsOf({ containers, httpPorts = [] }: Pod, defaults: readonly number[]): readonly number[] {

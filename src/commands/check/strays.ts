@@ -10,6 +10,7 @@ import { likelyGossipPorts } from '../../modes/gateway/gossip-ports.ts';
 import { APP_LABEL, knownAppOf, RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
 import { hasOptedOut, hasSidecar, type KnownPod } from '../../modes/gateway/plan.ts';
 import { doubtOf, nameOf, type Survey } from '../../modes/gateway/survey.ts';
+import { gossipEndpointsOf } from './endpoints.ts';
 import type { Reading } from './read-pod.ts';
 import { type CheckedRing, type Peer, peerKey, peersOf } from './rings.ts';
 import { someOf } from './some-of.ts';
@@ -157,7 +158,7 @@ function mayBeOneRing(strays: StrayApp['peers'], others: readonly Peer[], readin
 
 function listsAny(readers: readonly Peer[], peers: readonly Peer[], readings: Readings): boolean {
   // The port of a pod that lists none is 0.
-  const endpoints = new Set(peers.flatMap(({ pod, port }) => pod.addresses.map((address) => `${address} ${port}`)));
+  const endpoints = new Set(peers.flatMap(gossipEndpointsOf).map(({ address, port }) => `${address} ${port}`));
   const lists = readers.flatMap((reader) => {
     const reading = readings.get(peerKey(reader));
     return reading?.kind === 'read' ? [reading.members] : [];

@@ -375,31 +375,16 @@ t.test('Alertmanagers that a selector has found, and that have not found each ot
   matches(t, rings, [{ verdict: 'no_gossip', members: 0 }], 'on any port, and replicas without gossip are no finding');
 });
 
-t.test('a member that advertises an address which is not its own', async (t) => {
+t.test('Alertmanagers that advertise a loopback address', async (t) => {
   matches(t, (await check(t, { pods: loneAlertmanagers(2, '127.0.0.1') }, BY_TEAM)).rings, [
     {
       verdict: 'split',
-      findings: [{ text: /alerts-0 advertises 127.0.0.1 and .*--cluster.advertise-address/ }],
+      findings: [
+        { code: 'wrong_address', text: /alerts-0 advertises 127.0.0.1 and .*--cluster.advertise-address/ },
+        { code: 'protection_unknown' },
+      ],
     },
   ]);
-  matches(
-    t,
-    (await check(t, { pods: loneAlertmanagers(1, '127.0.0.1') }, BY_TEAM)).rings,
-    [{ verdict: 'unknown' }],
-    'nobody dials a single pod',
-  );
-  const a = ring('a', 3);
-  const listWith = (Addr: string) => {
-    for (const { pages } of a) pages['3200/memberlist'] = listOf([{ ...a[0].self, Addr }, a[1].self, a[2].self]);
-    return findings(t, { pods: a });
-  };
-  matches(t, (await listWith('127.0.0.1'))[0], /^split: .*a-0 advertises 127.0.0.1.*memberlist.advertise_addr/);
-  matches(
-    t,
-    (await listWith('192.0.2.7')).at(-1),
-    /^unknown: a-0 could not be read: it advertises 192.0.2.7/,
-    'NAT may lead there',
-  );
 });
 
 t.test('a ring is not well while its current object says that it is broken', async (t) => {

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import type { Test } from 'tap';
 import { expectGateway } from '../../../src/commands/cli/config.ts';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
+import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
 import { matchesSelector } from '../../../src/inputs/kubernetes/selector.ts';
 import { makePod, podOf } from '../../modes/gateway/pods.ts';
 
@@ -158,6 +159,12 @@ export async function serveCluster(t: Test, cluster: Played): Promise<{ socketPa
   return { socketPath, asked };
 }
 
+const fieldsMatching = ({ addresses, node }: Pod): readonly string[] => [
+  `status.podIP=${addresses[0]}`,
+  `spec.nodeName=${node}`,
+  'status.phase=Running',
+];
+
 function answer(cluster: Played, { pathname, searchParams }: URL): Page {
   const { pods, nodes = [node('node-1')], namespaces = [], gossiprings, forbidden } = cluster;
   if (forbidden?.test(pathname) || forbidden?.test(searchParams.get('fieldSelector') ?? '')) return 403;
@@ -171,9 +178,9 @@ function answer(cluster: Played, { pathname, searchParams }: URL): Page {
   const within = pods.filter(({ object }) => [undefined, podOf(object).namespace].includes(namespace));
   if (name === undefined) {
     const [selector, field] = [searchParams.get('labelSelector'), searchParams.get('fieldSelector')];
-    const fits = ({ object, self }: PlayedPod) =>
+    const fits = ({ object }: PlayedPod) =>
       selector === null
-        ? [`status.podIP=${self.Addr}`, 'status.phase=Running'].includes(field ?? '')
+        ? fieldsMatching(podOf(object)).includes(field ?? '')
         : matchesSelector(selector, podOf(object).labels);
     return list(within.filter(fits).map(({ object }) => object));
   }

@@ -1,0 +1,71 @@
+/** Judges the members that advertise an address that is not their pod's. No I/O. */
+
+import { groupBy } from '../../base/process/group-by.ts';
+import { isHostLocal } from '../../core/gossip/wrong-addresses.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
+import { memberText, type Reader } from './cluster.ts';
+import { mayPeerBeAt } from './endpoints.ts';
+import { type Finding, findingOf } from './finding.ts';
+import { JOIN_SETTINGS } from './joining.ts';
+import type { ListedMember } from './pages.ts';
+import { someOf } from './some-of.ts';
+
+export interface AdvertisedVerdict {
+  readonly findings: readonly Finding[];
+  /** The pods that advertise a wrong address. */
+  readonly unreachable: ReadonlySet<Reader>;
+  /** The members whose address needs no other finding, by `memberText`. */
+  readonly explained: ReadonlySet<string>;
+}
+
+/** A pod, and its own entry in its member list. */
+interface Advertiser {
+  readonly reader: Reader;
+  readonly self: ListedMember;
+}
+
+/**
+ * NAT may lead from another address to a pod. So such an address is wrong only if no other host can dial it, if another
+ * member advertises it too, or if its member is alone. `listed` are the ring's members that are not proven to be
+ * foreign, and `podCount` counts its pods that may gossip.
+ */
+export function judgeAdvertised(
+  readers: readonly Reader[],
+  listed: readonly ListedMember[],
+  podCount: number,
+): AdvertisedVerdict {
+  const notForeign = new Set(listed.map(memberText));
+  const all = readers.flatMap((reader) =>
+    [...reader.selves].filter(([text]) => notForeign.has(text)).map(([, self]): Advertiser => ({ reader, self })),
+  );
+  const byEndpoint = groupBy(all, ({ self }) => formatEndpoint(self));
+  const isShared = ({ reader, self }: Advertiser): boolean =>
+    byEndpoint.get(formatEndpoint(self))?.some((one) => one.reader !== reader && one.self.name !== self.name) ?? false;
+  const isWrong = (one: Advertiser): boolean =>
+    isHostLocal(one.self.address) || isShared(one) || one.reader.members.size === 1;
+
+  const elsewhere = all.filter(({ reader, self }) => !mayPeerBeAt(reader, self));
+  // Nobody dials an app that runs alone, so it may advertise a loopback address.
+  const hasPeers = podCount > 1 || listed.length > 1;
+  const wrong = hasPeers ? elsewhere.filter(isWrong) : [];
+  const unverified = elsewhere.filter((one) => !wrong.includes(one) && !isHostLocal(one.self.address));
+  return {
+    findings: [...wrongFindings(wrong), ...unverifiedFindings(unverified)],
+    unreachable: new Set(wrong.map(({ reader }) => reader)),
+    explained: new Set(elsewhere.map(({ self }) => memberText(self))),
+  };
+}
+
+function wrongFindings(wrong: readonly Advertiser[]): readonly Finding[] {
+  if (wrong[0] === undefined) return [];
+  const who = someOf([...new Set(wrong.map(({ reader, self }) => `${reader.pod.name} advertises ${self.address}`))]);
+  const fix = `Set ${JOIN_SETTINGS[wrong[0].reader.app].advertise} to the pod's own address (status.podIP).`;
+  return [findingOf('wrong_address', `A member cannot be reached at an address that is not its own: ${who}. ${fix}`)];
+}
+
+function unverifiedFindings(unverified: readonly Advertiser[]): readonly Finding[] {
+  if (unverified.length === 0) return [];
+  const who = someOf(unverified.map(({ reader, self }) => `${reader.pod.name} advertises ${formatEndpoint(self)}`));
+  const text = `${who}. That is neither the pod's address nor one of its host ports, so the check cannot verify that it leads to the pod.`;
+  return [findingOf('members_unknown', text)];
+}

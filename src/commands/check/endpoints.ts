@@ -1,0 +1,58 @@
+/**
+ * Decides which pod an address and a port lead to. A pod's own IP address identifies it on any port. All pods of a node
+ * share the node's address, so that identifies a pod only together with one of the pod's host ports. No I/O.
+ */
+
+import { groupBy } from '../../base/process/group-by.ts';
+import { memoize } from '../../base/process/memoize.ts';
+import { type CheckedRing, type Peer, peersOf } from './rings.ts';
+
+export interface Endpoint {
+  readonly address: string;
+  readonly port: number;
+}
+
+export function isPeerAt({ pod, port: gossipPort }: Peer, { address, port }: Endpoint): boolean {
+  if (pod.addresses.includes(address) && (!pod.hostNetwork || port === gossipPort)) return true;
+  return pod.hostEndpoints?.some((one) => one.address === address && one.port === port) ?? false;
+}
+
+/** Unlike `isPeerAt`, this is also true for any port of a `hostNetwork` pod's node, because it need not declare them. */
+export function mayPeerBeAt(peer: Peer, endpoint: Endpoint): boolean {
+  return peer.pod.addresses.includes(endpoint.address) || isPeerAt(peer, endpoint);
+}
+
+/** The endpoints that lead to the peer's gossip port, and not to another port of its pod. */
+export function gossipEndpointsOf({ pod, port }: Peer): readonly Endpoint[] {
+  const onNode = pod.hostEndpoints?.filter(({ containerPort }) => containerPort === port) ?? [];
+  return [...pod.addresses.map((address) => ({ address, port })), ...onNode];
+}
+
+export class PeerIndex {
+  readonly #byAddress: ReadonlyMap<string, readonly Peer[]>;
+
+  constructor(peers: readonly Peer[]) {
+    this.#byAddress = groupBy(peers, ({ pod: { addresses, hostEndpoints = [] } }) => [
+      ...new Set([...addresses, ...hostEndpoints.map(({ address }) => address)]),
+    ]);
+  }
+
+  /** The peers that the endpoint identifies. */
+  at(endpoint: Endpoint): readonly Peer[] {
+    return this.#byAddress.get(endpoint.address)?.filter((peer) => isPeerAt(peer, endpoint)) ?? [];
+  }
+
+  /** The peers that the endpoint identifies or, if there are none, those that it may lead to. */
+  candidatesAt(endpoint: Endpoint): readonly Peer[] {
+    const identified = this.at(endpoint);
+    if (identified.length > 0) return identified;
+    return this.#byAddress.get(endpoint.address)?.filter((peer) => mayPeerBeAt(peer, endpoint)) ?? [];
+  }
+
+  /** The same address for all endpoints of one pod. An endpoint without a pod keeps its own address. */
+  primaryAddressOf(endpoint: Endpoint): string {
+    return this.candidatesAt(endpoint)[0]?.pod.addresses[0] ?? endpoint.address;
+  }
+}
+
+export const peerIndexOf: (ring: CheckedRing) => PeerIndex = memoize((ring) => new PeerIndex(peersOf(ring)));

@@ -1,0 +1,45 @@
+/** Looks up the pods behind the members and instances that no pod of any checked ring explains. */
+
+import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
+import { type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
+import { listPodsAt } from '../../inputs/kubernetes/pod-watch.ts';
+import { listAll } from '../../inputs/kubernetes/watch.ts';
+import type { Facts } from './cluster.ts';
+import { PeerIndex } from './endpoints.ts';
+import { peersOf, podsOf } from './rings.ts';
+
+/** How many addresses are looked up. A merge shows in the first of them. */
+const LOOKUPS_MAX = 50;
+
+type Listings = Pick<Facts, 'rings' | 'readings' | 'hashRings'>;
+
+/** Searches all namespaces, or `namespaces` if the user may not. An address whose lookup fails stays unexplained. */
+export async function lookUpOtherPods(
+  api: KubernetesApi,
+  listings: Listings,
+  namespaces: readonly string[],
+): Promise<readonly Pod[]> {
+  const pods = listings.rings.flatMap(podsOf);
+  const lookUp = (address: string): Promise<readonly Pod[]> => {
+    // The API server cannot select pods by host port, but it can select them by node.
+    const node = pods.find(({ hostEndpoints }) => hostEndpoints?.some((one) => one.address === address))?.node;
+    const found = node === undefined ? listPodsAt(api, address, []) : listPodsOn(api, node);
+    return found.catch(() => listPodsAt(api, address, namespaces)).catch(() => []);
+  };
+  const found = await Promise.all(unexplainedAddresses(listings).slice(0, LOOKUPS_MAX).map(lookUp));
+  return found.flat().filter(({ finished }) => !finished);
+}
+
+function unexplainedAddresses({ rings, readings, hashRings }: Listings): readonly string[] {
+  const peers = new PeerIndex(rings.flatMap(peersOf));
+  const memberLists = new Set([...readings.values()].map((one) => (one.kind === 'read' ? one.members : [])));
+  const instances = [...hashRings.values()].flatMap((one) => one.rings).flatMap((one) => one.instances);
+  const endpoints = [...[...memberLists].flat(), ...instances.filter(({ ip }) => ip !== undefined)];
+  const unexplained = endpoints.filter((endpoint) => peers.candidatesAt(endpoint).length === 0);
+  return [...new Set(unexplained.map(({ address }) => address))];
+}
+
+function listPodsOn(api: KubernetesApi, node: string): Promise<readonly Pod[]> {
+  const query = { fieldSelector: `spec.nodeName=${node}`, resourceVersion: '0' };
+  return listAll(api, [{ path: '/api/v1/pods', query, read: readPod }]);
+}

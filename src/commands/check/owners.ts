@@ -1,0 +1,64 @@
+/** Decides whether a member or a hash ring instance belongs to a ring, and proves whose it is otherwise. No I/O. */
+
+import { instanceIds } from '../../core/gossip/gossip.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
+import { nameOf } from '../../modes/gateway/survey.ts';
+import { type Cluster, memberText, type Reader } from './cluster.ts';
+import { peerIndexOf } from './endpoints.ts';
+import type { Instance, ListedMember } from './pages.ts';
+import { type CheckedRing, type Peer, podsOf } from './rings.ts';
+
+export function isOwn(member: ListedMember, ring: CheckedRing): boolean {
+  return peerIndexOf(ring).at(member).length > 0;
+}
+
+/**
+ * The other ring or pod that a listed member is proven to belong to. Its address alone proves nothing, because it may
+ * be that of an own member that has just died. So the pod at that address must list the same member, or have its name.
+ */
+export function ownerOfMember(member: ListedMember, ring: CheckedRing, cluster: Cluster): string | undefined {
+  if (isOwn(member, ring)) return undefined;
+  const proof: Proof = {
+    isShownBy: ({ members }) => members.has(memberText(member)),
+    isPodName: (name, wasRead) => !wasRead && instanceIds(member.name).includes(name),
+  };
+  return foreignOwnerAmong(cluster.peers.candidatesAt(member), proof, ring, cluster);
+}
+
+/** The same for an instance, which by default has the name of its pod and of its member. */
+export function ownerOfInstance(instance: Instance, ring: CheckedRing, cluster: Cluster): string | undefined {
+  const proof: Proof = {
+    isShownBy: ({ selves }) => [...selves.values()].some(({ name }) => instanceIds(name).includes(instance.id)),
+    isPodName: (name) => name === instance.id,
+  };
+  const candidates = cluster.peers.candidatesAt(instance);
+  // All `hostNetwork` pods of a node have its address and its host name, so the proof can fit an own pod too.
+  const readers = candidates.flatMap(({ pod }) => cluster.readersOfPod.get(pod.uid) ?? []);
+  if (readers.some((reader) => reader.ring === ring && proof.isShownBy(reader))) return undefined;
+  return foreignOwnerAmong(candidates, proof, ring, cluster);
+}
+
+/** What proves that a member or an instance is a certain pod's. */
+interface Proof {
+  isShownBy(reader: Reader): boolean;
+  isPodName(name: string, wasRead: boolean): boolean;
+}
+
+function foreignOwnerAmong(
+  candidates: readonly Peer[],
+  proof: Proof,
+  ring: CheckedRing,
+  cluster: Cluster,
+): string | undefined {
+  const pods = candidates.map(({ pod }) => pod).filter(({ uid }) => !cluster.ringsOfPod.get(uid)?.includes(ring));
+  const reader = pods.flatMap(({ uid }) => cluster.readersOfPod.get(uid) ?? []).find(proof.isShownBy);
+  if (reader !== undefined) return reader.ring.cluster;
+  const pod = pods.find(({ uid, name }) => proof.isPodName(name, cluster.readersOfPod.has(uid)));
+  if (pod === undefined) return undefined;
+  const rings = cluster.ringsOfPod.get(pod.uid);
+  if (rings !== undefined) return rings[0]?.cluster;
+  const mayBeOwn = ({ namespace, labels }: Pod) =>
+    namespace === pod.namespace && [undefined, labels[RELEASE_LABEL]].includes(pod.labels[RELEASE_LABEL]);
+  return podsOf(ring).some(mayBeOwn) ? undefined : `the pod ${nameOf(pod)}`;
+}
