@@ -1,4 +1,4 @@
-/** Judges the instances in dskit's hash rings, by which the apps route their data: which are another ring's, and which are dead. No I/O. */
+/** Judges the instances in dskit's hash rings, by which the apps route their data: which are foreign, unreachable or dead. No I/O. */
 
 import { groupBy, groups } from '../../base/process/group-by.ts';
 import { count } from '../../base/terminal/text.ts';
@@ -11,13 +11,15 @@ import {
   withoutMember,
 } from '../../control/ring/orphans.ts';
 import type { PartitionRing } from '../../control/ring/partitions.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { DEAD_INSTANCE_ADVICE } from '../../report/findings/table.ts';
+import { DEAD_INSTANCE_ADVICE, FINDINGS } from '../../report/findings/table.ts';
 import { sentences } from '../../report/findings/words.ts';
 import type { PeerIndex } from './endpoints.ts';
 import { type Finding, findingOf } from './finding.ts';
 import { forgetCommand, type RingPage } from './forget-command.ts';
+import { type AddressFacts, wronglyAddressed } from './instance-addresses.ts';
 import type { Instance, ListedMember, StoreIndex } from './pages.ts';
 import { someOf } from './some-of.ts';
 
@@ -40,12 +42,9 @@ export interface HashRings {
   readonly otherKeys: StoreIndex['otherKeys'];
 }
 
-export interface InstanceFacts extends HashRings {
-  /** The members that any pod of the ring lists. */
-  readonly members: readonly ListedMember[];
+export interface InstanceFacts extends HashRings, AddressFacts {
   /** The ring's pods, also those that do not run. */
   readonly pods: readonly Pod[];
-  readonly peers: PeerIndex;
   /** Whether members are cut off, split or foreign. A cut-off instance looks dead too, and a foreign member would bring its instance back. */
   readonly areMembersWrong: boolean;
   /** The other ring or pod that the instance surely belongs to. */
@@ -97,19 +96,27 @@ export function judgeInstances(facts: InstanceFacts): InstanceVerdict {
   const { rings, members, nowS, areMembersWrong, whyUnread } = facts;
   const owners = new Set<string>();
   const foreign: Placed[] = [];
-  const orphans: Placed[] = [];
+  const misaddressed: Placed[] = [];
+  const memberless: Placed[] = [];
   for (const ring of rings.filter(({ isUnused }) => !isUnused)) {
-    const memberless = new Set(
-      areMembersWrong ? [] : instancesWithoutMember(ring.instances, members, facts.peers, nowS),
-    );
+    const place = (instance: Instance): Placed => ({ ...instance, ring });
+    const own = new Set(ring.instances);
     for (const instance of ring.instances) {
       const owner = facts.ownerOf(instance);
-      if (owner !== undefined) {
-        owners.add(owner);
-        foreign.push({ ...instance, ring });
-      } else if (memberless.has(instance)) orphans.push({ ...instance, ring });
+      if (owner === undefined) continue;
+      owners.add(owner);
+      foreign.push(place(instance));
+      own.delete(instance);
+    }
+    for (const instance of wronglyAddressed([...own], facts)) misaddressed.push(place(instance));
+    if (areMembersWrong) continue;
+    for (const instance of instancesWithoutMember(ring.instances, members, facts.peers, nowS)) {
+      if (own.has(instance)) memberless.push(place(instance));
     }
   }
+  // A wrong address explains why no member was found for an instance.
+  const misaddressedIds = new Set(misaddressed.map(({ id }) => id));
+  const orphans = memberless.filter(({ id }) => !misaddressedIds.has(id));
   // An instance that is dead in one hash ring is dead in all of them.
   const deadIds = new Set(orphans.filter((one) => stateOf(one, facts) === 'dead').map(({ id }) => id));
   const byState = groupBy(orphans, (one) => (deadIds.has(one.id) ? 'dead' : stateOf(one, facts)));
@@ -119,6 +126,7 @@ export function judgeInstances(facts: InstanceFacts): InstanceVerdict {
   const unclear = inState('unclear');
   const findings = [
     foreign.length > 0 && foreignFinding(foreign, someOf([...owners].sort()), facts),
+    misaddressed.length > 0 && wrongAddressFinding(misaddressed),
     dead.length > 0 && deadFinding(dead, facts),
     awaited.length > 0 &&
       findingOf(
@@ -162,6 +170,17 @@ function foreignFinding(foreign: readonly Placed[], owners: string, facts: Insta
   return withForgetting(findingOf('foreign_instances', `${what} ${cost}`), foreign, facts);
 }
 
+function wrongAddressFinding(misaddressed: readonly Placed[]): Finding {
+  const who = listOf(misaddressed, (instance) => escapeText(formatEndpoint(instance)));
+  return findingOf(
+    'wrong_instance_address',
+    sentences(
+      `The other members cannot reach ${countIds(misaddressed, 'hash ring instance')} at the registered address, so writes and queries can fail: ${who}.`,
+      FINDINGS.wrong_instance_address.remedy ?? false,
+    ),
+  );
+}
+
 function deadFinding(dead: readonly Placed[], facts: InstanceFacts): Finding {
   const what = `Its hash rings have ${countIds(dead, 'dead instance')}, with neither a member nor a pod: ${listOf(dead)}.`;
   return withForgetting(findingOf('dead_instance', `${what} ${DEAD_INSTANCE_ADVICE}`), dead, facts);
@@ -187,10 +206,11 @@ function countIds(instances: readonly Placed[], noun: string): string {
   return count(new Set(instances.map(({ id }) => id)).size, noun);
 }
 
-function listOf(instances: readonly Placed[]): string {
-  const texts = groups(instances, ({ id, ip }) => `${ip} ${id}`).map((same) => {
-    const [{ id, ip }] = same;
-    return `${escapeText(id)}${ip ? ` at ${ip}` : ''} in ${someOf(same.map(({ ring }) => escapeText(ring.key)))}`;
+function listOf(instances: readonly Placed[], addressOf = ({ ip }: Instance): string | undefined => ip): string {
+  const texts = groups(instances, (one) => `${addressOf(one)} ${one.id}`).map((same) => {
+    const address = addressOf(same[0]);
+    const keys = someOf(same.map(({ ring }) => escapeText(ring.key)));
+    return `${escapeText(same[0].id)}${address ? ` at ${address}` : ''} in ${keys}`;
   });
   return someOf(texts);
 }

@@ -1,0 +1,40 @@
+/** Finds the hash ring instances that have registered an address at which the other members cannot reach them. No I/O. */
+
+import { groupBy, groups } from '../../base/process/group-by.ts';
+import { isStale } from '../../control/ring/orphans.ts';
+import { instanceIds } from '../../core/gossip/gossip.ts';
+import { isHostLocal } from '../../core/gossip/wrong-addresses.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
+import type { PeerIndex } from './endpoints.ts';
+import type { Instance, ListedMember } from './pages.ts';
+
+export interface AddressFacts {
+  /** The members that any pod of the ring lists. */
+  readonly members: readonly ListedMember[];
+  /** The ring's own peers. */
+  readonly peers: PeerIndex;
+  readonly nowS: number;
+}
+
+/** `instances` are those of one hash ring. Only live ones count, because a dead one needs to be forgotten instead. */
+export function wronglyAddressed(instances: readonly Instance[], facts: AddressFacts): readonly Instance[] {
+  const { members, peers, nowS } = facts;
+  // An app that runs alone reaches itself at any of its addresses.
+  if (members.length < 2) return [];
+  const membersById = groupBy(members, ({ name }) => instanceIds(name));
+  const live = instances.filter((one) => one.address !== '' && (membersById.has(one.id) || !isStale(one, nowS)));
+
+  const runsInAnotherPod = (instance: Instance): boolean => {
+    const named = membersById.get(instance.id);
+    if (named === undefined || instance.isLeaving || isStale(instance, nowS)) return false;
+    return named.every((member) => peers.primaryAddressOf(member) !== peers.primaryAddressOf(instance));
+  };
+  const isWrong = (sharers: readonly [Instance, ...Instance[]]): boolean => {
+    const [first] = sharers;
+    const isShared = sharers.length > 1;
+    // A new pod can get the address of one whose instance still looks alive. That is not a configuration error.
+    if (peers.candidatesAt(first).length > 0) return isShared && sharers.some(runsInAnotherPod);
+    return isShared || isHostLocal(first.address) || first.address === 'localhost';
+  };
+  return groups(live, formatEndpoint).filter(isWrong).flat();
+}
