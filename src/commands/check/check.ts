@@ -154,8 +154,10 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
 
   const otherPods = await lookUpOtherPods(api, { rings, readings, hashRings }, gateway.namespaces);
   const isInstalled = gateways !== undefined && gateways.length > 0;
+  // A GossipRing outlasts its gateways. If they cannot be listed, a problem that it reports must still not be ignored.
+  const mayBeCurrent = gateways?.some(({ ready }) => ready) ?? true;
   return {
-    rings: checkRings({ ...facts, rings, otherPods, statuses: gateways?.some(({ ready }) => ready) ? statuses : [] }),
+    rings: checkRings({ ...facts, rings, otherPods, statuses: mayBeCurrent ? statuses : [] }),
     unchecked: (await searching) === undefined ? [...unchecked, SEARCH_FAILED] : unchecked,
     strays,
     unread: unread.sort(),

@@ -23,7 +23,7 @@ export interface Facts {
   readonly stages: ReadonlyMap<string, Stage>;
   /** The findings of gone-gateways.ts, by the ring's name. */
   readonly gone: ReadonlyMap<string, Finding>;
-  /** The statuses of the rings' objects, if a gateway runs that keeps them current. */
+  /** The statuses of the GossipRings, unless it is known that no gateway keeps them current. */
   readonly statuses?: readonly RingStatus[];
   /** By the ring's name. */
   readonly hashRings: ReadonlyMap<string, HashRings>;

@@ -1,6 +1,7 @@
 /** What the check finds of a ring, and the verdicts that follow from it. */
 
-import { FINDINGS, type FindingCode } from '../../report/findings/table.ts';
+import { rowOf } from '../../report/findings/finding.ts';
+import type { FindingCode } from '../../report/findings/table.ts';
 
 /** The worst first. */
 export const VERDICTS = [
@@ -20,23 +21,22 @@ export const VERDICTS = [
 export type Verdict = (typeof VERDICTS)[number];
 
 export interface Finding {
-  readonly code: FindingCode;
+  /** A FindingCode, unless it comes from a GossipRing that a later release has written. */
+  readonly code: string;
   readonly kind: Exclude<Verdict, 'no_gossip' | 'well'>;
   readonly text: string;
   /** Lines for a shell that end it. The check never runs them. */
   readonly commands?: readonly string[];
 }
 
-/** A finding gives the verdict that is named after its code, or after its verdict at a fence. Any other finding leaves the ring `unknown`. */
 export function findingOf(code: FindingCode, text: string): Finding {
-  return {
-    kind:
-      VERDICTS.filter((kind) => kind !== 'no_gossip' && kind !== 'well').find(
-        (kind) => kind === code || kind === FINDINGS[code].verdict,
-      ) ?? 'unknown',
-    text,
-    code,
-  };
+  return { kind: kindOf(code), text, code };
+}
+
+/** A finding gives the verdict that is named after its code, or after its verdict at a fence. Any other finding leaves the ring `unknown`. */
+export function kindOf(code: string): Finding['kind'] {
+  const kinds = VERDICTS.filter((kind) => kind !== 'no_gossip' && kind !== 'well');
+  return kinds.find((kind) => kind === code || kind === rowOf({ code }).verdict) ?? 'unknown';
 }
 
 export const rankOf = (verdict: Verdict): number => VERDICTS.indexOf(verdict);

@@ -18,6 +18,7 @@ import type { ListedMember } from './pages.ts';
 import { partitionVerdict } from './partitions.ts';
 import { lists, partsOf } from './parts.ts';
 import type { UnreadPod } from './read-pod.ts';
+import { reportedProblems } from './reported-problems.ts';
 import { type CheckedRing, peerKey, peersOf, podsOf } from './rings.ts';
 import { someOf } from './some-of.ts';
 
@@ -91,10 +92,12 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
   } else if (reachable.some((one) => reachable.some((other) => !lists(one, other)))) {
     find('members_missing', 'Not all of its members list each other. If pods are starting, check again in a minute.');
   }
-  const told = toldByObject(ring, cluster);
-  const instances = judgeStore(ring, cluster, listed, [...findings, ...told]);
+  const status = cluster.statuses?.find((one) => one.ring === ringIdOf(ring));
+  const reported = status === undefined ? [] : reportedProblems(status);
+  const instances = judgeStore(ring, cluster, listed, [...findings, ...reported]);
   findings.push(...instances.findings);
-  findings.push(...told.filter(({ kind }) => kind === 'unknown' || !findings.some((one) => one.kind === kind)));
+  // A problem comes before the doubts of the same kind, which it may explain.
+  findings.unshift(...reported.filter((one) => !isCovered(one, findings)));
   if (parts.length < 2 && ring.doubt !== undefined)
     find('several_rings', `It may be several rings that have merged, because ${ring.doubt}.`);
   // At enforce, fences keep other rings out whatever label the app sets.
@@ -128,23 +131,19 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
   };
 }
 
-const WRONG_MEMBERS: readonly FindingCode[] = ['cut_off', 'merged', 'wrong_address', 'split', 'never_met'];
-const BROKEN: readonly FindingCode[] = [
-  ...WRONG_MEMBERS,
-  'foreign_instances',
-  'partition_without_owner',
-  'dead_instance',
-  'udp_blocked',
-];
+/** With one of these findings, an instance without a member may be alive in a part of the ring that was not seen. */
+const WRONG_MEMBERS: readonly string[] = [
+  'cut_off',
+  'merged',
+  'wrong_address',
+  'split',
+  'never_met',
+  'gateways_gone',
+] satisfies FindingCode[];
 
-/** Fences see what no page shows, so a ring is not well while its object says that it is broken. */
-function toldByObject(ring: CheckedRing, { statuses }: Cluster): readonly Finding[] {
-  const told = statuses?.find((status) => status.ring === ringIdOf(ring))?.findings;
-  // An earlier release tells only the kind, and a later one may have other codes.
-  const code = [told?.code, told?.kind].map((name) => BROKEN.find((one) => one === name)).find(Boolean);
-  if (told === undefined || code === undefined) return [];
-  const text = code === 'cut_off' ? told.text : `Its GossipRing object says: ${told.head}. ${told.text}`;
-  return [findingOf(code, text.replace(/[^ -~]/g, '?'))];
+/** Whether `reported` adds nothing to what the check has found itself. Only `unknown` stands for unrelated problems. */
+function isCovered(reported: Finding, found: readonly Finding[]): boolean {
+  return found.some(({ code, kind }) => code === reported.code || (kind === reported.kind && kind !== 'unknown'));
 }
 
 /** Judges the hash rings and the partition rings. `known` are the findings about the ring's members. */
@@ -161,7 +160,7 @@ function judgeStore(
     members,
     pods: podsOf(ring),
     peers: peerIndexOf(ring),
-    areMembersWrong: known.some(({ code }) => WRONG_MEMBERS.includes(code) || code === 'gateways_gone'),
+    areMembersWrong: known.some(({ code }) => WRONG_MEMBERS.includes(code)),
     ownerOf: (instance) => ownerOfInstance(instance, ring, cluster),
     kubectl: cluster.kubectl,
   };
