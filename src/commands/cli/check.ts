@@ -18,6 +18,7 @@ import type { GatewayFit } from '../check/gateway-fit.ts';
 import { connect, PROXY_URL } from '../check/kubectl.ts';
 import { kubectlForwarder } from '../check/port-forward.ts';
 import type { Removal } from '../check/removal.ts';
+import { someOf } from '../check/some-of.ts';
 import type { Target } from '../check/target.ts';
 import type { RingCheck } from '../check/verdict.ts';
 import { expectGateway, readGatewayFile } from './config.ts';
@@ -46,7 +47,7 @@ const OUTCOMES: Readonly<Record<Verdict, { readonly words: string; readonly tone
   shared_label: { words: 'SHARED LABEL', tone: 'warn', exit: 3 },
   unknown: { words: 'UNKNOWN', tone: 'warn', exit: 4 },
   no_gossip: { words: 'no gossip', tone: 'dim', exit: EXIT.ok },
-  well: { words: 'well', tone: 'good', exit: EXIT.ok },
+  well: { words: 'gossip ok', tone: 'good', exit: EXIT.ok },
 };
 
 const FIT_SENTENCES: Readonly<Record<GatewayFit['fit'], string>> = {
@@ -157,6 +158,7 @@ export function formatReport(report: CheckReport, context: string | undefined): 
   return [
     headlineOf(report, context === undefined ? '' : ` in ${context}`),
     ...(rings.length === 0 ? [] : ['', ...rings.flatMap(ringLines)]),
+    ...scopeLines(rings),
     ...(unchecked.length === 0 ? [] : ['', UNCHECKED_HEAD, ...unchecked.map(item)]),
     ...(harmless.length < strays.length ? [UNCHECKED_HINT] : []),
     ...(harmless.length === 0 ? [] : ['', STRAYS_HEAD, ...harmless.map(item)]),
@@ -165,6 +167,16 @@ export function formatReport(report: CheckReport, context: string | undefined): 
     '',
     ...(removal === null ? gatewayLines(report) : removalLines(removal)),
   ];
+}
+
+/** Says what `gossip ok` does not cover. */
+function scopeLines(rings: readonly RingCheck[]): Block[] {
+  const passed = rings.filter(({ verdict }) => verdict === 'well');
+  if (passed.length === 0) return [];
+  // A ring has a stage only if its GossipRing was read and gateways guard all of its members.
+  const unguarded = passed.filter(({ stage, members }) => stage === null && members > 1).map(({ ring }) => ring);
+  const ports = `Blocked gossip ports cannot be ruled out in ${someOf(unguarded)}, because no GossipRing was read that covers all members.`;
+  return ['', 'Only gossip and hash rings were checked, not the apps.', ...(unguarded.length > 0 ? [ports] : [])];
 }
 
 function removalLines({ notes, command }: Removal): Block[] {
@@ -199,10 +211,10 @@ function headlineOf({ rings, unchecked }: CheckReport, where: string): string {
   const all = `${count(rings.length, 'ring')}${where}`;
   const found = rings.filter(({ verdict }) => OUTCOMES[verdict].exit !== EXIT.ok).length;
   if (found > 0) return `${found} of ${all} ${found === 1 ? 'needs' : 'need'} attention.`;
-  if (unchecked.length > 0) return `The check is incomplete: it found no problem in ${all}, but had to skip some pods.`;
+  const result = `no gossip or hash ring problem in ${all}`;
+  if (unchecked.length > 0) return `The check is incomplete: it found ${result}, but had to skip some pods.`;
   const idle = rings.filter(({ verdict }) => verdict === 'no_gossip').length;
-  if (idle > 0) return `No problem was found in ${all}. In ${idle} of them no pod gossips.`;
-  return rings.length === 1 ? `The one ring${where} is well.` : `All ${all} are well.`;
+  return `Found ${result}.${idle > 0 ? ` In ${idle} of them no pod gossips.` : ''}`;
 }
 
 function factsOf({ members, read, idle, labels, stage, verdict }: RingCheck): string {

@@ -6,14 +6,15 @@ import type { AddressInfo } from 'node:net';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
-import { matches } from '../../matches.ts';
-import { lokiPod, makePod, pendingGatewayPod } from '../../modes/gateway/pods.ts';
+import { lacks, matches } from '../../matches.ts';
+import { gatewayPod, lokiPod, makePod, pendingGatewayPod } from '../../modes/gateway/pods.ts';
 import {
   gossip,
   hashRing,
   type Played,
   type PlayedPod,
   played,
+  READY,
   ring,
   ringObject,
   serveCluster,
@@ -80,13 +81,16 @@ t.test('findings first, a line for each ring, and then the command', async (t) =
     stdout,
     `2 of 3 rings in prod need attention.
 
-MERGED  b.default  1 member
+MERGED     b.default  1 member
   - It has merged with c.default, and lists 1 foreign member: c-0-0a1b2c3d at ${c[0].self.Addr}:7946.
   - The cluster label is missing at all of its members, so any other ring without one can merge with it.
-MERGED  c.default  1 member
+MERGED     c.default  1 member
   - It has merged with b.default, and lists 1 foreign member: b-0-0a1b2c3d at ${b[0].self.Addr}:7946.
   - The cluster label is missing at all of its members, so any other ring without one can merge with it.
-well    a.default  2 members, label 'a?[2J'
+gossip ok  a.default  2 members, label 'a?[2J'
+
+Only gossip and hash rings were checked, not the apps.
+Blocked gossip ports cannot be ruled out in a.default, because no GossipRing was read that covers all members.
 
 docs/start/check.md says what to do about each verdict.
 
@@ -120,7 +124,7 @@ t.test('the exit code is that of the worst ring, also with --json', async (t) =>
   }
 });
 
-t.test('the headline says that all is well only if every ring gossips and no pod was skipped', async (t) => {
+t.test('the headline mentions rings without gossip and skipped pods', async (t) => {
   const cluster: Played = { pods: [] };
   const { check } = await prepare(t, cluster);
   const idle = ring('b', 1);
@@ -128,7 +132,7 @@ t.test('the headline says that all is well only if every ring gossips and no pod
   cluster.pods = [...ring('a', 1), ...idle];
   matches(t, await check(), {
     code: 0,
-    stdout: /^No problem was found in 2 rings in prod\. In 1 of them no pod gossips/,
+    stdout: /^Found no gossip or hash ring problem in 2 rings in prod\. In 1 of them no pod gossips/,
   });
   cluster.pods = [...cluster.pods, ...['x', 'y'].map((name) => played(makePod(name, {}, [['', 7946]], {})))];
   const { code, stdout } = await check();
@@ -137,10 +141,23 @@ t.test('the headline says that all is well only if every ring gossips and no pod
   t.equal(stdout.match(/at port 7946/g)?.length, 1);
 });
 
+t.test('blocked ports are mentioned only for a ring of several members without a GossipRing', async (t) => {
+  const gateway = played(gatewayPod('node-1', { status: READY }));
+  const pods = [...ring('a', 2), ...ring('b', 1), gateway];
+  const { check } = await prepare(t, { pods, gossiprings: [ringObject('a', 'enforce')] });
+  const { code, stdout } = await check();
+  t.equal(code, 0);
+  matches(t, stdout, /^Only gossip and hash rings were checked, not the apps\.$/m);
+  lacks(t, stdout, 'Blocked');
+});
+
 t.test('a check that cannot run says why', async (t) => {
   const { check, env } = await prepare(t, { pods: ring('a', 1), forbidden: /^\/api\/v1\/pods$/ });
   matches(t, await check(), { code: 1, stdout: '', stderr: /may not list the pods.*--namespace\n$/ });
-  matches(t, await check('-n', 'default'), { code: 0, stdout: /^The one ring in prod is well/ });
+  matches(t, await check('-n', 'default'), {
+    code: 0,
+    stdout: /^Found no gossip or hash ring problem in 1 ring in prod\.\n/,
+  });
   matches(t, await check('-n', 'a,b'), { code: 64, stderr: /"a,b" is not the name of a namespace/ });
   matches(t, await check('--context', 'wrong'), {
     code: 1,
