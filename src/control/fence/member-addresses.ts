@@ -7,7 +7,8 @@ import { isLiving } from '../../core/gossip/members.ts';
 import type { GossipView } from '../../core/gossip/view.ts';
 import { isHostLocal, type WrongAddress } from '../../core/gossip/wrong-addresses.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
-import type { MissingMember } from '../identity/missing-members.ts';
+import type { Evidence } from '../adoption/readiness/evidence.ts';
+import { type MissingMember, missingAmong } from '../identity/missing-members.ts';
 import type { FenceState } from './state.ts';
 
 /** A living member that advertises another address than the listed one, such as its node's with a host port. */
@@ -29,10 +30,11 @@ export class MemberAddresses {
 
   constructor(fence: FenceState) {
     const { gossip } = fence.inspection;
-    const rows = fence.adoption.missing().map((row) => ({ row, member: gossip && memberAt(row, gossip) }));
+    const vacant = missingAmong(fence.adoption.evidence.evidence());
     this.#fence = fence;
-    this.missing = rows.flatMap(({ row, member }) => (member === undefined ? row : []));
-    this.behindNat = rows.flatMap(({ member }) => member ?? []);
+    this.behindNat = gossip === undefined ? [] : vacant.flatMap((row) => memberAt(row, gossip) ?? []);
+    const occupied = new Set(this.behindNat.map(({ listedAddress }) => listedAddress));
+    this.missing = fence.adoption.missing().filter(({ address }) => !occupied.has(address));
     this.wrong = gossip?.wrongAddresses.all(fence.context.now()) ?? [];
     this.#behindNat = new Map(this.behindNat.map((member) => [tupleKey(member), member]));
   }
@@ -75,13 +77,14 @@ export class MemberAddresses {
 }
 
 /** The living member that runs at a listed address although it advertises another one. */
-function memberAt({ name, address, advertises }: MissingMember, gossip: GossipView): MemberBehindNat | undefined {
-  const guarded = name === undefined || advertises === undefined ? undefined : gossip.member(name);
-  const isConfirmed = guarded !== undefined && formatEndpoint(guarded) === advertises;
-  const claimed = isConfirmed ? guarded : gossip.secondAddress(address)?.member;
-  const member = claimed && gossip.member(claimed.name);
-  if (member === undefined || member.address !== claimed?.address || !isLiving(member)) return undefined;
+function memberAt({ address, fence }: Evidence, gossip: GossipView): MemberBehindNat | undefined {
+  const { member: guarded, advertises } = fence?.outcome === 'unknown' ? fence : {};
   // The fence at the listed address knows best which member runs there now.
-  if (isHostLocal(member.address) || (name !== undefined && name !== member.name)) return undefined;
+  const sender = gossip.secondAddress(address)?.member;
+  const name = guarded ?? sender?.name;
+  const member = name === undefined ? undefined : gossip.member(name);
+  if (member === undefined || !isLiving(member) || isHostLocal(member.address)) return undefined;
+  const isConfirmed = formatEndpoint(member) === advertises;
+  if (!isConfirmed && (sender === undefined || tupleKey(sender) !== tupleKey(member))) return undefined;
   return { name: member.name, address: member.address, port: member.port, listedAddress: address, isConfirmed };
 }

@@ -24,8 +24,6 @@ export interface MissingMember {
   /** Undefined where neither gossip nor its fence has named it. */
   readonly name: string | undefined;
   readonly address: string;
-  /** The address and port that its app advertises, if its fence says that they are not its own. */
-  readonly advertises?: string | undefined;
   /** Whether it runs, and has stayed outside of the ring for longer than a start or a leave takes. */
   readonly isApart: boolean;
 }
@@ -75,9 +73,7 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
       missingAmong(evidence()).map((row) => {
         const { firstMs = 0, lastMs = 0 } = watched.get(row.address)?.answers ?? {};
         const isApart = lastMs - firstMs >= (row.state === 'left' ? LEFT_APART_AFTER_MS : APART_AFTER_MS);
-        const advertises = row.fence?.outcome === 'unknown' ? row.fence.advertises : undefined;
-        const name = guardedMember(row) ?? row.name;
-        return { name, address: row.address, ...(advertises !== undefined && { advertises }), isApart };
+        return { name: guardedMember(row) ?? row.name, address: row.address, isApart };
       }),
     async look() {
       if (isLooking) return;
@@ -102,7 +98,7 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
 }
 
 /** One row for each listed address without a living member, unless another cluster is known to have it. */
-function missingAmong(evidence: readonly Evidence[]): Evidence[] {
+export function missingAmong(evidence: readonly Evidence[]): Evidence[] {
   const taken = new Set(evidence.filter(isLiving).map(({ address }) => address));
   const rows = evidence
     .filter((row) => row.listed && !taken.has(row.address) && !isAtForeignAddress(row))

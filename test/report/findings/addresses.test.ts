@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import t from 'tap';
+import type { Evidence } from '../../../src/control/adoption/readiness/evidence.ts';
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import type { MissingMember } from '../../../src/control/identity/missing-members.ts';
 import type { UnreachableMember } from '../../../src/control/identity/unreachable-members.ts';
@@ -10,6 +11,7 @@ import { STAGES, type Stage } from '../../../src/core/policy/stage.ts';
 import type { RingOverview } from '../../../src/report/admin/overview/model.ts';
 import { statusOf } from '../../../src/report/admin/status.ts';
 import { FINDINGS, type FindingCode } from '../../../src/report/findings/table.ts';
+import { dnsRow } from '../../control/adoption/readiness/evidence-rows.ts';
 import { changed } from '../../control/fence/state-kit.ts';
 import { addressBytes, alive, appFrame, frame, ping, suspect } from '../../core/gossip/frames.ts';
 import { ringPair } from '../../core/gossip/merged-ring.ts';
@@ -57,6 +59,7 @@ function fenceOf({ stage = 'observe', app = 'plain', members }: Scene): FenceSta
   const fence = fedFence({ stage });
   const gossip = fence.inspection.gossip as GossipView;
   const missing: MissingMember[] = [];
+  const vacant: Evidence[] = [];
   const unreachable: UnreachableMember[] = [];
   const from = (address: string) => frame({ atMs: fence.context.now(), peer: { address, port: 7946 } });
   const appAddress = APP_ADDRESSES[app];
@@ -78,12 +81,15 @@ function fenceOf({ stage = 'observe', app = 'plain', members }: Scene): FenceSta
     if (kind === 'unreachable') unreachable.push({ name, address, port: 7946, sinceMs: fence.context.now() });
     if (address !== listed || kind === 'apart') {
       const advertises = kind === 'host_port' ? `${node}:7946` : undefined;
-      missing.push({
-        name: kind === 'nat_without_fence' ? undefined : name,
-        address: listed,
-        advertises,
-        isApart: true,
-      });
+      const guarded = kind === 'nat_without_fence' ? undefined : name;
+      const report = { outcome: 'unknown', problem: 'member_unknown', member: name, atMs: 0 } as const;
+      missing.push({ name: guarded, address: listed, isApart: true });
+      vacant.push(
+        dnsRow({
+          address: listed,
+          fence: guarded === undefined ? undefined : { ...report, ...(advertises && { advertises }) },
+        }),
+      );
     }
   };
   fence.pass(60_000);
@@ -98,6 +104,7 @@ function fenceOf({ stage = 'observe', app = 'plain', members }: Scene): FenceSta
     adoption: {
       own: { has: (address) => address === appAddress || address === '10.0.0.0', port: 7946 },
       missing: () => missing,
+      evidence: { evidence: () => [...fence.adoption.evidence.evidence(), ...vacant] },
       unreachable: () => unreachable,
       cutOffs: () => (app === 'cut_off' ? [UNFENCED] : []),
     },
