@@ -543,7 +543,7 @@ groups:
           severity: info
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Members advertise another address than their own, such as their node's with a host port, and it is not on the allowlist."
-          description: Run `ringfence status` for the details. To turn on filtering, add the advertised addresses and the pod network to admit.cidrs. All pods of a node share its address, so the allowlist cannot tell them apart. Only the cluster label keeps other rings out, at enforce.
+          description: Run `ringfence status` for the details. To reach accept, add the advertised addresses and the pod network to admit.cidrs. All pods of a node share its address, so the allowlist cannot keep the other pods of these nodes out. The steps beyond accept cannot be confirmed as safe. For full protection, let the members advertise their own addresses.
           runbook_url: docs/oncall/findings.md#ringfencemembersbehindnat
       - alert: RingfenceIsolationUnproven
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_identity_rules|still_looking|members_unproven|members_missing|instances_without_member|pods_unreported"})

@@ -30,9 +30,8 @@ export class MemberAddresses {
 
   constructor(fence: FenceState) {
     const { gossip } = fence.inspection;
-    const vacant = missingAmong(fence.adoption.evidence.evidence());
     this.#fence = fence;
-    this.behindNat = gossip === undefined ? [] : vacant.flatMap((row) => memberAt(row, gossip) ?? []);
+    this.behindNat = membersBehindNat(fence.adoption.evidence.evidence(), gossip);
     const occupied = new Set(this.behindNat.map(({ listedAddress }) => listedAddress));
     this.missing = fence.adoption.missing().filter(({ address }) => !occupied.has(address));
     this.wrong = gossip?.wrongAddresses.all(fence.context.now()) ?? [];
@@ -74,6 +73,10 @@ export class MemberAddresses {
     }
     return index;
   }
+}
+
+export function membersBehindNat(evidence: readonly Evidence[], gossip: GossipView | undefined): MemberBehindNat[] {
+  return gossip === undefined ? [] : missingAmong(evidence).flatMap((row) => memberAt(row, gossip) ?? []);
 }
 
 /** The living member that runs at a listed address although it advertises another one. */

@@ -19,6 +19,7 @@ import { type PushPullAnswer, pushPull } from '../probe/push-pull.ts';
 import { shareAnswers } from '../probe/shared-answers.ts';
 import type { FenceAdoption } from './adoption.ts';
 import { wireConnection } from './app-connection.ts';
+import { membersBehindNat } from './member-addresses.ts';
 import type { FenceParts } from './parts.ts';
 
 export interface Repairs extends LateJoins {
@@ -173,9 +174,11 @@ function ringNow(
   const { stage } = machine;
   if (fence.config.sources.length === 0) return 'no source lists the members: set admit.dns or admit.pods';
   if (!admission.answered()) return 'the sources have not listed the members yet';
+  const inRing = new Set(membersBehindNat(evidence.evidence(), gossip).map(({ listedAddress }) => listedAddress));
   return {
     addresses: admission
       .expected()
+      .filter((address) => !inRing.has(address))
       .filter((address) => !own.has(address) && !evidence.isSpare(address) && !evidence.isIdle(address)),
     async stageConflict(address) {
       const answer =

@@ -49,10 +49,11 @@ export function unexplainedSplit(reading: RingReading): Split | undefined {
   return apart.length === 0 ? undefined : { here: split.here, apart };
 }
 
-/** A headline while the allowlist lacks an advertised address, and otherwise a note. */
+/** A headline while the allowlist lacks an advertised address, and otherwise a warning while the ring is below enforce. */
 export function natFinding({ cluster: ring, behindNat, lowest }: RingReading): Finding | undefined {
   if (behindNat.length === 0) return undefined;
   const who = behindNat.map((member) => `${escapeText(member.name)} (${formatEndpoint(member)})`).sort();
   const areAllowed = behindNat.every(({ address }) => lowest.admission.admits(address));
-  return areAllowed ? found('nat_address_allowed', who) : found('members_behind_nat', { ring, who });
+  if (!areAllowed) return found('members_behind_nat', { ring, who });
+  return lowest.stage === 'enforce' ? undefined : found('nat_limits_protection', who);
 }

@@ -33,13 +33,28 @@ function otherFindings(reading: RingReading): (Finding | false)[] {
   // A member that is apart leaves its instance behind.
   if (unexplainedSplit(reading) !== undefined || doubt !== undefined) return [];
   const unmet = all.flatMap(({ unmet }) => unmet.map((address) => ({ address })));
-  const withoutDatagrams = all.flatMap(({ withoutDatagrams }) => withoutDatagrams);
   return [
     unmet.length > 0 && found('never_met', { ring, who: whoAt(reading, unmet) }),
-    withoutDatagrams.length > 0 &&
-      found('udp_blocked', { ring, who: whoAt(reading, withoutDatagrams), port: reading.lowest.port }),
+    blockedUdp(reading),
     deadInstances(reading),
   ];
+}
+
+/** The blocked port can be at either end, so both are named. */
+function blockedUdp(reading: RingReading): Finding | false {
+  const fences = reading.fences.filter(
+    ({ isAppUp, ailments }) => isAppUp !== false && ailments.withoutDatagrams.length > 0,
+  );
+  if (fences.length === 0) return false;
+  return found('udp_blocked', {
+    ring: reading.cluster,
+    from: fences.map(({ app, config }) => escapeText(app ?? config.name)).sort(),
+    who: whoAt(
+      reading,
+      fences.flatMap(({ ailments }) => ailments.withoutDatagrams),
+    ),
+    port: reading.lowest.port,
+  });
 }
 
 function deadInstances(reading: RingReading): Finding | false {

@@ -35,8 +35,9 @@ export const DEAD_INSTANCE_ADVICE =
 export const UNOWNED_PARTITION_ADVICE =
   'Start its owner again, for example by scaling the StatefulSet back up. Making the partition inactive stops writes to it, but queries can keep failing until it is deleted, by default 13 hours later.';
 
-const SHARED_ADDRESS_LIMIT =
-  'All pods of a node share its address, so the allowlist cannot tell them apart. Only the cluster label keeps other rings out, at enforce.';
+const NAT_LIMIT =
+  'All pods of a node share its address, so the allowlist cannot keep the other pods of these nodes out. The steps beyond accept cannot be confirmed as safe.';
+const NAT_REMEDY = 'For full protection, let the members advertise their own addresses.';
 
 /** Partitions without a live owner. `pods` should own them, and `deadOwners` are still registered. */
 export type UnownedFacts = Readonly<Record<'ids' | 'keys' | 'pods' | 'deadOwners', Names>>;
@@ -92,8 +93,8 @@ const ROWS = {
     remedy:
       'Let the app advertise the address that it sends from, in Kubernetes that of its pod. Behind NAT, let the advertised address lead to it for TCP and UDP.',
     say: ({ ring, who }: InRing<{ who: Names }>, remedy: string) => ({
-      head: `A member of ${ring} advertises a wrong address`,
-      text: `The others cannot reach ${nameList(who)} at the address that it advertises. ${remedy}`,
+      head: `${who.length === 1 ? `A member of ${ring} advertises` : `Members of ${ring} advertise`} a wrong address`,
+      text: `The others cannot reach ${nameList(who)} at the advertised address. ${remedy}`,
       short: 'A wrong address',
     }),
   },
@@ -256,9 +257,9 @@ const ROWS = {
       'Datagrams between members do not arrive while connections do, so updates spread only with the next push/pull.',
     remedy: 'Open the gossip port for UDP in both directions, in firewalls, security groups and NetworkPolicies.',
     object: { reason: 'UdpBlocked', effect: 'unready', hasEvent: true },
-    say: ({ ring, who, port }: InRing<{ who: Names; port: number }>) => ({
+    say: ({ ring, from, who, port }: InRing<{ from: Names; who: Names; port: number }>) => ({
       head: `UDP does not arrive in ${ring}`,
-      text: `Pings to ${nameList(who)} are answered only over TCP. Updates then spread only with the next push/pull, and an app that waits for them, such as Alertmanager, acts twice. Open port ${port} for UDP in both directions, in firewalls, security groups and NetworkPolicies.`,
+      text: `Pings from ${nameList(from)} to ${nameList(who)} are answered only over TCP. Updates then spread only with the next push/pull, and an app that waits for them, such as Alertmanager, acts twice. Open port ${port} for UDP in both directions, in firewalls, security groups and NetworkPolicies.`,
       short: 'UDP does not arrive',
     }),
   },
@@ -396,7 +397,7 @@ const ROWS = {
     alert: alert('MembersBehindNat', 'info', '1h'),
     summary:
       "Members advertise another address than their own, such as their node's with a host port, and it is not on the allowlist.",
-    remedy: `To turn on filtering, add the advertised addresses and the pod network to admit.cidrs. ${SHARED_ADDRESS_LIMIT}`,
+    remedy: `To reach accept, add the advertised addresses and the pod network to admit.cidrs. ${NAT_LIMIT} ${NAT_REMEDY}`,
     say: ({ ring, who }: InRing<{ who: Names }>, remedy: string) => ({
       head: `Members of ${ring} gossip through a host port or NAT`,
       text: `The advertised address of ${nameList(who)} is not on the allowlist. ${remedy}`,
@@ -815,6 +816,13 @@ const ROWS = {
     say: (who: readonly string[]) =>
       `The label admits everybody who shows it, because the ring has or had members at ${nameList(who)} that no rule names. A ring of the same name in another cluster could merge with this one. Add those addresses to spec.admit.cidrs. Once this warning has ended, remove those that are not yours any more.`,
   },
+  nat_limits_protection: {
+    level: 'warning',
+    summary: 'Members gossip through a host port or NAT, so the ring can only be partly protected.',
+    remedy: NAT_REMEDY,
+    say: (who: Names, remedy: string) =>
+      `Gossip reaches ${nameList(who)} through a host port or NAT. ${NAT_LIMIT} ${remedy}`,
+  },
   namesake_refused: {
     level: 'warning',
     summary: "A sender with the ring's label is refused, because it is not a pod of the ring and no rule names it.",
@@ -984,10 +992,6 @@ const ROWS = {
     level: 'note',
     say: (keys: Names) =>
       `These keys are forwarded unread, because they hold neither a hash ring nor a partition ring: ${nameList(keys)}.`,
-  },
-  nat_address_allowed: {
-    level: 'note',
-    say: (who: Names) => `Gossip reaches ${nameList(who)} through a host port or NAT. ${SHARED_ADDRESS_LIMIT}`,
   },
   wan_port_unfenced: { level: 'note', say: withFullStop },
   admits_by_address: {

@@ -7,6 +7,7 @@ import type { FenceState } from '../../../src/control/fence/state.ts';
 import type { MissingMember } from '../../../src/control/identity/missing-members.ts';
 import type { UnreachableMember } from '../../../src/control/identity/unreachable-members.ts';
 import type { GossipView } from '../../../src/core/gossip/view.ts';
+import { createAdmission, NO_ADMISSION_RULES } from '../../../src/core/policy/admission.ts';
 import { STAGES, type Stage } from '../../../src/core/policy/stage.ts';
 import type { RingOverview } from '../../../src/report/admin/overview/model.ts';
 import { statusOf } from '../../../src/report/admin/status.ts';
@@ -144,6 +145,20 @@ t.test('an unreachable member is reported with who, from where, the protocol, si
   matches(t, object.conditions[0], { type: 'Ready', status: 'False' });
   const { verdict } = await ringOf({ members: ['flapping'] });
   matches(t, verdict.text, /^peer-0 \(10\.0\.1\.0\) was suspected 11 times by prod-1 since /);
+});
+
+t.test('a ring behind allowed host ports is told how far it can be protected', async (t) => {
+  const admission = createAdmission(NO_ADMISSION_RULES);
+  const fence = changed(fenceOf({ stage: 'accept', members: ['host_port'] }), {
+    context: { admission: () => admission },
+  });
+  const [ring] = (await overviewAt(processOf(fence))).rings;
+  matches(t, ring?.verdict.head, /healthy, and partly protected$/);
+  matches(
+    t,
+    ring?.notes.join(),
+    /peer-0 \(192\.168\.0\.0:7946\) through a host port.*beyond accept cannot be confirmed/,
+  );
 });
 
 /** The headlines that must not name a member of each kind. */
