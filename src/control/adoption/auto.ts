@@ -65,6 +65,8 @@ export function createAuto(options: AutoOptions): Auto {
   let factor = 1;
   let waitMs = 0;
   let found = NOTHING;
+  /** The stage at which `found` was judged. */
+  let foundAt: Stage | undefined;
   let said = NOTHING;
   let saidMs = Number.NEGATIVE_INFINITY;
   let cancel: (() => void) | undefined;
@@ -122,6 +124,7 @@ export function createAuto(options: AutoOptions): Auto {
     }
     const nowMs = clock.now();
     found = look(nowMs);
+    foundAt = options.stage();
     say(nowMs);
     if (safe === undefined || safe.safeMs < waitMs) return;
     const { to } = safe;
@@ -135,7 +138,12 @@ export function createAuto(options: AutoOptions): Auto {
       on = wanted;
       safe = undefined;
     },
-    waitsFor: () => (on || options.goal() !== undefined ? found.text : undefined),
+    waitsFor() {
+      if (!on && options.goal() === undefined) return undefined;
+      if (foundAt === undefined || foundAt === options.stage()) return found.text;
+      const to = nextStage();
+      return to && `${to}: the stage has just changed, so this step has not been checked yet`;
+    },
     start() {
       cancel ??= every(clock, LOOK_INTERVAL_MS, tick);
     },

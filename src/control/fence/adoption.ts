@@ -51,6 +51,8 @@ export interface FenceAdoption {
   watchPeers(): Promise<void>;
   /** Asks the fences of a few listed peers for their stages. Ends within a bound and never rejects. */
   peerStages(): Promise<readonly Stage[]>;
+  /** Runs `Fleet.recheck`, and makes the evidence show its answers. */
+  recheckFences(): Promise<boolean>;
   /** The listed addresses that no living member has. */
   missing(): readonly MissingMember[];
   start(): void;
@@ -101,6 +103,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     transportBefore: before.transport,
     pace,
     stage: () => machine.stage(),
+    stageSinceMs: () => machine.sinceMs(),
     targets: () => evidence.targets(),
     firstObjector: () => evidence.firstObjector(),
     pingTargets: () => evidence.pingTargets(),
@@ -183,6 +186,11 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
       });
     },
     peerStages: () => probes.fleet.first(expected()),
+    async recheckFences() {
+      const hasAsked = await probes.fleet.recheck();
+      if (hasAsked) evidence.renew();
+      return hasAsked;
+    },
     missing: identity.missing.all,
     watchPeers() {
       logFallbacks();

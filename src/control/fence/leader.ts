@@ -23,6 +23,8 @@ export interface RingLeader {
   isNew(): boolean;
   /** The fences at the address, if their gateway has lately reported them. */
   fencesAt(address: string): AdminAnswer | undefined;
+  /** When the leader collected what `fencesAt` returns. */
+  gatheredMs(): number;
   /** The labels that the apps at the address were found to have, and those of the joins that their fences have refused from the ring's pods. */
   appLabelsAt(address: string): readonly Uint8Array[];
   /** The gateways of the nodes that have pods of the ring. They stay known while the leader is away. */
@@ -37,6 +39,7 @@ export const NO_LEADER: RingLeader = {
   goal: () => undefined,
   isNew: () => false,
   fencesAt: () => undefined,
+  gatheredMs: () => 0,
   appLabelsAt: () => [],
   gateways: () => [],
 };

@@ -3,7 +3,7 @@
 import type { Stage } from '../../core/policy/stage.ts';
 import { parseAddress } from '../../core/protocol/address.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
-import { type AdminAnswer, createAdminAsker, createFleet, type Fleet } from '../probe/fleet.ts';
+import { type AdminAnswer, createAdminAsker, createFleet, type Fleet, RECHECK } from '../probe/fleet.ts';
 import { createPinger } from '../probe/ping.ts';
 import { createProber, type Pinger, type Prober } from '../probe/prober.ts';
 import type { FenceEvidence } from './evidence.ts';
@@ -28,6 +28,7 @@ export interface Probes {
 interface ProbesOptions extends Pick<FenceEvidence, 'targets' | 'pingTargets' | 'firstObjector'> {
   readonly pace: Pace;
   stage(): Stage;
+  stageSinceMs(): number;
   /** The transport that the app used before the fence restarted. */
   readonly transportBefore: RingMemory['transport'];
 }
@@ -35,7 +36,7 @@ interface ProbesOptions extends Pick<FenceEvidence, 'targets' | 'pingTargets' | 
 /** Starts nothing. */
 export function createProbes(
   fence: FenceParts,
-  { pace, stage, targets, pingTargets, firstObjector, transportBefore }: ProbesOptions,
+  { pace, stage, stageSinceMs, targets, pingTargets, firstObjector, transportBefore }: ProbesOptions,
 ): Probes {
   const { context, ring } = fence;
   const { intervalMs, quota, keptMs, canWait } = pace;
@@ -88,11 +89,13 @@ export function createProbes(
     keptMs,
     firstObjector,
     stage,
+    stageSinceMs,
     ask: askAdmin,
     leader: ring.leader,
     // A running app is suspected while its frames wait for a port that a NetworkPolicy blocks, and at the install nobody could answer anyway.
     isHurried: () => fence.env.foundRunning === true && ring.leader.isNew(),
     share,
+    shareFresh: ring.answers.recent(manner, () => Math.min(RECHECK.freshMs, clock.now() - stageSinceMs())),
     ring: () => fence.config,
     targets: () => (adminPort === 0 ? [] : targets()),
     admits: (address) => adminPort !== 0 && (context.admission().admits(address) || isPod?.(address) === true),

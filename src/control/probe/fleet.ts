@@ -12,7 +12,7 @@ import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Network } from '../../proxy/network.ts';
 import type { Evidence, FenceProblem, FenceReport, UnusedFence } from '../adoption/readiness/evidence.ts';
 import { createRounds, ROUND_TARGETS_MAX, visitNow } from './rounds.ts';
-import { askAlone, type Share } from './shared-answers.ts';
+import { askAlone, type Share, shareAnswers } from './shared-answers.ts';
 import { Turns } from './turns.ts';
 
 /** Addresses that are asked at the same time. */
@@ -25,6 +25,12 @@ export const FIRST_WAIT_MS = 2_000;
 
 /** The same where the leader has told the ring's stages, ms. The fences' own answers are newer, but a NetworkPolicy may block them. */
 export const FIRST_WAIT_LED_MS = 200;
+
+/** The fences of a ring take a step within this time of each other, ms. An earlier answer may have come just before the other fence's step. */
+export const STEP_SPREAD_MS = 2_000;
+
+/** Limits of `recheck`: how many addresses it asks, how long it waits for them, and how recent an answer it accepts instead, ms. */
+export const RECHECK = { addresses: 64, waitMs: 500, freshMs: 200 } as const;
 
 type OwnRing = Pick<FenceConfig, 'cluster' | 'label' | 'isLabelShared' | 'takesAppLabel'>;
 
@@ -41,16 +47,24 @@ interface FleetOptions {
   onNews?(): void;
   /** The stage of our own fence. */
   stage(): Stage;
+  /** When our own fence entered that stage. */
+  stageSinceMs(): number;
   /** An address that is asked in every round. */
   firstObjector?(): string | undefined;
   /** Asks the admin API at an address. Ends within a bound and never rejects. */
   ask(address: string): Promise<AdminAnswer>;
   /** What the elected gateway has gathered. It spares the periodic questions, and stands in for a fence that cannot be reached. */
-  readonly leader?: { stages(): readonly Stage[]; fencesAt(address: string): AdminAnswer | undefined };
+  readonly leader?: {
+    stages(): readonly Stage[];
+    fencesAt(address: string): AdminAnswer | undefined;
+    gatheredMs(): number;
+  };
   /** Whether a starting fence must not wait long for answers, although the leader has told no stage. */
   isHurried?(): boolean;
   /** Without it every member's fence is asked for this one alone. */
   readonly share?: Share;
+  /** The same for `recheck`. It shares only answers that are younger than RECHECK.freshMs, and than our own stage. */
+  readonly shareFresh?: Share;
   ring(): OwnRing;
   /** The other members; asked for at the start of a round, once a second while there are none. */
   targets(): readonly Member[];
@@ -79,6 +93,11 @@ export interface Fleet {
   guarded(): readonly Guarded[];
   /** Asks all addresses again where a fence answered, or the answer is older than two rounds. Resolves when that is done, or after REFRESH_WAIT_MS. Never rejects. */
   refresh(): Promise<void>;
+  /**
+   * For someone who is about to read the status: asks again where the last answer was another stage than ours, or that there is no fence. It asks nobody
+   * in a ring whose fences are all at one stage. Resolves within RECHECK.waitMs, with whether it has asked anybody. Never rejects.
+   */
+  recheck(): Promise<boolean>;
   start(): void;
   stop(): void;
 }
@@ -92,8 +111,14 @@ export interface Guarded {
   readonly atMs: number;
 }
 
-interface Answered {
+interface DatedAnswer {
   readonly answer: AdminAnswer;
+  /** When its question was sent. That is well before `atMs` for the leader's roster, and for an answer that another fence has shared. */
+  readonly askedMs: number;
+}
+
+interface Answered extends DatedAnswer {
+  /** When this fence got the answer. */
   readonly atMs: number;
   /** The next question got no answer in time. */
   readonly missed: boolean;
@@ -101,19 +126,40 @@ interface Answered {
 
 /** Keeps at most ROUND_TARGETS_MAX answers. */
 export function createFleet(options: FleetOptions): Fleet {
-  const { clock, intervalMs, ask, leader, share = askAlone, ring, targets, admits } = options;
+  const { clock, intervalMs, ask, leader, share = askAlone, shareFresh = askAlone, ring, targets, admits } = options;
   const answers = new Map<string, Answered>();
   const turns = new Turns();
   /** The stage of the ring's fence in an answer, once that fence knows its stage, and its member or that it has none. */
   const stageIn = (answer: AdminAnswer | undefined): Stage | undefined =>
     fencesOfRing(answer, ring()).find((one) => !one.starting && (one.member !== null || one.isUnused))?.stage;
 
-  const visit = async (address: string, mayShare = false): Promise<void> => {
+  /** Whether the answer names another stage than ours, and may be from before a step that both fences took. */
+  const isOutdated = ({ askedMs }: DatedAnswer, stage: Stage): boolean =>
+    stage !== options.stage() && askedMs < options.stageSinceMs() + STEP_SPREAD_MS;
+
+  /** What the leader's roster says, or the fence's own answer if that is newer. Undefined where the roster lacks the address. */
+  const fromRoster = (address: string): DatedAnswer | undefined => {
+    const answer = leader?.fencesAt(address);
+    if (leader === undefined || answer === undefined) return undefined;
+    const last = answers.get(address);
+    const askedMs = leader.gatheredMs();
+    return last?.answer.outcome === 'fences' && last.askedMs > askedMs ? last : { answer, askedMs };
+  };
+
+  const askFence = (address: string, through: Share): Promise<DatedAnswer> =>
+    through(`fence ${address}`, async () => {
+      const askedMs = clock.now();
+      return { answer: await ask(address), askedMs };
+    });
+
+  const visit = async (address: string, through: Share = askAlone): Promise<void> => {
     // The rules may have changed since the round began.
     if (!admits(address)) return;
-    const told = leader?.fencesAt(address);
-    const asked = mayShare ? (told ?? (await share(`fence ${address}`, () => ask(address)))) : await ask(address);
-    const answer = asked.outcome === 'fences' ? asked : (told ?? asked);
+    const asked = await askFence(address, through);
+    store(address, asked.answer.outcome === 'fences' ? asked : (fromRoster(address) ?? asked));
+  };
+
+  const store = (address: string, { answer, askedMs }: DatedAnswer): void => {
     const before = answers.get(address);
     if (!isDeepStrictEqual(answer, before?.answer)) options.onNews?.();
     // Fences take their steps together, so the others may have left our stage too.
@@ -122,8 +168,38 @@ export function createFleet(options: FleetOptions): Fleet {
     const late = answer.outcome === 'unknown' && answer.problem === 'timeout';
     // A busy machine may be late once. Until a second loss in a row, the last answer stays, with its age.
     const keeps = late && before?.answer.outcome === 'fences' && !before.missed;
-    answers.set(address, keeps ? { ...before, missed: true } : { answer, atMs: clock.now(), missed: false });
+    answers.set(address, keeps ? { ...before, missed: true } : { answer, askedMs, atMs: clock.now(), missed: false });
   };
+
+  /** Copies what the roster says of the address. Returns whether the roster has it. */
+  const copyRoster = (address: string): boolean => {
+    const told = fromRoster(address);
+    if (told !== undefined) answers.set(address, { atMs: clock.now(), missed: false, ...told });
+    return told !== undefined;
+  };
+
+  /** An address whose last answer was an error is left out, because nothing is concluded from it, and it may hang. */
+  const needsRecheck = ({ answer, askedMs }: Answered): boolean => {
+    const isFresh = askedMs > options.stageSinceMs() && clock.now() - askedMs < RECHECK.freshMs;
+    return answer.outcome !== 'unknown' && stageIn(answer) !== options.stage() && !isFresh;
+  };
+
+  const recheck = async (): Promise<boolean> => {
+    const due = [...answers]
+      .filter(([, answered]) => needsRecheck(answered))
+      .sort(([, a], [, b]) => a.askedMs - b.askedMs)
+      .slice(0, RECHECK.addresses)
+      .map(([address]) => address);
+    if (due.length === 0) return false;
+    await visitNow(due, {
+      clock,
+      inFlightMax: FLEET_IN_FLIGHT_MAX,
+      waitMs: RECHECK.waitMs,
+      visit: (address) => visit(address, shareFresh),
+    });
+    return true;
+  };
+  const once = shareAnswers<boolean>();
 
   const rounds = createRounds<string>({
     clock,
@@ -136,11 +212,7 @@ export function createFleet(options: FleetOptions): Fleet {
       for (const address of answers.keys()) if (!members.has(address)) answers.delete(address);
       const [stage, objector] = [options.stage(), options.firstObjector?.()];
       const candidates = [...members].flatMap(([address, here]) => {
-        const told = leader?.fencesAt(address);
-        if (told !== undefined) {
-          answers.set(address, { answer: told, atMs: clock.now(), missed: false });
-          return [];
-        }
+        if (copyRoster(address)) return [];
         const last = answers.get(address);
         const known = `${stage} ${here.map(({ name, changedMs, listed }) => `${name} ${changedMs} ${listed}`)}`;
         return {
@@ -153,7 +225,11 @@ export function createFleet(options: FleetOptions): Fleet {
       const asked = [...turns.next(candidates, options.quota())];
       return asked.length === 0 && members.size > 0 ? undefined : asked;
     },
-    visit: (address) => visit(address, true),
+    async visit(address) {
+      const told = fromRoster(address);
+      if (told === undefined) await visit(address, share);
+      else if (admits(address)) store(address, told);
+    },
     end() {},
   });
 
@@ -167,7 +243,7 @@ export function createFleet(options: FleetOptions): Fleet {
       const found = fenceOf(answer.fences, ring(), name);
       if ('problem' in found) return { outcome: 'unknown', ...found, atMs };
       const { stage, starting } = found.fence;
-      return { outcome: 'fence', stage, starting, atMs };
+      return { outcome: 'fence', stage, starting, atMs, ...(isOutdated(answered, stage) && { isOutdated: true }) };
     },
     asked: (address) => answers.has(address),
     first(addresses, onAnswer) {
@@ -227,6 +303,7 @@ export function createFleet(options: FleetOptions): Fleet {
         .map(([address]) => address);
       return visitNow(due, { clock, inFlightMax: FLEET_IN_FLIGHT_MAX, visit });
     },
+    recheck: () => once('', recheck),
     start: () => rounds.start(),
     stop: () => rounds.stop(),
   };

@@ -123,15 +123,19 @@ export function createRounds<T>({
 /** How long a change of stage waits for the members to be asked anew, ms. */
 export const REFRESH_WAIT_MS = 2_000;
 
-/** Visits the targets now, outside of the rounds. Resolves when that is done, or after REFRESH_WAIT_MS, and then starts no further visit. Never rejects. */
+interface VisitOptions<T> extends Pick<RoundsOptions<T>, 'clock' | 'inFlightMax' | 'visit'> {
+  readonly waitMs?: number;
+}
+
+/** Visits the targets now, outside of the rounds. Resolves when that is done, or after `waitMs`, and then starts no further visit. Never rejects. */
 export async function visitNow<T>(
   targets: readonly T[],
-  { clock, inFlightMax, visit }: Pick<RoundsOptions<T>, 'clock' | 'inFlightMax' | 'visit'>,
+  { clock, inFlightMax, visit, waitMs = REFRESH_WAIT_MS }: VisitOptions<T>,
 ): Promise<void> {
   let isLate = false;
   let cancel = () => {};
   const late = new Promise<void>((resolve) => {
-    cancel = clock.after(REFRESH_WAIT_MS, () => {
+    cancel = clock.after(waitMs, () => {
       isLate = true;
       resolve();
     });

@@ -108,6 +108,8 @@ export interface ClusterRing {
   readonly progress: string | undefined;
   /** Whether that lasts until an operator acts. */
   readonly isStalled: boolean;
+  /** Set while a fence of this node has just taken a step that the leader has not reported yet. */
+  readonly isOutdated?: boolean;
 }
 
 /** As `Answer` of the overview. */

@@ -1,6 +1,7 @@
 /** A gateway's part in the cluster as a whole: it watches the rings' objects, follows the leader, and leads while it holds the Lease. */
 
 import { type Clock, every, timeoutSignal } from '../../base/process/clock.ts';
+import type { FenceState } from '../../control/fence/state.ts';
 import type { ClusterRing, ClusterState } from '../../control/telemetry/gateway-state.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -19,6 +20,7 @@ import { BY_SELECTOR, type KeptApp, NAMINGS } from '../gateway/kept-apps.ts';
 import { pendingGateways } from '../gateway/pending-gateways.ts';
 import { readRingLabels, ringLabelsOf } from '../gateway/ring-labels.ts';
 import { Follower, type FollowerOptions } from './follower.ts';
+import { SILENT_AFTER_MS } from './gather.ts';
 import { Leader } from './leader.ts';
 import { digestOf, type RingStatus, readStatus } from './status.ts';
 
@@ -127,9 +129,13 @@ export class Coordination implements RingObjects {
   cluster(): ClusterState {
     const leader = this.#leader();
     if ('why' in leader) return { why: escapeText(leader.why, WHY_MAX_BYTES) };
-    const rings = [...this.#statuses.values()].flatMap(
-      (status) => clusterRingOf(this.#own(status), this.#origins.get(status)) ?? [],
-    );
+    const local = new Map(this.#options.rings().map(({ name, fences }) => [objectNameOf(name), fences]));
+    const nowMs = this.#options.clock.now();
+    const rings = [...this.#statuses].flatMap(([name, status]) => {
+      const ring = clusterRingOf(this.#own(status), this.#origins.get(status));
+      if (ring === undefined) return [];
+      return predatesStep(status, local.get(name) ?? [], nowMs) ? { ...ring, isOutdated: true } : ring;
+    });
     return {
       leader: escapeText(leader.holder, 253),
       isLeader: this.#term !== undefined,
@@ -285,6 +291,14 @@ export class Coordination implements RingObjects {
     this.#term = undefined;
     this.#options.log.info({}, 'this gateway no longer leads');
   }
+}
+
+/** Whether one of the fences has just entered a stage that the status does not list. If that lasts, the status reports the node as silent. */
+function predatesStep({ stages = [] }: RingStatus, fences: readonly FenceState[], nowMs: number): boolean {
+  return fences.some(({ adoption: { machine } }) => {
+    const isRecent = nowMs - machine.sinceMs() < SILENT_AFTER_MS;
+    return isRecent && !machine.starting() && !stages.includes(machine.stage());
+  });
 }
 
 function keptAppsOf({ namings = {}, stages = [], step }: RingStatus): readonly KeptApp[] {

@@ -71,11 +71,14 @@ interface KeptRoster {
   readonly fences: ReadonlyMap<string, readonly RosterFence[]>;
   readonly gateways: readonly GatewayAddress[];
   readonly confirmedMs: number;
+  /** The leader sends what it collected in its previous round, so this is the time of the question before. */
+  readonly gatheredMs: number;
 }
 
 export class Follower {
   readonly #options: FollowerOptions;
   #rosters: ReadonlyMap<string, KeptRoster> = new Map();
+  #lastQuestionMs = 0;
   readonly #askedMs = new WeakMap<Ring, number>();
 
   constructor(options: FollowerOptions) {
@@ -108,6 +111,7 @@ export class Follower {
         const fences = roster && clock.now() - roster.confirmedMs <= ROSTER_LIFE_MS && roster.fences.get(address);
         return fences ? { outcome: 'fences', fences } : undefined;
       },
+      gatheredMs: () => this.#rosters.get(ring)?.gatheredMs ?? 0,
       appLabelsAt: (address) =>
         (this.#rosters.get(ring)?.fences.get(address) ?? [])
           .flatMap(({ appLabel, refusedLabels = [] }) => [appLabel || [], refusedLabels].flat())
@@ -208,14 +212,16 @@ export class Follower {
   /** A new leader has no rosters in its first round, so those of rings that are still here stay until they expire. */
   #keep(sent: Question['rosters']): void {
     const confirmedMs = this.#options.clock.now();
+    const gatheredMs = this.#lastQuestionMs;
+    this.#lastQuestionMs = confirmedMs;
     const here = new Set(this.#options.rings().map(({ name }) => name));
     const rosters = new Map([...this.#rosters].filter(([ring]) => here.has(ring)));
     for (const { ring, digest, roster } of sent) {
       const kept = rosters.get(ring);
       if (roster !== undefined) {
         const fences = groupBy(roster.fences, ({ addresses }) => addresses);
-        rosters.set(ring, { digest, fences, gateways: roster.gateways, confirmedMs });
-      } else if (kept?.digest === digest) rosters.set(ring, { ...kept, confirmedMs });
+        rosters.set(ring, { digest, fences, gateways: roster.gateways, confirmedMs, gatheredMs });
+      } else if (kept?.digest === digest) rosters.set(ring, { ...kept, confirmedMs, gatheredMs });
     }
     this.#rosters = rosters;
   }

@@ -2,7 +2,7 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { groups } from '../../base/process/group-by.ts';
-import type { Evidence, ProbeLeg } from '../../control/adoption/readiness/evidence.ts';
+import { type Evidence, hasOutdatedFence, type ProbeLeg } from '../../control/adoption/readiness/evidence.ts';
 import { unusedFenceOf } from '../../control/adoption/readiness/idle.ts';
 import { marksOf } from '../../control/adoption/readiness/marks.ts';
 import type { Step } from '../../control/adoption/readiness/readiness.ts';
@@ -195,6 +195,7 @@ function showMember(row: Evidence, belonging: Belonging | undefined, clock: Cloc
             stage: fence.outcome === 'fence' ? fence.stage : null,
             problem: fence.outcome === 'unknown' ? fence.problem : null,
             at: time(clock, fence.atMs),
+            ...(hasOutdatedFence(row) && { isOutdated: true }),
           },
     belongs: belonging?.belongs ?? null,
     evidence: belonging?.evidence ?? null,

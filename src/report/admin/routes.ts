@@ -76,7 +76,11 @@ const ROUTES: Readonly<Record<string, Route>> = {
   '/api/v1/stage': {
     method: 'POST',
     what: 'change a stage: {"fence": "", "stage": "", "force": false}; "label" (hex) in place of "fence": every fence of that cluster; with it, "check": true changes nothing',
-    answer: changeStage,
+    async answer(view, request, writeToken, feed) {
+      const response = await changeStage(view, request, writeToken);
+      if (response.status === 200) feed?.expire();
+      return response;
+    },
   },
   [REPORT_PATH]: {
     method: 'POST',
@@ -109,7 +113,14 @@ export async function route(
   // HEAD is a GET whose body the server leaves out.
   const method = request.method === 'HEAD' ? 'GET' : request.method;
   if (method !== found.method) return failure(405, `use ${found.method}`, { allow: found.method });
+  if (request.query.get('recheck') === 'true') await recheckFences(view, feed);
   return found.answer(view, request, writeToken, feed);
+}
+
+/** `ringfence status` sends `?recheck=true` with its first request, so that it does not show cached stages of other fences. */
+async function recheckFences({ fences }: ProcessState, feed: OverviewFeed | undefined): Promise<void> {
+  const haveAsked = await Promise.all(fences.map(({ adoption }) => adoption.recheckFences()));
+  if (haveAsked.includes(true)) feed?.expire();
 }
 
 async function retire(view: ProcessState, request: AdminRequest, writeToken: WriteToken): Promise<AdminResponse> {

@@ -8,7 +8,7 @@ const COLUMNS: readonly Column<ClusterRow>[] = [
   { title: 'Ring', text: ({ id }) => id, isName: true },
   { title: 'App', text: ({ app }) => app, isName: true },
   { title: 'Fenced', text: ({ fenced, members }) => `${fenced} of ${members}` },
-  { title: 'Stage', text: ({ stage }) => stage ?? '' },
+  { title: 'Stage', text: ({ stage, isOutdated }) => (isOutdated ? `${stage} on this node` : (stage ?? '')) },
   { title: 'Goal', text: ({ goal }) => goal ?? '' },
   { title: 'Verdict', text: ({ verdict }) => verdict.short },
   { title: 'Remarks', text: remarksOf, isProse: true },

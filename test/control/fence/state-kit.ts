@@ -54,6 +54,7 @@ export function changed(fence: FenceState, change: StateChange): FenceState {
     tls: change.tls ?? fence.tls,
     adoption: {
       rejoin: change.adoption?.rejoin ?? fence.adoption.rejoin,
+      recheckFences: fence.adoption.recheckFences,
       missing: change.adoption?.missing ?? fence.adoption.missing,
       unreachable: change.adoption?.unreachable ?? fence.adoption.unreachable,
       loneApp: change.adoption?.loneApp ?? fence.adoption.loneApp,
@@ -129,6 +130,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
       unusedPort: { isUnused: () => false, isIdle: () => false, ringStages: () => [] },
       own: { has: () => true, port: 7946 },
       rejoin: async () => [],
+      recheckFences: async () => false,
       joinsWithoutKeys: () => [],
       cutOffs: () => [],
       vetoedJoins: () => [],

@@ -5,6 +5,7 @@ import fc from 'fast-check';
 import type { Test } from 'tap';
 import t from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
+import { currentStageOf } from '../../../src/control/adoption/readiness/evidence.ts';
 import { NO_LEADER, type RingLeader } from '../../../src/control/fence/leader.ts';
 import {
   ADMIN_ANSWER_MAX_BYTES,
@@ -17,9 +18,12 @@ import {
   FIRST_WAIT_LED_MS,
   FIRST_WAIT_MS,
   FLEET_IN_FLIGHT_MAX,
+  RECHECK,
   readAdminAnswer,
+  STEP_SPREAD_MS,
 } from '../../../src/control/probe/fleet.ts';
 import { REFRESH_WAIT_MS } from '../../../src/control/probe/rounds.ts';
+import type { Stage } from '../../../src/core/policy/stage.ts';
 import { OWN_NETWORK } from '../../../src/proxy/network.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
@@ -39,7 +43,7 @@ const fence = (member: string | null, more: Partial<AnsweredFence> = {}): Answer
 });
 const fences = (...list: AnsweredFence[]): AdminAnswer => ({ outcome: 'fences', fences: list });
 
-function stand(leader: Pick<RingLeader, 'stages' | 'fencesAt'> = NO_LEADER, isHurried = () => false) {
+function stand(leader: Partial<RingLeader> = NO_LEADER, isHurried = () => false) {
   const clock = createFakeClock();
   const state = {
     targets: [] as readonly string[],
@@ -52,15 +56,18 @@ function stand(leader: Pick<RingLeader, 'stages' | 'fencesAt'> = NO_LEADER, isHu
     openMax: 0,
     outsider: '',
     isLabelShared: false,
+    stage: 'accept' as Stage,
+    stageSinceMs: clock.now() - STEP_SPREAD_MS,
   };
   const fleet = createFleet({
     clock,
     intervalMs: () => INTERVAL_MS,
     quota: () => state.quota,
     keptMs: () => 3 * INTERVAL_MS,
-    stage: () => 'accept',
+    stage: () => state.stage,
+    stageSinceMs: () => state.stageSinceMs,
     ring: () => ({ cluster: 'ours', label: LABEL, isLabelShared: state.isLabelShared }),
-    leader,
+    leader: { ...NO_LEADER, ...leader },
     isHurried,
     async ask(address) {
       state.asked.push(address);
@@ -543,6 +550,70 @@ t.test('what the leader has gathered spares the questions, and stands in for a b
   t.strictSame(await first(), ['observe']);
   state.askMs = 2_000;
   t.strictSame(await first(), ['label'], "a new fence starts at the ring's stage");
+});
+
+/** A fence that knows one other fence at `accept`, and has just advanced to `label`. */
+async function afterStep(leader?: Partial<RingLeader>) {
+  const { clock, fleet, state } = stand(leader);
+  state.targets = ['10.0.0.1'];
+  state.answers.set('10.0.0.1', fences(fence('a')));
+  fleet.start();
+  await clock.pass(INTERVAL_MS / 2);
+  state.stage = 'label';
+  state.stageSinceMs = clock.now();
+  state.asked = [];
+  const shown = () => currentStageOf(fleet.report('10.0.0.1', 'a'));
+  const recheck = async () => (await Promise.all([fleet.recheck(), clock.pass(RECHECK.waitMs)]))[0];
+  return { clock, fleet, state, shown, recheck };
+}
+
+t.test('after a step, an earlier answer with another stage is outdated until the fence answers again', async (t) => {
+  const { clock, fleet, state, shown, recheck } = await afterStep();
+  matches(t, fleet.report('10.0.0.1', 'a'), { stage: 'accept', isOutdated: true }, 'the safety checks keep the stage');
+  await recheck();
+  t.equal(shown(), undefined, 'the other fence may be about to take the same step');
+  await clock.pass(STEP_SPREAD_MS);
+  await recheck();
+  t.equal(shown(), 'accept', 'it has not taken the step');
+  state.answers.set('10.0.0.1', fences(fence('a', { stage: 'label' })));
+  await recheck();
+  t.equal(shown(), 'label');
+  state.asked = [];
+  t.equal(await recheck(), false);
+  t.strictSame(state.asked, [], 'a ring at one stage is not asked');
+});
+
+t.test('a recheck is limited in time and in questions', async (t) => {
+  const { clock, fleet, state, recheck } = await afterStep();
+  state.askMs = 10 * RECHECK.waitMs;
+  await Promise.all([fleet.recheck(), recheck()]);
+  t.strictSame(state.asked, ['10.0.0.1'], 'two readers share one question, and do not wait for its answer');
+
+  state.askMs = 1;
+  state.targets = Array.from({ length: 200 }, (_, i) => `10.0.1.${i}`);
+  await clock.pass(2 * INTERVAL_MS);
+  fleet.stop();
+  state.asked = [];
+  await recheck();
+  t.equal(state.asked.length, RECHECK.addresses);
+});
+
+t.test("a roster from before the step is outdated, and does not replace the fence's newer answer", async (t) => {
+  const roster = { stage: 'accept' as Stage, gatheredMs: 0 };
+  const { clock, state, shown, recheck } = await afterStep({
+    fencesAt: () => fences(fence('a', { stage: roster.stage })),
+    gatheredMs: () => roster.gatheredMs,
+  });
+  await clock.pass(INTERVAL_MS);
+  t.equal(shown(), undefined);
+  state.answers.set('10.0.0.1', fences(fence('a', { stage: 'label' })));
+  await recheck();
+  await clock.pass(INTERVAL_MS);
+  t.equal(shown(), 'label');
+  roster.stage = 'observe';
+  roster.gatheredMs = clock.now();
+  await clock.pass(INTERVAL_MS);
+  t.equal(shown(), 'observe', 'a newer roster does');
 });
 
 t.test('a hurried fence does not wait for a port that is blocked', async (t) => {

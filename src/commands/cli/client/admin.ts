@@ -87,6 +87,11 @@ export async function probeAdmin(call: Pick<AdminCall, 'admin' | 'path'>): Promi
   }
 }
 
+/** Makes the fences check their cached answers from other fences before they answer. Earlier releases ignore the parameter. */
+export function withRecheck(path: string): string {
+  return `${path}${path.includes('?') ? '&' : '?'}recheck=true`;
+}
+
 /** The message of an error from `callAdmin`, without the URL. */
 export function whyUnanswered(error: unknown): string {
   return (error as Error).message.replace(/^ringfence: \S+: /, '');

@@ -19,11 +19,11 @@ export function clusterLines(overview: Overview, ring?: string): Block[] {
   const rows = clusterRows(overview, ring).slice(0, ROWS_MAX);
   if (rows.length === 0) return [];
   const more = ring === undefined ? (rings?.total ?? 0) - rows.length : 0;
-  const cells = rows.map(({ id, app, members, fenced, stage, goal, verdict }) => [
+  const cells = rows.map(({ id, app, members, fenced, stage, goal, verdict, isOutdated }) => [
     id,
     app,
     `${fenced} of ${members}`,
-    stage ?? '-',
+    isOutdated ? `${stage} on this node` : (stage ?? '-'),
     goal ?? '-',
     shortOf(verdict),
   ]);

@@ -17,6 +17,7 @@ import {
   listOf,
   noSuchRing,
   textOf,
+  withRecheck,
 } from '../client/admin.ts';
 import { askOtherGateways, fencesOf, type GatewayFences } from '../client/other-gateways.ts';
 import { askOverview, belongsText, chosenRings, chosenVerdict, sentenceOf } from '../client/overview.ts';
@@ -41,7 +42,7 @@ export async function printFleet(flags: StatusFlags): Promise<number> {
     const { answer, fences } = await askAdoption({ admin, token, path: ADOPTION_PATH });
     if (answer['node'] !== undefined) return printRings(flags, { admin, fences }, answer['node']);
   }
-  const { answer, fences: all } = await askAdoption({ admin, token, path: adoptionPath(only) }, only);
+  const { answer, fences: all } = await askAdoption({ admin, token, path: withRecheck(adoptionPath(only)) }, only);
   if (all.length === 0) throw new CliError(EXIT.failure, [oneLine(`ringfence: no fence named ${only}`)]);
   const fences = all.filter(({ cluster }) => ring === undefined || cluster === ring);
   if (ring !== undefined && fences.length === 0)
@@ -86,7 +87,7 @@ async function printRings({ ring, token, verbose }: StatusFlags, here: GatewayFe
       .filter(({ fence }) => fence['cluster'] === name)
       .map(({ gateway, fence }) => ({
         ...{ admin: gateway.admin, token: gateway === here ? token : undefined },
-        path: adoptionPath(String(fence['name'])),
+        path: withRecheck(adoptionPath(String(fence['name']))),
       }));
     asked.push(await askRing(name, ours, overviews));
   }
@@ -228,8 +229,9 @@ function leg(value: unknown, atMs: number): string {
 }
 
 function fenceText(value: unknown, atMs: number): string {
-  const { outcome, stage, at } = fieldsOf(value);
+  const { outcome, stage, at, isOutdated } = fieldsOf(value);
   if (outcome === 'fence') {
+    if (isOutdated === true) return `was ${textOf(stage) ?? '?'}`;
     const isOld = typeof at === 'string' && atMs - Date.parse(at) > FENCE_FRESH_MS;
     return `${textOf(stage) ?? '?'}${isOld ? `, ${ago(at, atMs)}` : ''}`;
   }

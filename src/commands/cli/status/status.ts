@@ -8,7 +8,16 @@ import { shellWord } from '../../../core/protocol/codec/text.ts';
 import type { WriteToken } from '../../../report/admin/auth.ts';
 import type { Overview, RingOverview } from '../../../report/admin/overview/model.ts';
 import type { FenceStatus, Status } from '../../../report/admin/status.ts';
-import { adoptionFences, adoptionPath, callAdmin, fieldsOf, listOf, noSuchFence, noSuchRing } from '../client/admin.ts';
+import {
+  adoptionFences,
+  adoptionPath,
+  callAdmin,
+  fieldsOf,
+  listOf,
+  noSuchFence,
+  noSuchRing,
+  withRecheck,
+} from '../client/admin.ts';
 import { clusterLines, clusterRows } from '../client/cluster.ts';
 import { gatewayProblems } from '../client/findings.ts';
 import { askOverview, chosenRings, chosenVerdict } from '../client/overview.ts';
@@ -33,7 +42,7 @@ export interface StatusFlags {
 
 /** Rejects with a CliError when there is no answer, or no fence of that name. */
 export async function printStatus(flags: StatusFlags): Promise<number> {
-  const answer = await callAdmin({ admin: flags.admin, path: '/api/v1/status', token: flags.token });
+  const answer = await callAdmin({ admin: flags.admin, path: withRecheck('/api/v1/status'), token: flags.token });
   if (!isStatus(answer)) throw new CliError(EXIT.failure, ['ringfence: the answer is not the status of a fence']);
   if (flags.json === true) {
     process.stdout.write(`${JSON.stringify({ ...answer, fences: pickFences(answer.fences, flags) }, null, 2)}\n`);

@@ -54,9 +54,13 @@ function urgencyOf({ verdict, merge, problems, ladder }: RingOverview): number {
 /** An earlier release does not report absences. */
 export function awayLines(away: AwayOverview | null | undefined, nowMs: number): Block[] {
   if (away === null || away === undefined) return [];
-  const seconds = Math.max(0, Math.round((nowMs - Date.parse(away.until)) / 1_000));
-  const ago = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`;
-  return [paragraph('', [toned('warn', 'WAS AWAY'), `: ${away.head}, until ${ago} ago. ${away.text}`], 2)];
+  const ago = agoText(away.until, nowMs);
+  return [paragraph('', [toned('warn', 'WAS AWAY'), `: ${away.head}, until ${ago}. ${away.text}`], 2)];
+}
+
+function agoText(time: string, nowMs: number): string {
+  const seconds = Math.max(0, Math.round((nowMs - Date.parse(time)) / 1_000));
+  return seconds < 120 ? `${seconds} s ago` : `${Math.round(seconds / 60)} min ago`;
 }
 
 function ringTable(rings: readonly ShownRing[]): Block[] {
@@ -99,14 +103,20 @@ function memberTable({ members }: RingOverview, rowsMax: number): Block[] {
 }
 
 function memberRow(member: MemberRow): Text[] {
-  const { name, state, belongs, fence } = member;
+  const { name, state, belongs } = member;
   return [
     clipped(name, NAME_MAX_CHARS),
     formatEndpoint(member),
     toned(state === 'alive' ? undefined : 'warn', state),
     belongsText(belongs),
-    fence,
+    fenceCell(member),
   ];
+}
+
+/** In a large ring minutes pass between two questions to the same fence, so an old answer is shown with its age. */
+function fenceCell({ fence, fenceHeard = null }: MemberRow): string {
+  const isOld = fence !== 'unknown' && fenceHeard !== null && fenceHeard !== 'lately';
+  return isOld ? `${fence}, ${agoText(fenceHeard, Date.now())}` : fence;
 }
 
 /** Each warning stands once, with its rings unless all have it. Standing notes are left to --verbose. */

@@ -55,7 +55,14 @@ export interface UnusedFence {
 /** What the admin API at a member's address answered. */
 export type FenceReport =
   /** A fence that names our label, and the member that gossip has there. */
-  | { readonly outcome: 'fence'; readonly atMs: number; readonly stage: Stage; readonly starting: boolean }
+  | {
+      readonly outcome: 'fence';
+      readonly atMs: number;
+      readonly stage: Stage;
+      readonly starting: boolean;
+      /** Our own fence has changed its stage since this answer, so the other one may have done so too. Reports do not show `stage` as current. */
+      readonly isOutdated?: true;
+    }
   /** The connection was refused. */
   | { readonly outcome: 'none'; readonly atMs: number }
   | {
@@ -69,6 +76,16 @@ export type FenceReport =
       /** Set if that fence guards no member, because its gossip port is unused. */
       readonly unused?: UnusedFence;
     };
+
+/** The stage of a member's fence as reports may show it. Undefined where it is not known, or outdated. */
+export function currentStageOf(fence: FenceReport | undefined): Stage | undefined {
+  return fence?.outcome === 'fence' && !fence.isOutdated ? fence.stage : undefined;
+}
+
+/** Whether the member's fence has not answered since our own fence changed its stage. */
+export function hasOutdatedFence({ fence }: Pick<Evidence, 'fence'>): boolean {
+  return fence?.outcome === 'fence' && fence.isOutdated === true;
+}
 
 /** One other member, an address that DNS lists without one, or another admitted address that sent unlabelled frames. Times in ms, 0 = never. */
 export interface Evidence extends GossipSigns {

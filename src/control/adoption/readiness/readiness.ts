@@ -14,7 +14,7 @@ import {
   type Stage,
   wireLabelMode,
 } from '../../../core/policy/stage.ts';
-import type { Evidence, ProbeLeg } from './evidence.ts';
+import { type Evidence, hasOutdatedFence, type ProbeLeg } from './evidence.ts';
 import { isFullyFenced, QUIET_MS, withoutEarlierFrames } from './fully-fenced.ts';
 import { canJoinAt, isWithinOneStage, unusedFenceOf } from './idle.ts';
 import { joinText } from './joins.ts';
@@ -22,7 +22,16 @@ import { exposedByStep } from './marks.ts';
 import { lossAt, rejectedText } from './rejected-traffic.ts';
 import { lately, type Situation, whyUnreadable } from './situation.ts';
 import { hasForeignFence, isForeigner } from './standing.ts';
-import { FENCE_PROBLEM_TEXTS, fenceSuffix, membersText, quotedLabel, spanText, whoText, withAge } from './texts.ts';
+import {
+  FENCE_PROBLEM_TEXTS,
+  fenceSuffix,
+  membersText,
+  outdatedText,
+  quotedLabel,
+  spanText,
+  whoText,
+  withAge,
+} from './texts.ts';
 
 /** `unknown`: evidence is missing. It never counts as safe. */
 export type Readiness = 'safe' | 'unsafe' | 'unknown';
@@ -333,7 +342,17 @@ type UpperStage = (typeof UPPER_STAGES)[number];
 function upAgainst(to: UpperStage, rows: readonly Evidence[], situation: Situation): Objection[] {
   const find = UP[to];
   const judged = isFullyFenced(situation) ? rows.map((row) => withoutEarlierFrames(row, situation)) : rows;
-  return judged.flatMap((row) => find(row, situation) ?? []);
+  return judged.flatMap((row) => {
+    const objection = find(row, situation);
+    return objection?.code === 'fence_behind' ? (outdatedFence(row) ?? objection) : (objection ?? []);
+  });
+}
+
+/** A stage that may no longer apply still blocks a step up, but as missing evidence. */
+function outdatedFence(row: Evidence): Objection | undefined {
+  const { fence } = row;
+  if (fence?.outcome !== 'fence' || !fence.isOutdated) return undefined;
+  return against(row, 'fence_unknown', false, outdatedText(fence));
 }
 
 /** What stands against going down to `to`, by member. */
@@ -480,7 +499,7 @@ function sentUnlabelled(
   const labels = fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] >= STAGE_INDEX.label;
   const changed = row.ownMs > lastMs || (labels && fence.atMs > lastMs);
   const text = `sent ${sent}${changed ? `, none for ${spanText(nowMs - lastMs)}` : ''}${fenceSuffix(row, nowMs)}`;
-  return against(row, 'sends_unlabelled', !changed, text);
+  return against(row, 'sends_unlabelled', !changed && !hasOutdatedFence(row), text);
 }
 
 function notHeard(row: Evidence, situation: Situation): Objection {

@@ -1,4 +1,5 @@
 /** Words for members, their fences and lengths of time, as messages use them. */
+import type { Stage } from '../../../core/policy/stage.ts';
 import { escapeBytes, escapeText } from '../../../core/protocol/codec/text.ts';
 import type { Evidence, FenceProblem } from './evidence.ts';
 
@@ -60,9 +61,14 @@ export function withAge(text: string, fence: { readonly atMs: number }, nowMs: n
   return said === undefined ? text : `${text} (${said})`;
 }
 
+export function outdatedText({ stage }: { readonly stage: Stage }): string {
+  return `its fence was at ${stage} before this fence's last step, and has not reported since`;
+}
+
 /** " (its fence is at accept, said 40 s ago)"; empty where the stage is not known. */
 export function fenceSuffix({ fence }: Pick<Evidence, 'fence'>, nowMs: number): string {
   if (fence?.outcome !== 'fence') return '';
+  if (fence.isOutdated) return ` (${outdatedText(fence)})`;
   const is = fence.starting ? 'its fence is starting' : `its fence is at ${fence.stage}`;
   const said = saidText(fence, nowMs);
   return said === undefined ? ` (${is})` : ` (${is}, ${said})`;

@@ -9,18 +9,23 @@ import { rowOf, verdictKindOf, worstFirst } from '../../findings/finding.ts';
 import { withoutFigures } from '../../findings/released.ts';
 import { bounded, nameList, shortName } from '../../findings/words.ts';
 import { showFinding } from './findings.ts';
-import type { ClusterOverview, Knocks, RingOverview, ShownFinding, Verdict } from './model.ts';
+import type { ClusterOverview, ClusterRow, Knocks, RingOverview, ShownFinding, Verdict } from './model.ts';
 import type { JudgedRing } from './verdict.ts';
 
 const ROWS_MAX = 200;
 const STALLED_MAX = 20;
 const UNCONFIRMED = 'not every node has confirmed the step to the elected gateway yet';
+const OUTDATED =
+  "The fences on this node have just changed their stage. The leader's next report shows the other nodes.";
+const HEALTHY_KINDS: readonly string[] = ['own', 'no_merge_seen'];
 const NO_KNOCKS: Knocks = { kind: 'none', head: '', text: '', short: '' };
 
 /** The verdict of all nodes. This node's own counts where it is worse, because it is some seconds newer. */
 export function verdictOverCluster(own: Verdict, id: string, gateway: GatewayState | undefined): Verdict {
   const ring = clusterRings(gateway).find((one) => one.id === id);
   if (ring === undefined) return own;
+  // A good verdict says how well the ring's stage protects it, so it does not outlast a step. A problem may.
+  if (ring.isOutdated && HEALTHY_KINDS.includes(ring.verdict.kind)) return own;
   // Idle fences know nothing about their ring.
   return own.code !== 'idle' && worstFirst(own, ring.verdict) < 0 ? own : verdictOf(ring);
 }
@@ -72,20 +77,19 @@ export function clusterOverview(local: readonly RingOverview[], cluster: Cluster
       rings: { total: 0, rows: [] },
     };
   }
+  const byId = new Map(local.map((ring) => [ring.id, ring]));
   const rows = cluster.rings
-    .map((ring) => ({ ...ring, verdict: local.find(({ id }) => id === ring.id)?.verdict ?? verdictOf(ring) }))
+    .map((ring) => rowOfRing(ring, byId.get(ring.id)))
     .sort((a, b) => worstFirst(a.verdict, b.verdict));
-  return {
-    leader: cluster.leader,
-    note: null,
-    rings: bounded(
-      rows,
-      ROWS_MAX,
-      ({ id, app, members, fenced, foreign, stage = null, goal = null, verdict, progress = null }) => {
-        return { id, app, members, fenced, foreign, stage, goal, verdict, progress };
-      },
-    ),
-  };
+  return { leader: cluster.leader, note: null, rings: bounded(rows, ROWS_MAX, (row) => row) };
+}
+
+/** `here` is the same ring on this node. */
+function rowOfRing(ring: ClusterRing, here: RingOverview | undefined): ClusterRow {
+  const { id, app, members, fenced, foreign, stage = null, goal = null, progress = null } = ring;
+  const row = { id, app, members, fenced, foreign, stage, goal, verdict: here?.verdict ?? verdictOf(ring), progress };
+  if (!ring.isOutdated || here === undefined) return row;
+  return { ...row, stage: here.ladder.stage, goal: null, progress: OUTDATED, isOutdated: true };
 }
 
 /** What a gateway shows above its rings, also of those on other nodes: the silent nodes, once for all rings, and the rings that wait for an operator. */
@@ -93,9 +97,9 @@ export function clusterProblems(gateway: GatewayState): readonly ShownFinding[] 
   const rings = clusterRings(gateway);
   const silent = rings.flatMap(({ silentNodes }) => silentNodes).sort();
   const problem = (code: string, text: string) => showFinding({ code, level: 'problem', text }, true);
-  const stalled = rings.flatMap(({ id, progress, isStalled, findings }) => {
+  const stalled = rings.flatMap(({ id, progress, isStalled, isOutdated, findings }) => {
     const { code = '' } = findings?.find((one) => rowOf(one).object?.effect === 'stalled') ?? {};
-    return isStalled ? { ...problem(code, `${shortName(id)}: ${progress}`), ring: id } : [];
+    return isStalled && !isOutdated ? { ...problem(code, `${shortName(id)}: ${progress}`), ring: id } : [];
   });
   const silence = `No answer from ${nameList(silent)}, so no ring with pods there advances.`;
   return [...(silent.length === 0 ? [] : [problem('node_silent', silence)]), ...stalled.slice(0, STALLED_MAX)];

@@ -44,6 +44,8 @@ export class OverviewFeed {
   /** From when the making begins until the pause ends. */
   #current: Promise<Edition> | undefined;
   #last: Edition | undefined;
+  #isExpired = false;
+  #cancelPause = () => {};
   #stopHeartbeat = () => {};
 
   constructor(make: () => Promise<Overview>, clock: Clock) {
@@ -53,7 +55,13 @@ export class OverviewFeed {
 
   /** The overview as one line of JSON, at most one pause old. */
   async json(): Promise<string> {
+    if (this.#isExpired) await this.#discardEdition();
     return (await this.#edition()).json;
+  }
+
+  /** Makes the next `json` build a new overview, because a fact has changed that its reader may know of. Listeners get it after the pause. */
+  expire(): void {
+    this.#isExpired = true;
   }
 
   /** Whether the client at this address may listen. */
@@ -77,6 +85,15 @@ export class OverviewFeed {
     void this.#publish();
   }
 
+  async #discardEdition(): Promise<void> {
+    const current = this.#current;
+    await current?.catch(() => {});
+    // Another request may have begun a new edition meanwhile.
+    if (this.#current !== current) return;
+    this.#cancelPause();
+    this.#current = undefined;
+  }
+
   #edition(): Promise<Edition> {
     this.#current ??= this.#makeEdition();
     return this.#current;
@@ -84,6 +101,7 @@ export class OverviewFeed {
 
   async #makeEdition(): Promise<Edition> {
     const startMs = this.#clock.now();
+    this.#isExpired = false;
     try {
       const json = JSON.stringify(await this.#make());
       if (json !== this.#last?.json) this.#last = { json, event: Buffer.from(eventOf('overview', json)) };
@@ -91,7 +109,8 @@ export class OverviewFeed {
     } finally {
       const forWorkMs = (this.#clock.now() - startMs) * PAUSE_PER_WORK;
       const forSizeMs = (this.#last?.event.length ?? 0) / BYTES_PER_MS;
-      this.#clock.after(Math.min(PAUSE_MS.max, Math.max(PAUSE_MS.min, forWorkMs, forSizeMs)), () => this.#endPause());
+      const pauseMs = Math.min(PAUSE_MS.max, Math.max(PAUSE_MS.min, forWorkMs, forSizeMs));
+      this.#cancelPause = this.#clock.after(pauseMs, () => this.#endPause());
     }
   }
 

@@ -168,8 +168,10 @@ export interface MemberRow {
   readonly doubtful: boolean;
   /** It blocks the next stage: the step would cut it off, or that is not known. A fence names 200 at most. */
   readonly inTheWay: 'cut' | 'unknown' | null;
-  /** The stage of its fence. `none`: no fence answers there. `foreign`: it guards another cluster. */
+  /** The stage of its fence. `none`: no fence answers there. `foreign`: it guards another cluster. `unknown` also covers an outdated answer. */
   readonly fence: StageName | 'none' | 'foreign' | 'unknown';
+  /** When `fence` was last checked. Earlier releases leave it out. */
+  readonly fenceHeard?: LastTime;
   readonly heard: LastTime;
 }
 
@@ -338,6 +340,8 @@ export interface ClusterRow extends Pick<RingOverview, 'id' | 'verdict'> {
   readonly goal: string | null;
   /** Why it is not at the stage that it should go to, or why its spec is refused, as a sentence. */
   readonly progress: string | null;
+  /** This node's fences have taken a step that the leader has not reported yet. `stage` is then that of this node alone. */
+  readonly isOutdated?: true;
 }
 
 export interface PodRow {

@@ -1,5 +1,6 @@
 /** The stages of a ring: where its fences are, whether the next step is safe, and the command that takes it. */
 
+import { currentStageOf } from '../../../control/adoption/readiness/evidence.ts';
 import type { Objection } from '../../../control/adoption/readiness/readiness.ts';
 import type { RingStep } from '../../../control/ring/next-step.ts';
 import { objectionKey } from '../../../control/ring/next-step.ts';
@@ -51,9 +52,9 @@ function stagesOf({ fences, members }: RingReading): Rung[] {
   const local = new Set(fences.map(({ app }) => app));
   const others = members
     .filter(({ member }) => isLiving(member) && !local.has(member.name))
-    .flatMap(({ shown }) => (shown?.fence?.outcome === 'fence' ? shown.fence : []));
-  const all = [...fences, ...others];
-  return STAGES.map((stage) => ({ stage, does: DOES[stage], fences: all.filter((one) => one.stage === stage).length }));
+    .flatMap(({ shown }) => currentStageOf(shown?.fence) ?? []);
+  const all = [...fences.map(({ stage }) => stage), ...others];
+  return STAGES.map((stage) => ({ stage, does: DOES[stage], fences: all.filter((one) => one === stage).length }));
 }
 
 function topAdvice({ lowest: { stage, config, isIdle } }: RingReading): Advice {

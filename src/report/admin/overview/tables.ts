@@ -2,6 +2,7 @@
 
 import type { Clock } from '../../../base/process/clock.ts';
 import { groups } from '../../../base/process/group-by.ts';
+import { currentStageOf } from '../../../control/adoption/readiness/evidence.ts';
 import type { Objection } from '../../../control/adoption/readiness/readiness.ts';
 import { hasForeignFence } from '../../../control/adoption/readiness/standing.ts';
 import type { JudgedMember } from '../../../control/ring/members.ts';
@@ -93,13 +94,14 @@ function showMember(
     doubtful,
     inTheWay,
     fence: local?.stage ?? fenceOf(judged),
+    fenceHeard: local === undefined ? lastTime(judged.shown?.fence?.atMs ?? 0, nowMs, clock) : 'lately',
     heard: lastTime(member.lastHeardMs ?? 0, nowMs, clock),
   };
 }
 
 function fenceOf({ shown }: JudgedMember): MemberRow['fence'] {
   if (hasForeignFence(shown)) return 'foreign';
-  return shown?.fence?.outcome === 'fence' ? shown.fence.stage : (shown?.fence?.outcome ?? 'unknown');
+  return currentStageOf(shown?.fence) ?? (shown?.fence?.outcome === 'none' ? 'none' : 'unknown');
 }
 
 function lastTime(atMs: number, nowMs: number, clock: Clock): LastTime {

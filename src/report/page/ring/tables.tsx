@@ -21,6 +21,17 @@ function countColumn<Row>(title: string, countOf: (row: Row) => number): Column<
   return { title, text, cell: (row) => `${number(countOf(row))}×`, isUnsearched: true };
 }
 
+/** In a large ring minutes pass between two questions to the same fence, so an old answer is shown with its age. */
+function fenceCell({ fence, fenceHeard = null }: MemberRow): VNode | string {
+  if (fence === 'unknown') return '';
+  if (fenceHeard === null || fenceHeard === 'lately') return fence;
+  return (
+    <>
+      {fence}, <Ago time={fenceHeard} />
+    </>
+  );
+}
+
 const MEMBER_COLUMNS: readonly Column<MemberRow>[] = [
   {
     title: 'Name',
@@ -40,7 +51,7 @@ const MEMBER_COLUMNS: readonly Column<MemberRow>[] = [
   { title: 'Zone', text: ({ zone }) => zone ?? '', isName: true },
   { title: 'State', text: ({ state }) => state },
   { title: 'Label', text: ({ labelState }) => labelState ?? '' },
-  { title: 'Fence', text: ({ fence }) => (fence === 'unknown' ? '' : fence) },
+  { title: 'Fence', text: ({ fence }) => (fence === 'unknown' ? '' : fence), cell: fenceCell },
   heardColumn(({ heard }) => heard),
   {
     title: 'Belongs',

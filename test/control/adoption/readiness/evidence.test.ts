@@ -1,6 +1,7 @@
 import t from 'tap';
 import {
   createListingLeavers,
+  currentStageOf,
   type EvidenceSources,
   fallbacksOf,
   gatherEvidence,
@@ -335,4 +336,11 @@ t.test('a shared label counts only at an admitted address', async (t) => {
       [NOW_MS, 0],
     ],
   );
+});
+
+t.test("reports show a fence's stage unless it is outdated", async (t) => {
+  const fence = { outcome: 'fence', stage: 'label', starting: false, atMs: 1 } as const;
+  t.equal(currentStageOf(fence), 'label');
+  t.equal(currentStageOf({ ...fence, isOutdated: true }), undefined);
+  t.equal(currentStageOf(undefined), undefined);
 });

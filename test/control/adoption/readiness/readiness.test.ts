@@ -533,3 +533,20 @@ t.test('a fence that is not removable says why', async (t) => {
   });
   matches(t, why({}, [silent, row({ ownMs: 0 })]), { yes: false, why: /, and 1 more$/ });
 });
+
+t.test('an outdated stage blocks the same steps, but a step up is not called unsafe for it', async (t) => {
+  const outdated = (stage: Stage) => ({ ...fenceAt(stage), isOutdated: true }) as const;
+  const was = (stage: Stage) => `its fence was at ${stage} before this fence's last step, and has not reported since`;
+  const judge = (stage: Stage, to: Stage, change: Partial<Evidence>) => {
+    const step = readiness(to, situation([row(change)], { stage }));
+    return [step.readiness, ...step.against.map(({ text }) => text)];
+  };
+  t.strictSame(judge('accept', 'label', { fence: outdated('observe'), probe: undefined }), ['unknown', was('observe')]);
+  t.strictSame(judge('label', 'enforce', { fence: outdated('accept') }), ['unknown', was('accept')]);
+  const unlabelled = { count: 2, sinceMs: NOW_MS - MINUTE_MS, lastMs: NOW_MS };
+  t.strictSame(judge('label', 'enforce', { fence: outdated('accept'), unlabelled }), [
+    'unknown',
+    `sent 2 unlabelled packets in the last 60 s (${was('accept')})`,
+  ]);
+  t.equal(judge('label', 'accept', { fence: outdated('enforce') })[0], 'unsafe', 'only unsafe refuses a step down');
+});

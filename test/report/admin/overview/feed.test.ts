@@ -135,3 +135,15 @@ t.test('the API inside of a pod has neither route', async (t) => {
   for (const path of ['overview', 'events'])
     t.equal((await fetch(`http://127.0.0.1:${address.port}/api/v1/${path}`)).status, 404);
 });
+
+t.test('an expired overview is made anew for the next reader, and only one pause runs', async (t) => {
+  const { clock, source, feed, listen } = feedOf();
+  listen();
+  await feed.json();
+  source.title = 'b';
+  feed.expire();
+  t.strictSame(await Promise.all([feed.json(), feed.json()]), ['{"title":"b"}', '{"title":"b"}']);
+  t.equal(source.made, 2);
+  await clock.pass(5 * PAUSE_MS.min);
+  t.equal(source.made, 7);
+});

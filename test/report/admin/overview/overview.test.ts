@@ -33,6 +33,11 @@ t.test('a quiet ring gives the same answer as time passes', async (t) => {
   fence.pass(MINUTE_MS);
   const before = await ringOf(fence);
   fence.pass(20 * MINUTE_MS);
+  const unasked = (await ringOf(fence)).members.rows.find(({ local }) => !local);
+  matches(t, unasked, { fence: 'enforce', fenceHeard: /^1970-/ }, 'an old answer of a fence has its time');
+  for (const [name, report] of fence.reports)
+    fence.reports.set(name, { ...report, atMs: report.atMs + 21 * MINUTE_MS });
+  fence.pass(1_000);
   t.strictSame(await ringOf(fence), before);
   t.equal(
     await verdictOf(fence),

@@ -1,0 +1,68 @@
+/** What `ringfence status` and the GossipRing say right after a ring has changed. */
+
+import t from 'tap';
+import { printFleet } from '../../src/commands/cli/status/fleet.ts';
+import { printStatus } from '../../src/commands/cli/status/status.ts';
+import type { Stage } from '../../src/core/policy/stage.ts';
+import { matches } from '../matches.ts';
+import { SimulatedProcess } from './model/process.ts';
+import { World } from './model/world.ts';
+import { SimulatedRing } from './ring.ts';
+import { StageModel } from './stage-model.ts';
+
+const SECOND_MS = 1_000;
+
+/** Plays `scene` with a ring of three under `auto`, which has been at `enforce` for a minute. */
+async function play(seed: string, scene: (world: World, ring: SimulatedRing) => Promise<void>): Promise<void> {
+  const world = new World();
+  const ring = new SimulatedRing(world, 'agents', 'serf', new StageModel(undefined, 'auto'));
+  await world.run(seed, async () => {
+    world.values = { stage: 'auto' };
+    world.api.create('namespaces', { metadata: { name: ring.name } });
+    for (const gateway of world.gateways) gateway.createPod();
+    await Promise.all(world.gateways.map((gateway) => gateway.startContainer()));
+    await world.sleep(5 * SECOND_MS);
+    await ring.create();
+    await world.sleep(60 * SECOND_MS);
+    await scene(world, ring);
+  });
+}
+
+/** The output of `ringfence status --ring` in the gateway's pod on node 1, on one line. */
+async function status(world: World, ring: SimulatedRing, print = printStatus): Promise<string> {
+  const { node, process } = world.gateway('1');
+  const command = new SimulatedProcess(world.scheduler, node, process?.host);
+  await world.process.call(command, () => print({ admin: `http://${process?.host?.address}:9746`, ring: ring.id }));
+  command.kill();
+  return command.output.replace(/\s+/g, ' ');
+}
+
+async function stepFleet(world: World, ring: SimulatedRing, stage: Stage, force: boolean): Promise<void> {
+  const { isOk, output } = await world.gateway('1').runStageCommand(stage, { ring: ring.id, fleet: true, force });
+  if (!isOk) throw new Error(output);
+}
+
+t.test('right after a --fleet command, the status shows the new stage of all fences', async (t) => {
+  const said = { before: '', forced: '', forcedFleet: '', advanced: '' };
+  const verdicts = new Set<string | undefined>();
+  await play('fleet', async (world, ring) => {
+    said.before = await status(world, ring);
+    await stepFleet(world, ring, 'observe', true);
+    said.forced = await status(world, ring);
+    said.forcedFleet = await status(world, ring, printFleet);
+    await world.sleep(60 * SECOND_MS);
+    await stepFleet(world, ring, 'accept', false);
+    said.advanced = await status(world, ring);
+    for (let seconds = 0; seconds < 60; seconds++) {
+      verdicts.add(ring.status()?.next?.readiness);
+      await world.sleep(SECOND_MS);
+    }
+  });
+  matches(t, said.before, /healthy and protected.* agents-1-\w+ \S+ alive own enforce/);
+  matches(t, said.forced, /observe on this node.* agents-1-\w+ \S+ alive own observe/);
+  t.notOk(/enforce|and protected/.test(said.forced), said.forced);
+  matches(t, said.forcedFleet, /known fences: 3 at observe /);
+  matches(t, said.advanced, /agents-1-\w+ \S+ alive own accept/);
+  t.notOk(/NOT SAFE|took the ring down|at observe/.test(said.advanced), said.advanced);
+  t.notOk(verdicts.has('unsafe'), 'the GossipRing never calls the next step unsafe');
+});
