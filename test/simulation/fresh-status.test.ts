@@ -45,6 +45,7 @@ async function stepFleet(world: World, ring: SimulatedRing, stage: Stage, force:
 t.test('right after a --fleet command, the status shows the new stage of all fences', async (t) => {
   const said = { before: '', forced: '', forcedFleet: '', advanced: '' };
   const verdicts = new Set<string | undefined>();
+  const messages = new Set<string | undefined>();
   await play('fleet', async (world, ring) => {
     said.before = await status(world, ring);
     await stepFleet(world, ring, 'observe', true);
@@ -55,6 +56,7 @@ t.test('right after a --fleet command, the status shows the new stage of all fen
     said.advanced = await status(world, ring);
     for (let seconds = 0; seconds < 60; seconds++) {
       verdicts.add(ring.status()?.next?.readiness);
+      messages.add(ring.status()?.conditions[0]?.message);
       await world.sleep(SECOND_MS);
     }
   });
@@ -65,4 +67,7 @@ t.test('right after a --fleet command, the status shows the new stage of all fen
   matches(t, said.advanced, /agents-1-\w+ \S+ alive own accept/);
   t.notOk(/NOT SAFE|took the ring down|at observe/.test(said.advanced), said.advanced);
   t.notOk(verdicts.has('unsafe'), 'the GossipRing never calls the next step unsafe');
+  matches(t, said.advanced, /label is not known to be safe yet \(wait about 20 s\)/);
+  matches(t, [...messages].join('\n'), /This only needs time: wait until about \d\d:\d\d UTC\./);
+  matches(t, [...messages].join('\n'), /is taken once it has stayed so for 10 s\./);
 });

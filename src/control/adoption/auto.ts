@@ -12,6 +12,7 @@ import {
   type StageBounds,
   stageAbove,
   stageBelow,
+  verdictText,
 } from './stage-guard.ts';
 
 /** How often auto judges the next step, ms. */
@@ -98,7 +99,7 @@ export function createAuto(options: AutoOptions): Auto {
       return { key: `${to} held`, text };
     }
     const step = options.step(to);
-    if (step.readiness !== 'safe') return { key: keyOf(step), text: waitText(step) };
+    if (step.readiness !== 'safe') return { key: keyOf(step), text: objectionsText(step) };
     if (options.isLed())
       return { key: `${to} led`, text: `${to}: safe here; the whole ring advances once it is safe on every node` };
     const why = isUp ? options.whyNotAlone(to) : undefined;
@@ -160,8 +161,7 @@ function keyOf({ to, readiness, against }: Step): string {
   return `${to} ${readiness} ${who.join()}`;
 }
 
-function waitText(step: Step): string {
-  const what = step.readiness === 'unsafe' ? 'not safe' : 'not known to be safe';
+function objectionsText(step: Step): string {
   const line = describeStep(step);
-  return `${step.to}: ${what}${line === '' ? '' : `: ${line}`}`;
+  return `${step.to}: ${verdictText(step)}${line === '' ? '' : `: ${line}`}`;
 }

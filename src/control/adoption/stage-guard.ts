@@ -13,6 +13,7 @@ import type { FleetStep, ManualStep, StepOrder } from './manual-step.ts';
 import { objectionText, type Step } from './readiness/readiness.ts';
 import type { Situation } from './readiness/situation.ts';
 import { isForeigner } from './readiness/standing.ts';
+import { waitText } from './readiness/texts.ts';
 
 /** What set a stage. The list is closed, because it is a metric label. */
 const STAGE_ORIGINS = ['config', 'state_file', 'peers', 'default', 'api', 'auto', 'ring'] as const;
@@ -136,7 +137,12 @@ export function refusalOf(
     return { why, final: false };
   }
   const refused = steps > 0 ? step.readiness !== 'safe' : steps < 0 && step.readiness === 'unsafe';
-  return refused ? { why: `${to} is ${NOT_SAFE[step.readiness]}${asLine(': ', step)}`, final: false } : undefined;
+  return refused ? { why: `${to} is ${verdictText(step)}${asLine(': ', step)}`, final: false } : undefined;
+}
+
+/** "not safe", or "not known to be safe yet (wait about 9 min)". */
+export function verdictText({ readiness, waitMs }: Step): string {
+  return waitMs === undefined ? NOT_SAFE[readiness] : `${NOT_SAFE[readiness]} yet (${waitText(waitMs)})`;
 }
 
 /**

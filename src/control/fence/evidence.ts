@@ -365,6 +365,7 @@ function takeSnapshot(
     hasRules: admission.hasRules,
     windowMs,
     answerLifeMs: parts.answersKeptMs(),
+    roundMs: parts.probeIntervalMs(),
     evidence,
     idle,
     followedStages: parts.followedStages?.(),

@@ -3,7 +3,13 @@
 import type { Stage } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { onceEach } from '../adoption/readiness/marks.ts';
-import { type Objection, type Readiness, type Step, unmarkedNote } from '../adoption/readiness/readiness.ts';
+import {
+  longestWait,
+  type Objection,
+  type Readiness,
+  type Step,
+  unmarkedNote,
+} from '../adoption/readiness/readiness.ts';
 import type { FenceReading } from './fence-reading.ts';
 
 export interface RingStep {
@@ -17,6 +23,8 @@ export interface RingStep {
   readonly against: readonly RingObjection[];
   /** It can exceed the list, because a fence keeps only its first objections. */
   readonly againstTotal: number;
+  /** As in Step: set if every fence only needs more time. */
+  readonly waitMs?: number | undefined;
   /** What the step would cost where DSCP marks do not arrive. It does not block the step. */
   readonly marksNote: string | undefined;
   /** The other remarks on the step. */
@@ -48,6 +56,7 @@ export function nextStepOf(behind: readonly FenceReading[]): RingStep | undefine
     safe: steps.filter(({ readiness }) => readiness === 'safe').length,
     against,
     againstTotal: Math.max(against.length, ...steps.map(({ againstTotal }) => againstTotal)),
+    waitMs: longestWait(steps.filter(({ readiness }) => readiness !== 'safe')),
     marksNote: unmarkedNote(onceEach(steps.flatMap(({ unmarked = [] }) => unmarked)))[0],
     // A step's note on marks is its first.
     notes: first.notes.slice(first.unmarked?.length ? 1 : 0),

@@ -383,6 +383,7 @@ function reportOf(
         .slice(0, LISTED_MAX.against)
         .map(({ objection }) => ({ key: objectionKey(objection), cuts: objection.cuts })),
       againstTotal: next.againstTotal,
+      waitMs: next.waitMs,
     },
   };
 }

@@ -123,6 +123,8 @@ const reportedRing = z.object({
       /** Earlier releases leave them out. */
       objections: objectionsSchema,
       againstTotal: z.number(),
+      /** Set if the step only needs more time on this node, ms. Earlier releases leave it out. */
+      waitMs: z.number().min(0).optional(),
     })
     .optional(),
 });

@@ -2,6 +2,8 @@
 
 import { groups } from '../../base/process/group-by.ts';
 import type { FleetStep } from '../../control/adoption/manual-step.ts';
+import { longestWait } from '../../control/adoption/readiness/readiness.ts';
+import { spanText } from '../../control/adoption/readiness/texts.ts';
 import type { Settling } from '../../control/adoption/settling.ts';
 import { stageAbove, wouldPartReleases } from '../../control/adoption/stage-guard.ts';
 import { highestOf, isBelow, lowestOf, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
@@ -23,6 +25,8 @@ import { BACK_STAGE, pinnedStage, wayBack } from './way-back.ts';
 /** Silent nodes and findings that are listed. */
 const SILENT_MAX = 20;
 const FINDINGS_MAX = 16;
+
+const MINUTE_MS = 60_000;
 
 type Stated = Pick<Condition, 'type' | 'status' | 'reason' | 'message'>;
 
@@ -92,12 +96,14 @@ export function ringStatusOf(facts: RingFacts): {
   const findings = { ...judged.verdict, head: clipped(judged.verdict.head), text: clipped(judged.verdict.text) };
   const [ofKind, isolated] = VERDICTS[findings.kind] ?? UNSURE;
   const verdict = rowOf(findings).object?.reason ?? ofKind;
-  const next = nextOf(decision, reports, [silenceOf(nodes) ?? [], waiting, undecided].flat());
+  const missing = [silenceOf(nodes) ?? [], waiting, undecided].flat();
+  const next = nextOf(decision, reports, missing);
+  const waitMs = missing.length > 0 ? undefined : waitOverNodes(reports, next);
   const message = sentences(`${findings.head}.`, findings.text);
   const isolation = { type: 'Isolated', status: isolated, reason: verdict, message };
   const problems = (facts.gatewayProblems ?? []).map(({ text }) => clipped(text));
   const status: RingStatus = {
-    ...frameOf(facts, conditionsOf(facts, judged, decision, next, isolation)),
+    ...frameOf(facts, conditionsOf(facts, judged, whyReconciling(facts, decision, next, waitMs), decision, isolation)),
     ring: facts.ring,
     settings: written,
     ...labels.status,
@@ -134,6 +140,7 @@ export function ringStatusOf(facts: RingFacts): {
     judged.findings.map(keyOf),
     released,
     next?.objections,
+    waitMs !== undefined,
     waiting[0] ?? undecided[0],
     hasAlarms,
     highestOther,
@@ -267,12 +274,23 @@ function nextOf(
   };
 }
 
+/** How long the next step needs, if it only needs more time on every node. */
+function waitOverNodes(reports: readonly ReportedRing[], next: RingStatus['next']): number | undefined {
+  const steps = reports.flatMap((report) => report.next ?? []);
+  return longestWait(steps.filter(({ to, againstTotal }) => to === next?.stage && againstTotal > 0));
+}
+
+/** A status is not rewritten as time passes, so it names the end of a wait and not its length: "14:05 UTC", rounded up. */
+function timeOfDayText(wallMs: number): string {
+  return `${new Date(Math.ceil(wallMs / MINUTE_MS) * MINUTE_MS).toISOString().slice(11, 16)} UTC`;
+}
+
 /** Reconciling and Stalled mean what kstatus takes them for. */
 function conditionsOf(
   { gatewayProblems = [] }: RingFacts,
   { findings }: Judged,
+  progress: Why | undefined,
   decision: StepDecision,
-  next: RingStatus['next'],
   isolation: Stated,
 ): readonly Stated[] {
   const effects = findings.flatMap((one) => {
@@ -280,7 +298,7 @@ function conditionsOf(
     return object?.effect === undefined ? [] : { ...object, message: one.text, isHeadline: verdict !== undefined };
   });
   const stalled = effects.find(({ effect }) => effect === 'stalled');
-  const reconciling = stalled === undefined ? whyReconciling(decision, next) : undefined;
+  const reconciling = stalled === undefined ? progress : undefined;
   const isTroubled = isolation.status === 'False' || effects.length > 0 || decision.stages.length === 0;
   // The condition Isolated has the headline, so Ready gives any other reason first, unless a member is cut off.
   const cutOff = findings[0]?.code === 'cut_off' ? isolation : undefined;
@@ -311,8 +329,10 @@ function conditionsOf(
 type Why = Pick<Condition, 'reason' | 'message'>;
 
 function whyReconciling(
-  { step, goal, behindAt, highestOther }: StepDecision,
+  { wallMs }: RingFacts,
+  { step, goal, behindAt, highestOther, settleMs = 0 }: StepDecision,
   next: RingStatus['next'],
+  waitMs: number | undefined,
 ): Why | undefined {
   if (step !== undefined) return { reason: 'Stepping', message: `The fences go from ${step.from} to ${step.to}.` };
   if (goal !== undefined && highestOther !== undefined && STAGE_INDEX[highestOther] - STAGE_INDEX[goal.atMost] > 1) {
@@ -320,11 +340,14 @@ function whyReconciling(
     return { reason: 'Waiting', message };
   }
   if (goal === undefined || behindAt === undefined || !isBelow(behindAt, goal.atLeast)) return undefined;
-  if (next?.readiness === 'safe')
-    return { reason: 'Settling', message: `The step to ${next.stage} is safe, and is taken once it has stayed so.` };
+  if (next?.readiness === 'safe') {
+    const when = settleMs > 0 ? `it has stayed so for ${spanText(settleMs)}` : 'all members have answered again';
+    return { reason: 'Settling', message: `The step to ${next.stage} is safe, and is taken once ${when}.` };
+  }
   const how = next?.readiness === 'unsafe' ? 'not safe' : 'not known to be safe';
   const why = next?.against[0] === undefined ? '' : `: ${next.against[0]}`;
-  return { reason: 'Waiting', message: `The step to ${stageAbove(behindAt)} is ${how}${why}.` };
+  const wait = waitMs === undefined ? '' : ` This only needs time: wait until about ${timeOfDayText(wallMs + waitMs)}.`;
+  return { reason: 'Waiting', message: `The step to ${stageAbove(behindAt)} is ${how}${why}.${wait}` };
 }
 
 /** Whether two statuses differ in more than their sentences, whose figures change all the time. A `gist` tells whether those say something new. */

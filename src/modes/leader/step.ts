@@ -50,6 +50,8 @@ export interface StepDecision {
   readonly heldAt: Stage | undefined;
   readonly step: Step | undefined;
   readonly settling: Settling | undefined;
+  /** With `settling`: how long the step must stay safe, ms. */
+  readonly settleMs?: number;
 }
 
 export function decideStep(facts: StepFacts): StepDecision {
@@ -99,7 +101,8 @@ export function decideStep(facts: StepFacts): StepDecision {
   // A stage that people named is their decision, like a command.
   const waitMs = to === goal.configured?.stage ? 0 : Math.max(0, ...witnesses.map(({ settleMs }) => settleMs));
   const isFresh = !witnesses.some(({ needsFreshAnswers }) => needsFreshAnswers);
-  return isFresh && settling.safeMs >= waitMs ? decided({ from: behindAt, to }) : decided(undefined, settling);
+  if (isFresh && settling.safeMs >= waitMs) return decided({ from: behindAt, to });
+  return { ...decided(undefined, settling), settleMs: waitMs };
 }
 
 /** A fence whose app has never opened the gossip port has no evidence about a step, and takes it with the others. */

@@ -141,7 +141,7 @@ t.test(
     fence.child.kill('SIGHUP');
     await said(
       fence,
-      /^the new configuration is not in force yet: traces: accept is not known to be safe: no full member table/,
+      /^the new configuration is not in force yet: traces: accept is not known to be safe yet \(wait about \d+ s\): no full member table/,
     );
     t.equal(await metric(where, 'ready_to_advance{fence="traces",to="accept"}'), 0);
     t.equal(await successful(where), 0);

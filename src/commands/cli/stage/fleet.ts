@@ -71,6 +71,8 @@ interface Said {
   /** Also true if no fence of this ring runs there. */
   readonly isOk: boolean;
   readonly text: string;
+  /** Set if a fence has judged the step and refused it. It would do the same without `--fleet`. */
+  readonly isRefusedStep?: true;
 }
 
 /** A fence whose app and wire have different label modes cannot go below `accept`. */
@@ -126,14 +128,18 @@ export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number
   const checked = await askFleet(fleet, goal, check, timeMs + LIST_MS);
   // A forced step down is the remedy for a member without a fence, so it cannot wait for that member's answer.
   const excused = force && goesDown(stage, checked) && { needsGateways: false, mayBeSilent: () => true };
-  const refusals = linesOf(sayRound(flags, fleet, { ...goal, ...excused, stages: STAGES }, checked), false);
+  const results = sayRound(flags, fleet, { ...goal, ...excused, stages: STAGES }, checked);
+  const refusals = linesOf(results, false);
   if (refusals.length > 0) {
     const more = refusals.length - REFUSALS_MAX;
+    const haveAllAnswered = results.every(({ isOk, isRefusedStep }) => isOk || isRefusedStep);
     throw new Refusal([
       toned('bad', `ringfence: no fence went to ${stage}, because the ring takes the step as a whole`),
       ...refusals.slice(0, REFUSALS_MAX).map((line) => paragraph('  ', line, 4)),
       ...(more > 0 ? [`  and ${more} more`] : []),
-      ['Where a member has no fence that answers, run this at each fence instead: ', there],
+      ...(haveAllAnswered
+        ? []
+        : [['Where a member has no fence that answers, run this at each fence instead: ', there]]),
     ]);
   }
   const untilMs = performance.now() + timeMs;
@@ -350,7 +356,7 @@ function sayFence(who: string, row: Fields, { stages }: Goal): Said {
   const { from, stage, error } = row;
   if (isStarting(row))
     return { isOk: true, text: `${who}: its app does not gossip yet, and it will take the ring's stage` };
-  if (error !== undefined) return { isOk: false, text: `${who}: ${textOf(error)}` };
+  if (error !== undefined) return { isOk: false, text: `${who}: ${textOf(error)}`, isRefusedStep: true };
   if (!stages.includes(stage))
     return { isOk: false, text: `${who}: it says that its stage is ${textOf(stage) ?? 'none'}` };
   return { isOk: true, text: from === stage ? `${who}: already at ${stage}` : `${who}: ${from} -> ${stage}` };

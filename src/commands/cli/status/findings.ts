@@ -69,6 +69,11 @@ export function readinessTone(readiness: unknown): Tone {
   return readiness === 'safe' ? 'good' : readiness === 'unsafe' ? 'bad' : 'warn';
 }
 
+/** Follows the verdict on a step. `wait` is as in NextStep. */
+export function waitSuffix(wait: string | undefined): string {
+  return wait === undefined ? '' : ` yet (${wait})`;
+}
+
 /** The members that a step would cut off, then those about which evidence is missing, then the notes on the step. */
 export function stepLines(step: unknown, indent: number): Block[] {
   const { against, againstTotal, notes } = fieldsOf(step);

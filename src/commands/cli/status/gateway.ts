@@ -9,7 +9,7 @@ import type { Overview, RingOverview, Verdict } from '../../../report/admin/over
 import { type Fields, fieldsOf, listOf, noSuchRing, textOf } from '../client/admin.ts';
 import { findingsAt, findingText, problemsBesidePods } from '../client/findings.ts';
 import { type Choice, chosenRings, chosenVerdict } from '../client/overview.ts';
-import { belongingLines, firstOf, namesText, readinessTone } from './findings.ts';
+import { belongingLines, firstOf, namesText, readinessTone, waitSuffix } from './findings.ts';
 import { stepLines } from './ring-summary.ts';
 
 /** Lines in a list of pods. The rest is counted; --json has all. */
@@ -176,7 +176,8 @@ function nextLines(ring: Fields, judged: RingOverview | undefined): readonly Blo
       offered?.to === to ? offered.command : `ringfence stage ${to} --ring ${shellWord(textOf(ring['name']) ?? '')}`;
     return [line('next', [toned('good', `${to} is safe`), ': ', toned('command', command)])];
   }
-  const what = next['readiness'] === 'unsafe' ? 'NOT SAFE' : 'not known to be safe';
+  const what =
+    next['readiness'] === 'unsafe' ? 'NOT SAFE' : `not known to be safe${waitSuffix(judged?.ladder.next?.wait)}`;
   const { fences, safe, againstTotal } = next;
   const against = listOf(next['against']).slice(0, AGAINST_MAX);
   const some = safe === 0 || safe === fences ? '' : ` for ${Number(fences) - Number(safe)} of ${textOf(fences)} fences`;

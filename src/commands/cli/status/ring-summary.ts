@@ -16,7 +16,7 @@ import { isBroken } from '../../../report/findings/row.ts';
 import { againstLines, fieldsOf, listOf, textOf } from '../client/admin.ts';
 import { problemsBesidePods } from '../client/findings.ts';
 import { sentenceOf } from '../client/overview.ts';
-import { firstOf, isSaid, namesText, readinessTone } from './findings.ts';
+import { firstOf, isSaid, namesText, readinessTone, waitSuffix } from './findings.ts';
 
 const NAME_WIDTH = 9;
 /** Lines of one kind: alarms, warnings, problems, obstacles or notes on the step. */
@@ -122,7 +122,7 @@ function nextLines(shown: ShownRing, isTroubled: boolean, isOnly: boolean): Bloc
   const notes = next.notes.map((note) => line('', [toned('dim', 'note: '), note]));
   return [
     line('next', [
-      stepText(next.to, advice.kind, isTroubled),
+      stepText(next, advice.kind, isTroubled),
       isDue ? [` ${next.lead} `, toned('command', next.command)] : '',
     ]),
     ...obstacleLines(next, detailFlags),
@@ -135,10 +135,10 @@ function notesPointer({ to, notes }: NextStep, flags: string): Block[] {
   return notes.length === 0 ? [] : [line('', `The step to ${to} has ${count(notes.length, 'note')}; see ${flags}`)];
 }
 
-function stepText(to: string, readiness: string, isTroubled: boolean): Text {
+function stepText({ to, wait }: NextStep, readiness: string, isTroubled: boolean): Text {
   if (readiness === 'safe' && isTroubled) return `Check the findings above. The step to ${to} would cut off no member.`;
   const what = readiness === 'unknown' ? 'not known to be safe' : READINESS[readiness];
-  return toned(readinessTone(readiness), `${to} is ${what}.`);
+  return toned(readinessTone(readiness), `${to} is ${what}${waitSuffix(wait)}.`);
 }
 
 function obstacleLines({ against }: NextStep, flags: string): Block[] {
@@ -163,7 +163,7 @@ function remedyLines({ ring: { ladder }, detailFlags }: ShownRing, { remedy }: M
   if (next === null) return lines;
   return [
     ...lines,
-    ...(advice.kind === 'safe' ? [] : [line('', stepText(next.to, advice.kind, true))]),
+    ...(advice.kind === 'safe' ? [] : [line('', stepText(next, advice.kind, true))]),
     ...obstacleLines(next, detailFlags),
     ...notesPointer(next, detailFlags),
   ];

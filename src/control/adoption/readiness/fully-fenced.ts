@@ -49,10 +49,15 @@ export function labellingSince(
  * The row of a member of a fully fenced ring, without unlabelled frames that no longer count: they are older than QUIET_MS, came before its fence reported
  * `label`, and the label has followed. A later unlabelled frame counts for the whole window, because it shows that some traffic bypasses that fence.
  */
-export function withoutEarlierFrames(row: Evidence, { nowMs, labellingSinceMs }: Situation): Evidence {
-  const sinceMs = labellingSinceMs?.get(row.address);
-  if (row.unlabelled === undefined || sinceMs === undefined) return row;
+export function withoutEarlierFrames(row: Evidence, situation: Situation): Evidence {
+  if (row.unlabelled === undefined) return row;
   const { lastMs } = row.unlabelled;
-  const isOver = nowMs - lastMs > QUIET_MS && lastMs <= sinceMs + IN_FLIGHT_MS && row.ownMs > lastMs;
+  const isOver = situation.nowMs - lastMs > QUIET_MS && isBeforeLabelling(row, lastMs, situation) && row.ownMs > lastMs;
   return isOver ? { ...row, unlabelled: undefined } : row;
+}
+
+/** Whether a frame at `atMs` was sent before the member's fence began to add the label. */
+export function isBeforeLabelling({ address }: Evidence, atMs: number, { labellingSinceMs }: Situation): boolean {
+  const sinceMs = labellingSinceMs?.get(address);
+  return sinceMs !== undefined && atMs <= sinceMs + IN_FLIGHT_MS;
 }

@@ -15,7 +15,7 @@ import {
   wireLabelMode,
 } from '../../../core/policy/stage.ts';
 import { type Evidence, hasOutdatedFence, type ProbeLeg } from './evidence.ts';
-import { isFullyFenced, QUIET_MS, withoutEarlierFrames } from './fully-fenced.ts';
+import { isBeforeLabelling, isFullyFenced, QUIET_MS, withoutEarlierFrames } from './fully-fenced.ts';
 import { canJoinAt, isWithinOneStage, unusedFenceOf } from './idle.ts';
 import { joinText } from './joins.ts';
 import { exposedByStep } from './marks.ts';
@@ -87,6 +87,8 @@ export interface Objection {
   readonly port: number | undefined;
   /** One line without the member's name: "drops labelled pings (its fence is at observe)". */
   readonly text: string;
+  /** Set if it is expected to end without any action: about how long that takes, ms. */
+  readonly waitMs?: number;
 }
 
 /** What is known of going from the present stage to `to`, up or down. */
@@ -97,6 +99,8 @@ export interface Step {
   readonly against: readonly Objection[];
   /** How many there are in all. */
   readonly againstTotal: number;
+  /** Set if every objection ends without any action: the longest of their waits, ms. */
+  readonly waitMs?: number;
   /** What does not stand against the step, but should be said: no admission rules, a half-labelled ring, foreigners that it cuts. */
   readonly notes: readonly string[];
   /** The members that `unmarkedNote` is about, if the step has that note. */
@@ -108,6 +112,9 @@ export const OBJECTIONS_MAX = 200;
 
 /** Foreigners, and dead members, that the notes spell out; the rest is counted. */
 const NOTED_MAX = 5;
+
+/** memberlist's default interval between two push/pulls, ms. */
+const PUSH_PULL_MS = 30_000;
 
 export const NO_RULES_NOTE =
   'No admission rules: every unlabelled peer counts as a member, so foreigners are not kept out before enforce.';
@@ -135,11 +142,13 @@ export function readiness(to: Stage, situation: Situation): Step {
       : [...downRingAgainst(to, situation), ...downAgainst(to, ours, situation)];
   const against = distinct(rows).sort(mostCertainFirst);
   const unmarked = exposedByStep(to, situation);
+  const waitMs = longestWait(against);
   return {
     to,
     readiness: verdictOf(against),
     against: against.slice(0, OBJECTIONS_MAX),
     againstTotal: against.length,
+    ...(waitMs !== undefined && { waitMs }),
     notes: up ? [...unmarkedNote(unmarked), ...upNotes(to, situation, ours, superseded)] : [],
     ...(unmarked.length > 0 && { unmarked }),
   };
@@ -163,6 +172,22 @@ function idleAgainst(to: Stage, { idle = [] }: Situation): Objection[] {
     if (fence === undefined || canJoinAt(to, fence)) return [];
     return against(row, 'fence_behind', false, `does not gossip, but its fence is still at ${fence.stage}`);
   });
+}
+
+/** Undefined unless there is something to wait for, and waiting is enough for all. */
+export function longestWait(all: readonly { readonly waitMs?: number | undefined }[]): number | undefined {
+  if (all.length === 0 || all.some(({ waitMs }) => waitMs === undefined)) return undefined;
+  return all.reduce((longest, { waitMs = 0 }) => Math.max(longest, waitMs), 0);
+}
+
+/** Marks an objection that is expected to end at `endMs`. Once that time has passed, waiting is no longer the advice. */
+function endingAt(endMs: number, objection: Objection, { nowMs }: Situation): Objection {
+  return endMs >= nowMs ? { ...objection, waitMs: endMs - nowMs } : objection;
+}
+
+/** Marks an objection that ends with the member's next answer. The current round has to finish, and the next one to reach the member. */
+function endingWithAnswer(objection: Objection, { roundMs }: Situation): Objection {
+  return { ...objection, waitMs: 2 * roundMs };
 }
 
 function verdictOf(against: readonly Objection[]): Readiness {
@@ -214,22 +239,26 @@ function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[]
   const missingMs = watchedSinceMs + (isShort ? QUIET_MS : windowMs) - nowMs;
   if (missingMs > 0) {
     const span = isShort ? spanText(QUIET_MS) : `${spanText(windowMs)} (memory.window)`;
-    rows.push(unknown('window_short', `the fence has to watch for ${span}, ${spanText(missingMs)} more`));
+    const text = `the fence has to watch for ${span}, ${spanText(missingMs)} more`;
+    rows.push({ ...unknown('window_short', text), waitMs: missingMs });
   }
   if (lately(situation.peersEvictedMs, situation)) {
-    rows.push(unknown('memory_evicted', 'the peer table was full recently and evicted entries early (memory.peers)'));
+    const text = 'the peer table was full recently and evicted entries early (memory.peers)';
+    rows.push(endingAt(situation.peersEvictedMs + windowMs, unknown('memory_evicted', text), situation));
   }
   return rows;
 }
 
 /** What one stage would reject, every stage above it would reject too. */
-function trafficAgainst(to: Stage, { rejected, nowMs }: Situation): Objection[] {
-  return rejected.flatMap((traffic): Objection[] => {
+function trafficAgainst(to: Stage, situation: Situation): Objection[] {
+  return situation.rejected.flatMap((traffic): Objection[] => {
     const loss = lossAt(to, traffic);
     if (loss === 'none') return [];
     const { name, address, port } = traffic.member;
-    const text = rejectedText(traffic, spanText(nowMs - traffic.frames.lastMs));
-    return [{ code: 'would_reject', cuts: loss === 'lost', name, address, port, text }];
+    const text = rejectedText(traffic, spanText(situation.nowMs - traffic.frames.lastMs));
+    const objection: Objection = { code: 'would_reject', cuts: loss === 'lost', name, address, port, text };
+    const awaitsPing = loss === 'unknown' && situation.stage !== 'observe';
+    return [awaitsPing ? endingWithAnswer(objection, situation) : objection];
   });
 }
 
@@ -249,12 +278,11 @@ function memberTableAgainst(situation: Situation): Objection[] {
   if (!inspects) {
     rows.push(unknown('members_unknown', 'inspection is off (limits.inspectBytesPerSecond: 0): members are unknown'));
   } else if (!lately(tableMs, situation) && !situation.alone) {
-    const since = tableMs === 0 ? 'yet' : `in the last ${spanText(windowMs)}`;
-    const notYet = `no full member table was seen ${since}: it comes with the next push/pull`;
-    rows.push(unknown('members_unknown', whyUnreadable(situation) ?? notYet));
+    rows.push(missingTable(situation));
   }
   if (lately(membersEvictedMs, situation)) {
-    rows.push(unknown('memory_evicted', 'the member table was full recently and evicted entries early'));
+    const text = 'the member table was full recently and evicted entries early';
+    rows.push(endingAt(membersEvictedMs + windowMs, unknown('memory_evicted', text), situation));
   }
   for (const { kind, name } of dnsUnknown) {
     const text =
@@ -262,6 +290,18 @@ function memberTableAgainst(situation: Situation): Objection[] {
     rows.push(unknown('dns_unknown', text));
   }
   return rows;
+}
+
+function missingTable(situation: Situation): Objection {
+  const { tableMs, windowMs, watchedSinceMs } = situation;
+  const unreadable = whyUnreadable(situation);
+  if (unreadable !== undefined) return unknown('members_unknown', unreadable);
+  if (tableMs === 0 && lately(watchedSinceMs, situation)) {
+    const text = 'no full member table was seen yet: it comes with the next push/pull';
+    return endingAt(watchedSinceMs + PUSH_PULL_MS, unknown('members_unknown', text), situation);
+  }
+  const advice = 'check that the app runs, reaches a peer, and gossips through this fence';
+  return unknown('members_unknown', `no full member table was seen in the last ${spanText(windowMs)}: ${advice}`);
 }
 
 /** Going down, unknown members matter only where our unlabelled frames may meet one that takes none. */
@@ -344,15 +384,15 @@ function upAgainst(to: UpperStage, rows: readonly Evidence[], situation: Situati
   const judged = isFullyFenced(situation) ? rows.map((row) => withoutEarlierFrames(row, situation)) : rows;
   return judged.flatMap((row) => {
     const objection = find(row, situation);
-    return objection?.code === 'fence_behind' ? (outdatedFence(row) ?? objection) : (objection ?? []);
+    return objection?.code === 'fence_behind' ? (outdatedFence(row, situation) ?? objection) : (objection ?? []);
   });
 }
 
 /** A stage that may no longer apply still blocks a step up, but as missing evidence. */
-function outdatedFence(row: Evidence): Objection | undefined {
+function outdatedFence(row: Evidence, situation: Situation): Objection | undefined {
   const { fence } = row;
   if (fence?.outcome !== 'fence' || !fence.isOutdated) return undefined;
-  return against(row, 'fence_unknown', false, outdatedText(fence));
+  return endingWithAnswer(against(row, 'fence_unknown', false, outdatedText(fence)), situation);
 }
 
 /** What stands against going down to `to`, by member. */
@@ -417,7 +457,9 @@ function takesLabelled(row: Evidence, situation: Situation): Objection | undefin
   if (silent.length === 0) {
     const lastMs = Math.max(0, ...legs.map(({ answeredMs }) => answeredMs));
     const last = lastMs === 0 ? '' : `, last answered ${spanText(situation.nowMs - lastMs)} ago`;
-    return against(row, 'not_asked_yet', false, `not asked by a labelled ping yet${last}${suffix}`);
+    const objection = against(row, 'not_asked_yet', false, `not asked by a labelled ping yet${last}${suffix}`);
+    // A fence at observe sends no pings.
+    return situation.stage === 'observe' ? objection : endingWithAnswer(objection, situation);
   }
   const only = silent.length === legs.length ? '' : silent[0] === probe?.packet ? ' on UDP' : ' on TCP';
   return against(row, 'drops_labelled', only === '', `drops labelled pings${only}${suffix}`);
@@ -489,8 +531,9 @@ function changedSince(row: Evidence): Objection | undefined {
 function sentUnlabelled(
   row: Evidence,
   { count, sinceMs, lastMs }: NonNullable<Evidence['unlabelled']>,
-  { nowMs }: Situation,
+  situation: Situation,
 ): Objection {
+  const { nowMs, windowMs } = situation;
   const { fence } = row;
   const sent = `${count} unlabelled ${count === 1 ? 'packet' : 'packets'} in the last ${spanText(nowMs - sinceMs)}`;
   if (row.ambiguous && row.name !== undefined) {
@@ -499,7 +542,11 @@ function sentUnlabelled(
   const labels = fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] >= STAGE_INDEX.label;
   const changed = row.ownMs > lastMs || (labels && fence.atMs > lastMs);
   const text = `sent ${sent}${changed ? `, none for ${spanText(nowMs - lastMs)}` : ''}${fenceSuffix(row, nowMs)}`;
-  return against(row, 'sends_unlabelled', !changed && !hasOutdatedFence(row), text);
+  const objection = against(row, 'sends_unlabelled', !changed && !hasOutdatedFence(row), text);
+  // Waiting helps only if the unlabelled frames have stopped.
+  if (!changed) return objection;
+  const isShort = QUIET_MS < windowMs && isFullyFenced(situation) && isBeforeLabelling(row, lastMs, situation);
+  return endingAt(lastMs + (isShort ? QUIET_MS : windowMs), objection, situation);
 }
 
 function notHeard(row: Evidence, situation: Situation): Objection {
@@ -517,7 +564,10 @@ function notHeard(row: Evidence, situation: Situation): Objection {
       'shares its address with others, so that what is seen there proves nothing',
     );
   }
-  return against(row, 'not_heard', false, `${text}${fenceSuffix(row, nowMs)}`);
+  const objection = against(row, 'not_heard', false, `${text}${fenceSuffix(row, nowMs)}`);
+  // A member whose fence has just begun to add the label shows it with its next frame.
+  const labellingSinceMs = situation.labellingSinceMs?.get(row.address);
+  return labellingSinceMs === undefined ? objection : endingAt(labellingSinceMs + PUSH_PULL_MS, objection, situation);
 }
 
 /** For a member whose fence is starting, cannot be asked, or does not prove to be its fence. */

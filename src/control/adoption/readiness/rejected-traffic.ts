@@ -48,7 +48,7 @@ function limitOf(reason: Reason, limits: StreamShieldLimits | undefined): number
 export const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
   label_over_mtu: "shorten the cluster label, lower the app's packet size, raise the MTU, or force the step",
   peer_not_admitted: 'add that address to admit.cidrs',
-  peer_foreign: 'another cluster sends from the same address, so give each an address of its own',
+  peer_foreign: 'stop the other cluster from sending from the same address',
   tls_unterminated: 'set app.transport and the certificates under tls, or tls.unterminated: pass',
   stream_unknown_type: 'check app.transport',
   label_empty: FIX_SENDER,
@@ -181,7 +181,10 @@ export interface TrafficSources {
 const JOIN_MS = 10_000;
 
 /** How long a `peer_foreign` counts, ms. It ends by itself once the other cluster has left the address; else it recurs with every push/pull. */
-const SHARED_ADDRESS_MS = 60_000;
+export const SHARED_ADDRESS_MS = 60_000;
+
+/** The usual cause of `peer_foreign` is a recycled address, which needs no remedy. */
+const RECYCLED_ADDRESS_TEXT = `another cluster used the address. This clears ${SHARED_ADDRESS_MS / 1_000} s after the last such frame; if it keeps recurring,`;
 
 export function rejectedTraffic(sources: TrafficSources): RejectedTraffic[] {
   if (sources.rejected.length === 0) return [];
@@ -271,9 +274,9 @@ export function rejectedText(traffic: RejectedTraffic, ago: string): string {
     const over = `the label's ${labelBytes} bytes would push datagrams of ${bytes} bytes to it over the ${roomBytes} that the MTU of ${mtu} holds`;
     const fate =
       lossAt('label', traffic) === 'lost'
-        ? 'fragments do not reach it'
-        : 'no ping has shown yet that fragments reach it';
-    return `${over} (the last ${ago} ago), and ${fate}: ${REMEDIES[reason]}`;
+        ? 'fragments do not reach it:'
+        : 'no ping has shown yet that fragments reach it: if they do not,';
+    return `${over} (the last ${ago} ago), and ${fate} ${REMEDIES[reason]}`;
   }
   const what = `${count} ${count === 1 ? 'frame' : 'frames'} ${direction === 'inbound' ? 'from' : 'to'}`;
   const whose =
@@ -282,5 +285,6 @@ export function rejectedText(traffic: RejectedTraffic, ago: string): string {
       : member.port === undefined
         ? "this address, which sends this ring's member table,"
         : 'it';
-  return `${what} ${whose} would be rejected (${reason}, the last ${ago} ago): ${REMEDIES[reason]}`;
+  const advice = reason === 'peer_foreign' ? `${RECYCLED_ADDRESS_TEXT} ${REMEDIES[reason]}` : REMEDIES[reason];
+  return `${what} ${whose} would be rejected (${reason}, the last ${ago} ago): ${advice}`;
 }

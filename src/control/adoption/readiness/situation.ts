@@ -23,6 +23,8 @@ export interface Situation {
   /** memory.window: how long evidence stays valid. */
   readonly windowMs: number;
   readonly answerLifeMs: number;
+  /** How long a round of questions to the members takes. */
+  readonly roundMs: number;
   readonly evidence: readonly Evidence[];
   /** The listed pods that do not gossip (idle.ts). They are not part of `evidence`. */
   readonly idle?: readonly Evidence[];

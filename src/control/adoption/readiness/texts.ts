@@ -14,6 +14,11 @@ export function spanText(ms: number): string {
   return `${Math.max(1, Math.ceil(ms / SECOND_MS))} s`;
 }
 
+/** The advice for a step that only needs more time. */
+export function waitText(waitMs: number): string {
+  return `wait about ${spanText(waitMs)}`;
+}
+
 /** "tempo-ingester-3 10.0.3.7", or the address alone. Escaped. */
 export function whoText({ name, address }: Pick<Evidence, 'name' | 'address'>): string {
   return name === undefined ? address : `${escapeText(name)} ${address}`;

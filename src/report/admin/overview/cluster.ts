@@ -41,17 +41,19 @@ export function stepOverCluster(
   gateway: GatewayState | undefined,
 ): StepOverCluster | undefined {
   if (next === undefined) return undefined;
-  const all = clusterRings(gateway).find((ring) => ring.id === id)?.next;
+  const { next: all, silentNodes = [] } = clusterRings(gateway).find((ring) => ring.id === id) ?? {};
+  // While a node is silent, no wait ends with the step.
+  const waitMs = silentNodes.length > 0 ? undefined : next.waitMs;
   const isWorse =
     all !== undefined && all.readiness !== 'safe' && next.readiness !== 'unsafe' && all.readiness !== next.readiness;
-  if (!isWorse || all.stage !== next.to) return { ...next, elsewhere: [] };
+  if (!isWorse || all.stage !== next.to) return { ...next, waitMs, elsewhere: [] };
   const here = new Set(next.against.map(({ objection }) => objectionKey(objection)));
   const elsewhere = (all.against.length === 0 ? [UNCONFIRMED] : all.against)
     .map((text, i) => ({ ...(all.objections?.[i] ?? { key: withoutFigures(text), cuts: false }), text }))
     .filter(({ key, cuts }) => cuts || !here.has(key))
     .sort((a, b) => Number(b.cuts) - Number(a.cuts));
   const againstTotal = Math.max(all.againstTotal, next.againstTotal + elsewhere.length);
-  return { ...next, readiness: all.readiness, againstTotal, elsewhere };
+  return { ...next, readiness: all.readiness, waitMs: undefined, againstTotal, elsewhere };
 }
 
 /** This node's rings, and those that only other nodes have. */

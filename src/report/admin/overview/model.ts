@@ -257,6 +257,8 @@ export interface NextStep {
   readonly notes: readonly string[];
   /** The fence takes the step by itself once it is safe. */
   readonly auto: boolean;
+  /** Set if the step only needs more time: "wait about 9 min". */
+  readonly wait?: string;
   /** The words before the command: "Run this at every member:". */
   readonly lead: string;
   /** For a POSIX shell beside the fence. */

@@ -2,6 +2,7 @@
 
 import { currentStageOf } from '../../../control/adoption/readiness/evidence.ts';
 import type { Objection } from '../../../control/adoption/readiness/readiness.ts';
+import { waitText } from '../../../control/adoption/readiness/texts.ts';
 import type { RingStep } from '../../../control/ring/next-step.ts';
 import { objectionKey } from '../../../control/ring/next-step.ts';
 import { isLiving } from '../../../core/gossip/members.ts';
@@ -75,13 +76,16 @@ function topAdvice({ lowest: { stage, config, isIdle } }: RingReading): Advice {
   };
 }
 
-function stepAdvice(stage: Stage, { to, readiness: kind, against, againstTotal }: RingStep): Advice {
+function stepAdvice(stage: Stage, { to, readiness: kind, against, againstTotal, waitMs }: RingStep): Advice {
   if (kind === 'safe') {
     const text = 'It cuts off no member of yours.';
     return { kind, head: `Safe to advance to ${to}`, text, short: `${stage}, safe to advance` };
   }
   if (kind === 'unknown') {
-    const text = 'Evidence is missing, and that never counts as safe.';
+    const text =
+      waitMs === undefined
+        ? 'Evidence is missing, and that never counts as safe.'
+        : `The missing evidence only needs time: ${waitText(waitMs)}.`;
     return { kind, head: `Not known yet whether ${to} is safe`, text, short: `${stage}, ${to} not known to be safe` };
   }
   const cut = against.map(({ objection }) => objection).filter(({ cuts }) => cuts);
@@ -126,6 +130,7 @@ function nextOf(ring: RingReading, step: StepOverCluster, target: CommandTarget)
     },
     notes: [marksNote ?? [], notes].flat().slice(0, ROWS_MAX),
     auto,
+    ...(step.waitMs !== undefined && { wait: waitText(step.waitMs) }),
     lead: leadOf(step, target.isGateway, isFleet, admin),
     command: words.map(shellWord).join(' '),
     request: { stage: to, ...whom },

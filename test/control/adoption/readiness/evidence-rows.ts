@@ -76,6 +76,7 @@ export function situation(evidence: readonly Evidence[], change: Partial<Situati
     hasRules: true,
     windowMs: WINDOW_MS,
     answerLifeMs: 30_000,
+    roundMs: 10_000,
     evidence,
     rejected: [],
     watchedSinceMs: NOW_MS - 2 * WINDOW_MS,

@@ -234,7 +234,9 @@ t.test('what is not known of the ring as a whole', async (t) => {
   ]);
   t.strictSame(said('label', situation([row()], { tableMs: NOW_MS - WINDOW_MS - 1 })), [
     'unknown',
-    table('no full member table was seen in the last 10 min: it comes with the next push/pull'),
+    table(
+      'no full member table was seen in the last 10 min: check that the app runs, reaches a peer, and gossips through this fence',
+    ),
   ]);
   t.strictSame(said('label', situation([row()], { inspects: false })), [
     'unknown',
@@ -330,7 +332,7 @@ t.test('down: only evidence is unsafe', async (t) => {
   ]);
   matches(t, said('accept', situation([row({ fence: undefined })], at('label', { tableMs: 0 }))), [
     'unknown',
-    ['members_unknown', false, /^no full member table was seen yet/],
+    ['members_unknown', false, /^no full member table was seen/],
     startingWith(['fence_unknown', false]),
   ]);
   const both = { labelModes: { sends: 'none', takes: 'any', wire: 'none' } } as const;

@@ -144,6 +144,7 @@ t.test("frames at a member's own address stand against the stage while the prese
 
   const beside = frames(MEMBER.address, 'peer_foreign');
   t.equal(against(beside).length, 1);
+  t.ok(JSON.stringify(against(beside)).includes('This clears 60 s after the last such frame; if it keeps recurring'));
   t.strictSame(against(beside, { admission: admitting('10.0.0.0/24', [MEMBER.address]) }), []);
   t.strictSame(against({ ...beside, lastMs: NOW_MS - 61_000 }), []);
   const outside = { admission: admitting('10.9.0.0/24') };
