@@ -4,6 +4,7 @@ import t from 'tap';
 import { printFleet } from '../../src/commands/cli/status/fleet.ts';
 import { printStatus } from '../../src/commands/cli/status/status.ts';
 import type { Stage } from '../../src/core/policy/stage.ts';
+import { gapsIn } from '../days/judge.ts';
 import { matches } from '../matches.ts';
 import { SimulatedProcess } from './model/process.ts';
 import { World } from './model/world.ts';
@@ -70,4 +71,27 @@ t.test('right after a --fleet command, the status shows the new stage of all fen
   matches(t, said.advanced, /label is not known to be safe yet \(wait about 20 s\)/);
   matches(t, [...messages].join('\n'), /This only needs time: wait until about \d\d:\d\d UTC\./);
   matches(t, [...messages].join('\n'), /is taken once it has stayed so for 10 s\./);
+});
+
+t.test('after auto has stepped back, the GossipRing drops its advice once that is no longer needed', async (t) => {
+  const said = { cutOff: '', whole: '', fenced: '' };
+  await play('way back', async (world, ring) => {
+    const readyMessage = () => ring.status()?.conditions[0]?.message ?? '';
+    const gateway = world.gateway('2');
+    await gateway.deletePod();
+    gateway.createPod();
+    await ring.replace([1]);
+    for (let seconds = 0; seconds < 120 && gapsIn(ring.look().fenced, 0).length > 0; seconds++) {
+      said.cutOff = readyMessage();
+      await world.sleep(SECOND_MS);
+    }
+    await world.sleep(3 * SECOND_MS);
+    said.whole = readyMessage();
+    await gateway.startContainer();
+    await world.sleep(10 * SECOND_MS);
+    said.fenced = readyMessage();
+  });
+  matches(t, said.cutOff, /is cut off.* restart the app/);
+  matches(t, said.whole, /^Protection is reduced.* Give every member a fence/);
+  matches(t, said.fenced, /^Protection is reduced.* Every member has a fence again/);
 });

@@ -4,9 +4,11 @@ import { instanceIds } from '../../core/gossip/gossip.ts';
 import { isLiving } from '../../core/gossip/members.ts';
 import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
+import { SHARED_ADDRESS_MS } from '../adoption/readiness/rejected-traffic.ts';
 import { whyUnreadable } from '../adoption/readiness/situation.ts';
 import { isForeigner } from '../adoption/readiness/standing.ts';
-import { CUT_OFF_MS, CutOffWatch, type RingSight } from '../identity/cut-off.ts';
+import { CUT_OFF_MS, type CutOff, CutOffWatch, type RingSight } from '../identity/cut-off.ts';
+import { currentCutOff } from '../identity/cut-off-report.ts';
 import type { VetoedJoin } from '../identity/late-joins.ts';
 import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
 import type { FenceAdoption } from './adoption.ts';
@@ -38,6 +40,29 @@ export function composeCutOffWatch(
       rememberUnfencedLosses(fence, adoption, evidence);
       return sightOf(fence, adoption, guarded, vetoed());
     },
+  });
+}
+
+/** The watch's cut-offs as reports show them (identity/cut-off-report.ts). */
+export function reportedCutOffs(fence: FenceParts, adoption: FenceAdoption, watch: CutOffWatch): readonly CutOff[] {
+  const cutOffs = watch.all();
+  if (cutOffs.length === 0) return [];
+  const situation = adoption.evidence.situation();
+  // Where gossip can no longer be read, the member table is from before that.
+  const isReadable = situation.inspects && whyUnreadable(situation) === undefined;
+  const rows = situation.evidence.filter((row) => !isForeigner(row) && row.port === adoption.own.port);
+  const shared = fence.rejections
+    .rejections(REJECTION_ROWS_MAX)
+    .filter(({ reason, lastMs }) => reason === 'peer_foreign' && situation.nowMs - lastMs <= SHARED_ADDRESS_MS);
+  return cutOffs.flatMap((cutOff) => {
+    const here = rows.filter(({ address }) => address === cutOff.address);
+    const current = currentCutOff(cutOff, {
+      stage: situation.stage,
+      isAlive: isReadable && here.some(({ state }) => state === 'alive'),
+      hasFence: here.some((row) => row.fence?.outcome === 'fence'),
+      isAddressShared: shared.some(({ peer }) => peer.address === cutOff.address),
+    });
+    return current ?? [];
   });
 }
 

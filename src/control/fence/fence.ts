@@ -26,7 +26,7 @@ import { composeAdoption, type FenceAdoption, firstStageOf } from './adoption.ts
 import { AdvertisedPortCheck } from './advertised-port.ts';
 import { FenceApp } from './app.ts';
 import { AppLabelWatch } from './app-modes.ts';
-import { composeCutOffWatch } from './cut-off.ts';
+import { composeCutOffWatch, reportedCutOffs } from './cut-off.ts';
 import { keepHoldCurrent } from './held-members.ts';
 import { composeInspection, type FenceInspection } from './inspection.ts';
 import { KernelPath } from './kernel-path.ts';
@@ -143,7 +143,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     const before = env.stateFile?.ringOf(config.name, config.label) ?? NO_RING;
     this.rest = this.#createRest();
     const adoption = composeAdoption(this, before);
-    const cutOffs = () => this.#cutOffs.all();
+    const cutOffs = () => reportedCutOffs(this, adoption, this.#cutOffs);
     this.#repairs = composeRepairs(this, adoption, () => this.#cutOffs);
     this.#cutOffs = composeCutOffWatch(this, adoption, this.#repairs.vetoed);
     this.#neighbours = composeNeighbours(this, adoption);

@@ -289,7 +289,9 @@ export class Leader {
     memory.settling = settling;
     const hasNewSettings = digestOf(status.settings) !== digestOf(object.status['settings']);
     const isNear = settling !== undefined || (status.step !== undefined && status.silentNodes?.length === 0);
-    this.#isStepping ||= isNear || hasNewSettings || isRelabelling;
+    // After auto has stepped back, the member is expected to rejoin within seconds.
+    const isRecovering = status.wentBack !== undefined && status.findings?.kind === 'cut_off';
+    this.#isStepping ||= isNear || hasNewSettings || isRelabelling || isRecovering;
     const namings = namingsOf(ring, settings, nodes, status);
     const ofPods = {
       ...(namings && { release: this.#options.release, namings }),

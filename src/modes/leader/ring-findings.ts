@@ -47,6 +47,7 @@ export function judgeRing(
   const { heldAt, goal, stages } = decision;
   const isHeld = heldAt !== undefined && isBelow(heldAt, endOf(goal?.configured?.stage ?? heldAt));
   const indices = stages.map((stage) => STAGE_INDEX[stage]);
+  const areAllFenced = gap === undefined && reports.flatMap(({ fences }) => fences).length >= facts.pods;
   const findings = ranked([
     gap,
     ...oneOfEachCode([...cutOff, ...reports.flatMap(({ findings = [] }) => findings)]).filter(
@@ -56,7 +57,7 @@ export function judgeRing(
     refusal !== undefined && found('spec_refused', refusal),
     isHeld && found('held_down', { id: facts.ring, stage: heldAt, next: stageAbove(heldAt) ?? heldAt }),
     Math.max(...indices) - Math.min(...indices) > 1 && found('stages_apart', stages),
-    wentBack && found('protection_reduced', wentBack.members),
+    wentBack && found('protection_reduced', { members: wentBack.members, areAllFenced }),
     labelProblem !== undefined && found('shared_label', labelProblem),
     outsideMembers &&
       found(

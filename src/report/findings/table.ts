@@ -602,8 +602,8 @@ const ROWS = {
     summary: '`auto` took the ring back to accept, because a member without a fence was cut off.',
     remedy: 'Give every member a fence. The ring then advances again by itself.',
     object: { reason: 'ProtectionReduced', effect: 'unready', hasEvent: true },
-    say: (members: string, remedy: string) =>
-      `Protection is reduced: auto took the ring back to accept, so that ${members} can take part without a fence. Until enforce, a foreigner without a label gets in at an admitted address. ${remedy}`,
+    say: ({ members, areAllFenced }: { members: string; areAllFenced: boolean }, remedy: string) =>
+      `Protection is reduced: auto took the ring back to accept, so that ${members} can take part without a fence. Until enforce, a foreigner without a label gets in at an admitted address. ${areAllFenced ? 'Every member has a fence again, and the ring advances by itself.' : remedy}`,
   },
   gateway_pending: {
     scope: 'leader',
