@@ -80,7 +80,13 @@ export function adminFence(change: StateChange = {}, more: MachineChange = {}): 
       ? {}
       : {
           inspection: {
-            gossip: { app: () => member, member: () => undefined, members: () => [] } as unknown as GossipView,
+            gossip: {
+              app: () => member,
+              member: () => undefined,
+              members: () => [],
+              secondAddress: () => undefined,
+              wrongAddresses: { all: () => [] },
+            } as unknown as GossipView,
           },
         }),
     adoption: {
