@@ -315,6 +315,15 @@ t.test('no fence steps if one refuses, is silent, or is too old to check', async
   t.equal(stagesOf(here, b, c), 'accept accept accept');
 });
 
+t.test('where every fence has answered, the refusal does not advise to go fence by fence', async (t) => {
+  const port = await freePort();
+  const refusing = adminFence({}, { member: 'b-1', step: (to) => stepTo(to, 'unsafe', against('z')) });
+  await listen(t, 1, port, asked([['b-1', 2]]));
+  await listen(t, 2, port, refusing);
+  const { stderr } = await stepAll(t, port, 'label');
+  matches(t, stderr, [/^ringfence: no fence went to label/, /b-1 127.0.0.2: label is not safe/]);
+});
+
 t.test('a forced step down does not wait for a member without a fence, and any other step does', async (t) => {
   const port = await freePort();
   const [here, b] = [
