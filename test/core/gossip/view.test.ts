@@ -463,3 +463,9 @@ t.test('an instance without a member is fresh by the wall clock, whatever the cl
   ring.kv(frame({ atMs: LATER_MS }), { key: 'ring', codec: RING_CODEC, value, deleted: false, updateTimeMs: 0 });
   matches(t, ring.warnings(LATER_MS + GRACE_MS + 1), [{ kind: 'instance_without_member', name: 'a-1' }]);
 });
+
+t.test('a member is found by its name', async (t) => {
+  const ring = newRing();
+  ring.appTable({ address: '10.0.0.1', transport: 'native', atMs: LATER_MS }, [row('a')]);
+  t.strictSame([ring.member('a')?.name, ring.member('b')], ['a', undefined]);
+});
