@@ -1,6 +1,7 @@
 /** Real members with blocked ports, and with several or wrong addresses. The scenes mostly wait, so they run in parallel. */
 import t, { type Test } from 'tap';
 import type { Overview } from '../../src/report/admin/overview/model.ts';
+import { rowOf } from '../../src/report/findings/finding.ts';
 import type { Fence } from '../lab/fence.ts';
 import { startGateway } from '../lab/gateway.ts';
 import type { Host } from '../lab/lab.ts';
@@ -19,11 +20,11 @@ function block(host: Host, match: string): () => void {
   return () => void host.exec('nft', ['delete table ip firewall']);
 }
 
-/** The codes of the findings that could be the headline. */
+/** The codes of the problems and warnings that could be the headline. */
 async function headlineCodes(fence: Pick<Fence, 'get'>): Promise<readonly string[]> {
   const { rings } = (await fence.get('/api/v1/overview')) as Overview;
-  const codes = rings.flatMap(({ findings = [] }) => findings).filter(({ level }) => level !== 'note');
-  return codes.map(({ code }) => code).filter((code) => code !== 'not_protected');
+  const all = rings.flatMap(({ findings = [] }) => findings);
+  return all.filter((one) => one.level !== 'note' && rowOf(one).verdict !== undefined).map(({ code }) => code);
 }
 
 /** Three dskit pods behind a gateway. */
@@ -115,9 +116,10 @@ t.test("pods advertise their nodes' addresses", { skip }, async (t) => {
     node.exec('nft', [`table ip nat { ${chains.join('; ')}; }`]);
     ring.push(await startAgent(lab, host, 'ipv4', { advertise: node.ipv4, retry_join: [hosts[0].ipv4] }));
   }
-  matches(t, await headline(t, gateway, 'members_behind_nat'), /pod-0 \(.* and pod-1 \(.*All pods of a node share/);
-  // By now the listed addresses have answered for long enough to be called a split.
+  await headline(t, gateway, 'members_behind_nat');
+  // After this time the listed addresses have answered for long enough to be called a split.
   await new Promise((resolve) => setTimeout(resolve, 45_000));
   t.strictSame(await headlineCodes(gateway), ['members_behind_nat']);
+  matches(t, await headline(t, gateway, 'members_behind_nat'), /pod-0 \(.* and pod-1 \(.*All pods of a node share/);
   for (const agent of ring) await agent.waitForMembers(allAlive(ring));
 });
