@@ -462,7 +462,7 @@ groups:
           severity: critical
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Several running members use the same instance ID in a hash ring, and keep overwriting each other's entry."
-          description: Run `ringfence status` for the details. Give each member its own instance ID. The default is the host name.
+          description: Run `ringfence status` for the details. Check that they all belong to this cluster, and give each its own instance ID. The default is the host name.
           runbook_url: docs/oncall/findings.md#ringfenceduplicateinstanceid
       - alert: RingfencePartitionWithoutOwner
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"partition_without_owner"})
@@ -497,8 +497,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member keeps being suspected and refuting it, so its pings or their answers get lost or come late."
-          description: Run `ringfence status` for the details. Check for a firewall or NetworkPolicy that blocks one direction, for packet loss, and for CPU throttling, at the member and at its accusers.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member is suspected repeatedly, and refutes each suspicion. Pings or their answers are lost or late."
+          description: Run `ringfence status` for the details. Check for a firewall or NetworkPolicy that blocks one direction, for packet loss, CPU throttling and restarts, at the member and at its accusers.
           runbook_url: docs/oncall/findings.md#ringfencememberflapping
       - alert: RingfenceSeveralRings
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"several_rings"})
@@ -543,7 +543,7 @@ groups:
           severity: info
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Members advertise another address than their own, such as their node's with a host port, and it is not on the allowlist."
-          description: Run `ringfence status` for the details. To reach accept, add the advertised addresses and the pod network to admit.cidrs. All pods of a node share its address, so the allowlist cannot keep the other pods of these nodes out. The steps beyond accept cannot be confirmed as safe. For full protection, let the members advertise their own addresses.
+          description: Run `ringfence status` for the details. To reach accept, add the addresses that the members advertise and send from to admit.cidrs. If members advertise their node's address, all of its pods share that, so the allowlist cannot keep them out. The steps beyond accept cannot be confirmed as safe. For full protection, let each member advertise the address under which it is listed.
           runbook_url: docs/oncall/findings.md#ringfencemembersbehindnat
       - alert: RingfenceIsolationUnproven
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_identity_rules|still_looking|members_unproven|members_missing|instances_without_member|pods_unreported"})

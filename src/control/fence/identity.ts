@@ -139,7 +139,12 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   const unreachable = new UnreachableMembers({
     clock,
     round,
-    members: () => gossip?.members(context.now()).filter(({ app }) => !app) ?? [],
+    members: () =>
+      gossip?.members(context.now()).flatMap((member) => {
+        // Frames are counted by their source address, which a member may share or may not advertise. Its pings name it.
+        const lastHeardMs = Math.max(member.lastHeardMs ?? 0, gossip.pingedMs(member.name));
+        return member.app ? [] : { ...member, lastHeardMs };
+      }) ?? [],
   });
   const isProven = async (address: string) => !own.has(address) && (await call(address, [])) === 'answered';
   return {

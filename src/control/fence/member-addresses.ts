@@ -3,18 +3,24 @@
  * a source lists it. Reports use this to recognise one member under all of them. Admission and quarantine do not.
  */
 import { instanceIds, type Tuple, tupleKey } from '../../core/gossip/gossip.ts';
-import { isLiving } from '../../core/gossip/members.ts';
+import type { KvInstance } from '../../core/gossip/instances.ts';
+import { isLiving, type Member } from '../../core/gossip/members.ts';
 import type { GossipView } from '../../core/gossip/view.ts';
 import { isHostLocal, type WrongAddress } from '../../core/gossip/wrong-addresses.ts';
+import { withWrongAddress } from '../../core/gossip/wrong-instance-addresses.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
+import { standingOf } from '../adoption/readiness/standing.ts';
 import { type MissingMember, missingAmong } from '../identity/missing-members.ts';
 import type { FenceState } from './state.ts';
 
-/** A living member that advertises another address than the listed one, such as its node's with a host port. */
+/** How long gossip from a listed address shows which member runs there, in ms. */
+const SENDER_VALID_MS = 600_000;
+
+/** A living member that advertises another address than the listed one: through a host port, NAT or a second interface. */
 export interface MemberBehindNat extends Tuple {
   readonly listedAddress: string;
-  /** Whether the ring's fence at the listed address confirms it. Otherwise only the member's gossip from there show it. */
+  /** Whether the ring's fence at the listed address confirms it. Otherwise only its gossip from there shows it. */
   readonly isConfirmed: boolean;
 }
 
@@ -26,12 +32,13 @@ export class MemberAddresses {
   readonly wrong: readonly WrongAddress[];
   readonly #fence: FenceState;
   readonly #behindNat: ReadonlyMap<string, MemberBehindNat>;
+  #provenIds: ReadonlySet<string> | undefined;
   #addressesByName: ReadonlyMap<string, readonly string[]> | undefined;
 
   constructor(fence: FenceState) {
     const { gossip } = fence.inspection;
     this.#fence = fence;
-    this.behindNat = membersBehindNat(fence.adoption.evidence.evidence(), gossip);
+    this.behindNat = membersBehindNat(fence.adoption.evidence.evidence(), gossip, fence.context.now());
     const occupied = new Set(this.behindNat.map(({ listedAddress }) => listedAddress));
     this.missing = fence.adoption.missing().filter(({ address }) => !occupied.has(address));
     this.wrong = gossip?.wrongAddresses.all(fence.context.now()) ?? [];
@@ -60,6 +67,30 @@ export class MemberAddresses {
     return this.#addressesByName.get(name)?.includes(address) ?? false;
   }
 
+  /** Whether the ID is that of a living member that has shown the ring's label or a fence of the ring. */
+  isProvenId(id: string): boolean {
+    this.#provenIds ??= new Set(
+      this.#fence.adoption.evidence
+        .evidence()
+        .flatMap((row) => (isLiving(row) && standingOf(row, row).is === 'own' ? instanceIds(row.name ?? '') : [])),
+    );
+    return this.#provenIds.has(id);
+  }
+
+  /** The running instances that the other members cannot reach at their registered address. */
+  wrongInstances(instances: readonly KvInstance[], members: readonly Member[]): ReadonlySet<KvInstance> {
+    const { adoption, context } = this.#fence;
+    const elsewhere = members.filter((member) => isLiving(member) && !adoption.own.has(member.address));
+    const remoteIds = new Set(elsewhere.flatMap(({ name }) => instanceIds(name)));
+    const leadsHere = ({ id, ip }: KvInstance): boolean =>
+      ip !== undefined &&
+      remoteIds.has(id) &&
+      adoption.own.has(ip) &&
+      !this.isApp(id, ip) &&
+      !context.admission().admits(ip);
+    return withWrongAddress(instances, members, context.now(), leadsHere);
+  }
+
   #indexAddresses(): ReadonlyMap<string, readonly string[]> {
     const { admits } = this.#fence.context.admission();
     const index = new Map<string, readonly string[]>();
@@ -75,19 +106,26 @@ export class MemberAddresses {
   }
 }
 
-export function membersBehindNat(evidence: readonly Evidence[], gossip: GossipView | undefined): MemberBehindNat[] {
-  return gossip === undefined ? [] : missingAmong(evidence).flatMap((row) => memberAt(row, gossip) ?? []);
-}
-
-/** The living member that runs at a listed address although it advertises another one. */
-function memberAt({ address, fence }: Evidence, gossip: GossipView): MemberBehindNat | undefined {
-  const { member: guarded, advertises } = fence?.outcome === 'unknown' ? fence : {};
-  // The fence at the listed address knows best which member runs there now.
-  const sender = gossip.secondAddress(address)?.member;
-  const name = guarded ?? sender?.name;
-  const member = name === undefined ? undefined : gossip.member(name);
-  if (member === undefined || !isLiving(member) || isHostLocal(member.address)) return undefined;
-  const isConfirmed = formatEndpoint(member) === advertises;
-  if (!isConfirmed && (sender === undefined || tupleKey(sender) !== tupleKey(member))) return undefined;
-  return { name: member.name, address: member.address, port: member.port, listedAddress: address, isConfirmed };
+export function membersBehindNat(
+  evidence: readonly Evidence[],
+  gossip: GossipView | undefined,
+  nowMs: number,
+): MemberBehindNat[] {
+  const vacant = missingAmong(evidence);
+  if (gossip === undefined || vacant.length === 0) return [];
+  const listed = new Set(evidence.flatMap((row) => (row.listed ? row.address : [])));
+  return vacant.flatMap(({ address: listedAddress, fence }) => {
+    const { member: guarded, advertises } = fence?.outcome === 'unknown' ? fence : {};
+    const sent = gossip.secondAddress(listedAddress);
+    const sender = sent !== undefined && nowMs - sent.atMs <= SENDER_VALID_MS ? sent.member : undefined;
+    // The fence at the listed address knows best which member runs there now.
+    const name = guarded ?? sender?.name;
+    const member = name === undefined ? undefined : gossip.member(name);
+    if (member === undefined || !isLiving(member) || isHostLocal(member.address)) return [];
+    const isConfirmed = formatEndpoint(member) === advertises;
+    // A member with its own listed address is only masqueraded to this one, where another member may be missing.
+    const isSender = sender !== undefined && tupleKey(sender) === tupleKey(member) && !listed.has(member.address);
+    if (!isConfirmed && !isSender) return [];
+    return { name: member.name, address: member.address, port: member.port, listedAddress, isConfirmed };
+  });
 }

@@ -1,12 +1,24 @@
 /** The merge alarms and warnings that users see: those of the gossip view, without the ones that are known to be false. */
 import { hostOf } from '../../core/gossip/gossip.ts';
+import type { Member } from '../../core/gossip/members.ts';
 import type { MergeAlarm } from '../../core/gossip/merge/alarms.ts';
 import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
+import type { GossipView } from '../../core/gossip/view.ts';
 import { isHostLocal } from '../../core/gossip/wrong-addresses.ts';
-import { withWrongAddress } from '../../core/gossip/wrong-instance-addresses.ts';
 import { createIdentity } from '../../core/policy/admission.ts';
 import { MemberAddresses } from './member-addresses.ts';
 import type { FenceState } from './state.ts';
+
+/** An app with any live peer hears gossip more often than this, in ms. */
+const SILENCE_MS = 30_000;
+
+/**
+ * Whether a member that is no longer listed has left without the fence noticing, for example while it was frozen. The
+ * next push/pull would show that, but the last member of a ring has none.
+ */
+export function hasLeftUnseen({ admitted, outside, lastSeenMs }: Member, gossip: GossipView, nowMs: number): boolean {
+  return admitted && outside === 'address' && nowMs - Math.max(gossip.heardMs(), lastSeenMs) > SILENCE_MS;
+}
 
 /** After a merge, another ring's gossip can name the fence's own app before the app does. */
 export function mergeAlarmsOf({ inspection: { gossip } }: FenceState, nowMs: number): readonly MergeAlarm[] {
@@ -16,19 +28,26 @@ export function mergeAlarmsOf({ inspection: { gossip } }: FenceState, nowMs: num
 
 export function mergeWarningsOf(fence: FenceState, nowMs: number): readonly MergeWarning[] {
   const { gossip } = fence.inspection;
-  const warnings = gossip?.warnings(nowMs) ?? [];
-  if (gossip === undefined || warnings.length === 0) return warnings;
+  if (gossip === undefined || gossip.warnings(nowMs).length === 0) return [];
   const addresses = new MemberAddresses(fence);
   const { outsideName } = createIdentity({ cidrs: [], names: fence.config.names });
-  const wrongInstances = withWrongAddress(gossip.instances(nowMs).instances, gossip.members(nowMs), nowMs);
+  const wrongInstances = addresses.wrongInstances(gossip.instances(nowMs).instances, gossip.members(nowMs));
   const wrongIds = new Set(Array.from(wrongInstances, ({ key, id }) => JSON.stringify([key, id])));
-  const isExplained = ({ kind, key, name, address }: MergeWarning): boolean => {
-    if (kind === 'member' && name === gossip.app()) return true;
+  const confirmed = new Set(addresses.behindNat.flatMap(({ name, isConfirmed }) => (isConfirmed ? name : [])));
+  const isExplained = ({ kind, key, name, address, broughtBy, fromOtherRing }: MergeWarning): boolean => {
+    const ip = hostOf(address) ?? '';
+    if (addresses.isApp(name, ip)) return true;
     // No address explains a name that breaks admit.names.
     if (outsideName(name)) return false;
-    const ip = hostOf(address) ?? '';
-    if (addresses.explains(name, ip)) return true;
-    return kind !== 'member' && (isHostLocal(ip) || wrongIds.has(JSON.stringify([key, name])));
+    const isUnusable = isHostLocal(ip) || fence.adoption.own.has(ip) || ip === gossip.appAddress();
+    if (kind === 'member') {
+      if (hasLeftUnseen(gossip.member(name) as Member, gossip, nowMs)) return true;
+      // Another ring's member can send from an allowed address too, if a node masquerades it.
+      return addresses.explains(name, ip) && (broughtBy === undefined || isUnusable || confirmed.has(name));
+    }
+    if (addresses.explains(name, ip) || isHostLocal(ip) || wrongIds.has(JSON.stringify([key, name]))) return true;
+    // A member overwrites its own entry with every heartbeat, so an address that outlasts the grace period is its own.
+    return fromOtherRing !== true && addresses.isProvenId(name);
   };
-  return warnings.filter((warning) => !isExplained(warning));
+  return gossip.warnings(nowMs, undefined, isExplained);
 }

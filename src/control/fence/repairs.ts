@@ -174,7 +174,8 @@ function ringNow(
   const { stage } = machine;
   if (fence.config.sources.length === 0) return 'no source lists the members: set admit.dns or admit.pods';
   if (!admission.answered()) return 'the sources have not listed the members yet';
-  const inRing = new Set(membersBehindNat(evidence.evidence(), gossip).map(({ listedAddress }) => listedAddress));
+  const behindNat = membersBehindNat(evidence.evidence(), gossip, fence.context.now());
+  const inRing = new Set(behindNat.flatMap(({ listedAddress, isConfirmed }) => (isConfirmed ? listedAddress : [])));
   return {
     addresses: admission
       .expected()

@@ -138,10 +138,13 @@ export function wantedLabelOf({ config, app: { learned } }: FenceState): string 
   return hexOf(learned.label.length > 0 ? learned.label : cluster);
 }
 
-/** The address and port that the app advertises, if the address is not one of its own. Other fences recognise the member by it. */
+/** The address and port that the app advertises, unless that is its own, listed address. Other fences recognise the member by it. */
 export function natEndpointOf({ inspection: { gossip }, adoption }: FenceState): { readonly advertises?: string } {
   const app = gossip?.member(gossip.app() ?? '');
-  return app === undefined || adoption.own.has(app.address) ? {} : { advertises: formatEndpoint(app) };
+  if (app === undefined) return {};
+  const listed = adoption.admission.expected();
+  const isUsual = adoption.own.has(app.address) && (listed.length === 0 || listed.includes(app.address));
+  return isUsual ? {} : { advertises: formatEndpoint(app) };
 }
 
 type PortFacts = Pick<FenceState, 'config' | 'context' | 'inspection'>;

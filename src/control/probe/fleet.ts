@@ -335,7 +335,7 @@ export interface AnsweredFence {
   readonly installation?: string | undefined;
   /** The name of its app in gossip; null while it does not know it. */
   readonly member: string | null;
-  /** The address and port that its app advertises, if the address is not its own. */
+  /** The address and port that its app advertises, unless that is its own, listed address. */
   readonly advertises?: string | undefined;
   readonly stage: Stage;
   /** Whether its stage is not known yet. */

@@ -7,7 +7,6 @@ import { isLiving } from '../../core/gossip/members.ts';
 import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
 import { unusedKeys } from '../../core/gossip/unused-keys.ts';
 import { isHostLocal } from '../../core/gossip/wrong-addresses.ts';
-import { withWrongAddress } from '../../core/gossip/wrong-instance-addresses.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';
 import { standingsOf } from '../adoption/readiness/standing.ts';
 import { MemberAddresses } from '../fence/member-addresses.ts';
@@ -59,7 +58,7 @@ export function oddInstancesOf(fence: FenceState, memberAddresses = new MemberAd
   const addresses = new Set(living.map(({ address }) => address));
   const ids = new Set(living.flatMap(({ name }) => instanceIds(name)));
   const unused = unusedKeys(instances, wallTime(env.clock, nowMs));
-  const wrong = withWrongAddress(instances, living, nowMs);
+  const wrong = memberAddresses.wrongInstances(instances, living);
   return instances.flatMap((instance): OddInstance[] => {
     const { key, id, address, ip } = instance;
     const standing = standingOf(id, ip);
@@ -67,7 +66,9 @@ export function oddInstancesOf(fence: FenceState, memberAddresses = new MemberAd
     const isApp = ip !== undefined && memberAddresses.isApp(id, ip);
     if (standing.is === 'foreign' && !isApp) return [{ ...found, kind: 'foreign', label: standing.label }];
     if (wrong.has(instance)) return [{ ...found, kind: 'wrong_address' }];
-    const isExplained = ip !== undefined && (isHostLocal(ip) || memberAddresses.explains(id, ip));
+    // Quarantine may remove an instance at an address that is not allowed, even if it is the app's second one.
+    const isAppElsewhere = isApp && ip !== gossip.appAddress();
+    const isExplained = ip !== undefined && (isHostLocal(ip) || (memberAddresses.explains(id, ip) && !isAppElsewhere));
     const isOutside = standing.is === 'outside' && (standing.isMisnamed || !isExplained);
     const hasMember = ip === undefined || addresses.has(ip) || ids.has(id);
     if (hasMember && !isOutside && standing.is !== 'former') return [];

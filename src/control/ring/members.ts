@@ -11,6 +11,7 @@ import {
   standingOf,
 } from '../adoption/readiness/standing.ts';
 import { MemberAddresses } from '../fence/member-addresses.ts';
+import { hasLeftUnseen } from '../fence/merge-findings.ts';
 import type { FenceState } from '../fence/state.ts';
 
 export interface JudgedMember extends Belonging {
@@ -27,12 +28,18 @@ export function judgedMembers(fence: FenceState, addresses = new MemberAddresses
   if (gossip === undefined) return [];
   const situation = adoption.evidence.situation();
   const rows = new Map(situation.evidence.map((row) => [row.name, row]));
-  return gossip.members(context.now()).map((view) => {
+  const nowMs = context.now();
+  return gossip.members(nowMs).map((view) => {
     const member = view.app ? { ...view, foreignLabel: undefined } : view;
     const row = rows.get(member.name);
     // The evidence may be a second older, and the member may have moved.
     const shown = row?.address === member.address ? row : undefined;
-    const standing = reportedStanding(member, standingOf(member, shown), addresses);
+    const isFormer = member.isFormer || hasLeftUnseen(member, gossip, nowMs);
+    const standing = reportedStanding(
+      member,
+      standingOf(isFormer ? { ...member, isFormer } : member, shown),
+      addresses,
+    );
     const { belongs, evidence } = belongingOf(standing);
     return { member, shown, standing, belongs, evidence };
   });

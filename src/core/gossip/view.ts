@@ -155,6 +155,7 @@ export class GossipView {
   readonly #quarantineRules: (nowMs: number) => QuarantineRules;
   readonly #addressRules: (nowMs: number) => AddressRules;
   readonly #labelledPings: BoundedTable<number>;
+  readonly #pingsByName: BoundedTable<number>;
   #identity: IdentityRules;
   #quarantine: { readonly rules: QuarantineRules; readonly set: QuarantineSet };
   #prunedMs = 0;
@@ -200,6 +201,8 @@ export class GossipView {
   readonly secondAddress = (address: string) => this.#secondAddresses.of(address);
   /** When the address last pinged the app with the own label over TCP, which cannot be spoofed; 0: never. The sender is a member or its fence. */
   readonly labelledPingMs = (address: string) => this.#labelledPings.get(address) ?? 0;
+  /** When the member last pinged the app, from any address; 0: never. */
+  readonly pingedMs = (name: string) => this.#pingsByName.get(name) ?? 0;
   /** The live record of a member, which the caller must not keep. */
   readonly member = (name: string): Member | undefined => this.#members.get(name);
   /** The instance IDs that several running processes use. */
@@ -229,6 +232,7 @@ export class GossipView {
     this.#identity = options.identity;
     this.#senders = senders;
     this.#labelledPings = new BoundedTable(limits.members);
+    this.#pingsByName = new BoundedTable(limits.members);
     this.#members = members;
     this.#foreign = foreign;
     this.#merge = merge;
@@ -285,6 +289,8 @@ export class GossipView {
       this.lostDatagrams.pinged(source);
     }
     if (message.type === 'ping') this.wrongAddresses.ping(source, message);
+    if (message.type === 'ping' && this.#members.get(message.SourceNode)?.address === addressText(message.SourceAddr))
+      this.#pingsByName.put(message.SourceNode, source.atMs, false);
     if (message.type === 'ping' && !byApp && !source.answer && source.kind === 'stream' && source.labelState === 'own')
       this.#labelledPings.put(source.peer.address, source.atMs, false);
     const set = this.quarantineSet(source.atMs);
@@ -328,10 +334,8 @@ export class GossipView {
   tableRead(source: FrameSource, { header: { join }, names, listsPeer = false }: ReadTable): void {
     this.openJoins.tableRead(source);
     if (isOwnGossip(source)) this.indirectJoins.table(source, join, names, listsPeer);
-    if (isOwnGossip(source) && isFromPeer(source)) {
-      this.#secondAddresses.table(source, names, listsPeer);
-      this.wrongAddresses.table(source, names);
-    }
+    if (isOwnGossip(source) && isFromPeer(source)) this.#secondAddresses.table(source, names, listsPeer);
+    if (isOwnGossip(source)) this.wrongAddresses.table(source, names);
     // A joining member's table lists little more than itself.
     if (!isOwnGossip(source) || (join && !source.answer)) return;
     this.#tableMs = source.atMs;
@@ -463,11 +467,12 @@ export class GossipView {
     return this.#merge.raised;
   }
 
-  warnings(nowMs: number, graceMs = this.#options.graceMs): MergeWarning[] {
+  /** Those for which `skips` returns true are left out, and do not count towards the limit. */
+  warnings(nowMs: number, graceMs = this.#options.graceMs, skips?: (warning: MergeWarning) => boolean): MergeWarning[] {
     this.#prune(nowMs);
     const removed = this.quarantineSet(nowMs)?.instances;
     const wallMs = this.#wallTime(nowMs);
-    const options = { identity: this.#identity, graceMs, limit: this.#limits.warnings, removed, wallMs };
+    const options = { identity: this.#identity, graceMs, limit: this.#limits.warnings, removed, wallMs, skips };
     const former = new Set(this.#former(nowMs));
     const mayBeForeign = (one: Member | KvInstance) => !former.has(one);
     return mergeWarnings(

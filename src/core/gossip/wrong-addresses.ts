@@ -37,6 +37,8 @@ export class WrongAddresses {
   /** The members on other hosts that advertise our app's address and port, such as docker0's, which every host has. */
   readonly #atOwnAddress: BoundedTable<WrongAddress & { readonly atMs: number }>;
   readonly #isLocal: IsLocal;
+  /** The only member in the app's own table. After a restart, this shows its new name before its first ping does. */
+  #joiningName: string | undefined;
 
   constructor(members: Members, isLocal: IsLocal, limit: number) {
     this.#members = members;
@@ -46,10 +48,19 @@ export class WrongAddresses {
   }
 
   /**
-   * Records a peer's member table. A table always lists its writer. So if all of its members have our app's address and
+   * Records a member table. A table always lists its writer. So if all members in a peer's table have our app's address and
    * port, the writer advertises those. The app's pings to such a member never leave its host.
    */
-  table({ peer, atMs }: FrameSource, names: readonly string[]): void {
+  table(source: FrameSource, names: readonly string[]): void {
+    if (isFromPeer(source)) this.#tableOfPeer(source, names);
+    else if (names.length === 1) this.#joiningName = names[0];
+  }
+
+  #isApp(name: string): boolean {
+    return this.#members.isApp(name) || name === this.#joiningName;
+  }
+
+  #tableOfPeer({ peer, atMs }: FrameSource, names: readonly string[]): void {
     const app = this.#members.get(this.#members.app.name ?? '');
     const hasOwnAddress = (name: string): boolean => {
       const member = this.#members.get(name);
@@ -62,7 +73,7 @@ export class WrongAddresses {
       const { name, address } = member;
       // An app can also join itself, directly or through a load balancer.
       const isFromHere = peer.address === address || this.#isLocal(peer.address, member.port);
-      if (isFromHere || this.#members.isApp(name) || !isLiving(member)) continue;
+      if (isFromHere || this.#isApp(name) || !isLiving(member)) continue;
       const senders = new Set([peer.address, ...(this.#atOwnAddress.get(name)?.sendsFrom ?? [])]);
       const sendsFrom = [...senders].slice(0, SENDERS_MAX);
       this.#atOwnAddress.put(name, { name, advertised: address, sendsFrom, atMs }, false);
@@ -112,7 +123,7 @@ export class WrongAddresses {
     this.#atOwnAddress.prune(({ name, advertised, sendsFrom, atMs }) => {
       const hasMoved = (this.#members.get(name)?.address ?? advertised) !== advertised;
       const isFixed = hasMoved || sendsFrom.some((address) => reached.has(address));
-      return isFixed || this.#members.isApp(name) || nowMs - atMs > SILENT_MS;
+      return isFixed || this.#isApp(name) || nowMs - atMs > SILENT_MS;
     });
     return this.#atOwnAddress.values();
   }

@@ -11,11 +11,15 @@ const OVERLAP_MS = 30_000;
 
 type Instance = Pick<KvInstance, 'key' | 'address' | 'ip' | 'state' | 'firstSeenMs' | 'heartbeatMs'>;
 
-/** An address is wrong if it is host-local in a ring that spans hosts, or if several running instances share it. */
+/**
+ * An address is wrong if it is host-local in a ring that spans hosts, or if several running instances share it.
+ * `leadsHere` recognises the instances of other hosts that have one of this host's addresses.
+ */
 export function withWrongAddress<One extends Instance>(
   instances: readonly One[],
   members: readonly Pick<Member, 'address' | 'state'>[],
   nowMs: number,
+  leadsHere: (instance: One) => boolean,
 ): ReadonlySet<One> {
   const running = instances.filter(
     ({ state, heartbeatMs }) => state !== 'LEFT' && heartbeatMs > 0 && nowMs - heartbeatMs <= RUNNING_MS,
@@ -29,7 +33,7 @@ export function withWrongAddress<One extends Instance>(
     if (others === undefined) byAddress.set(key, [instance]);
     else others.push(instance);
   }
-  return new Set([...hostLocal, ...[...byAddress.values()].flatMap(concurrent)]);
+  return new Set([...hostLocal, ...running.filter(leadsHere), ...[...byAddress.values()].flatMap(concurrent)]);
 }
 
 function concurrent<One extends Instance>(atOneAddress: readonly One[]): readonly One[] {

@@ -12,6 +12,7 @@ import type { RingReport } from '../../control/ring/report.ts';
 import type { Ring } from '../../control/ring/ring.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { isLiving } from '../../core/gossip/members.ts';
+import type { GossipView } from '../../core/gossip/view.ts';
 import { lowestOf, STAGES } from '../../core/policy/stage.ts';
 import { escapeText, hexOf } from '../../core/protocol/codec/text.ts';
 import { sayObjection } from '../../report/admin/gateway-status.ts';
@@ -267,13 +268,19 @@ function wayBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfen
       fence?.outcome === 'none' ||
       unfenced.some((one) => one.address === address));
   const canGoBack = ring.fences.every(({ adoption, inspection: { gossip }, context }) => {
-    // Reports leave out the signs of a merge that have another explanation. This decision counts all of them.
-    if (gossip !== undefined && gossip.alarms(context.now()).length + gossip.warnings(context.now()).length > 0)
-      return false;
+    if (gossip !== undefined && hasSignsOfMerge(gossip, context.now())) return false;
     const { admitsOnlyPods, evidence } = adoption.evidence.situation();
     return admitsOnlyPods && evidence.filter(isLiving).every(follows);
   });
   return { unfencedMembers: [...names].slice(0, LISTED_MAX.against), canGoBack };
+}
+
+/** Reports leave out the signs that have another explanation, but a step down depends on all of them. */
+function hasSignsOfMerge(gossip: GossipView, nowMs: number): boolean {
+  if (gossip.alarms(nowMs).length > 0) return true;
+  // A negative grace period also lists the warnings that are still pending.
+  const all = gossip.warnings(nowMs, -1);
+  return all.length > 0 && (all.some(({ outside }) => outside !== undefined) || gossip.warnings(nowMs).length > 0);
 }
 
 function listingFacts({ name, fences }: Ring, { isNew, statusOf }: FollowerOptions): ListingStatus {

@@ -24,7 +24,7 @@ const rosterFence = z.object({
   cluster: z.string().optional(),
   label: z.string(),
   member: z.string().nullable(),
-  /** The address and port that its app advertises, if the address is not its own. */
+  /** The address and port that its app advertises, unless that is its own, listed address. */
   advertises: z.string().optional(),
   /** The label that its app was found to have, in hex. Empty: none. */
   appLabel: z.string().max(510).optional(),

@@ -17,10 +17,12 @@ const REQUESTS_MAX = 8;
 
 export function healthFindings(reading: RingReading): (Finding | false)[] {
   const misaddressed = new Set(wrongAddressesIn(reading).map(({ name }) => name));
+  // Members that may be foreign are not meant to be reachable.
+  const suspects = reading.warnings.flatMap(({ kind, name }) => (kind === 'member' ? name : []));
   // A wrong address also loses the acks over UDP, and leaves the member's instance without a member.
   return [
     ...addressFindings(reading),
-    ...reachabilityFindings(reading, misaddressed),
+    ...reachabilityFindings(reading, new Set([...misaddressed, ...suspects])),
     ...(misaddressed.size > 0 ? [] : otherFindings(reading)),
   ];
 }

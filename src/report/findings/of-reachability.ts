@@ -6,7 +6,7 @@ import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found } from './finding.ts';
 import { type RingReading, whoAt } from './reading.ts';
-import { compareText } from './words.ts';
+import { compareText, nameList } from './words.ts';
 
 /** `explained` are the names of members that another finding covers. */
 export function reachabilityFindings(reading: RingReading, explained: ReadonlySet<string>): (Finding | false)[] {
@@ -33,7 +33,11 @@ type Unreachable = RingReading['lowest']['ailments']['unreachable'][number] & { 
 function unreachableFinding(reading: RingReading, members: readonly Unreachable[]): Finding {
   const who = [...new Set(members.map((one) => `${escapeText(one.name)} (${formatEndpoint(one)})`))].sort();
   const from = members.map((one) => escapeText(one.from)).sort();
-  return found('member_unreachable', { ring: reading.cluster, who, from, since: since(reading, members) }, who.join());
+  return found(
+    'member_unreachable',
+    { ring: reading.cluster, who, from, since: since(reading, members) },
+    nameList(who),
+  );
 }
 
 /** The member that was suspected most often comes first, because it is the likely cause. */
@@ -50,7 +54,7 @@ function flappingFinding(reading: RingReading, reports: readonly FlappingMember[
     since: since(reading, worst),
     port: reading.lowest.port,
   };
-  return found('member_flapping', facts, facts.who.toSorted().join());
+  return found('member_flapping', facts, nameList(facts.who.toSorted()));
 }
 
 /** The earliest time, as in "2026-01-31 09:30:00 UTC". */

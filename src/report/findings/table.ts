@@ -36,8 +36,8 @@ export const UNOWNED_PARTITION_ADVICE =
   'Start its owner again, for example by scaling the StatefulSet back up. Making the partition inactive stops writes to it, but queries can keep failing until it is deleted, by default 13 hours later.';
 
 const NAT_LIMIT =
-  'All pods of a node share its address, so the allowlist cannot keep the other pods of these nodes out. The steps beyond accept cannot be confirmed as safe.';
-const NAT_REMEDY = 'For full protection, let the members advertise their own addresses.';
+  "If members advertise their node's address, all of its pods share that, so the allowlist cannot keep them out. The steps beyond accept cannot be confirmed as safe.";
+const NAT_REMEDY = 'For full protection, let each member advertise the address under which it is listed.';
 
 /** Partitions without a live owner. `pods` should own them, and `deadOwners` are still registered. */
 export type UnownedFacts = Readonly<Record<'ids' | 'keys' | 'pods' | 'deadOwners', Names>>;
@@ -93,7 +93,7 @@ const ROWS = {
     remedy:
       'Let the app advertise the address that it sends from, in Kubernetes that of its pod. Behind NAT, let the advertised address lead to it for TCP and UDP.',
     say: ({ ring, who }: InRing<{ who: Names }>, remedy: string) => ({
-      head: `${who.length === 1 ? `A member of ${ring} advertises` : `Members of ${ring} advertise`} a wrong address`,
+      head: `${who.length === 1 ? `A member of ${ring} advertises` : `Members of ${ring} each advertise`} a wrong address`,
       text: `The others cannot reach ${nameList(who)} at the advertised address. ${remedy}`,
       short: 'A wrong address',
     }),
@@ -186,13 +186,14 @@ const ROWS = {
     alert: alert('DuplicateInstanceId', 'critical'),
     summary:
       "Several running members use the same instance ID in a hash ring, and keep overwriting each other's entry.",
-    remedy: 'Give each member its own instance ID. The default is the host name.',
+    remedy:
+      'Check that they all belong to this cluster, and give each its own instance ID. The default is the host name.',
     object: { reason: 'DuplicateInstanceId', effect: 'unready', hasEvent: true },
     say: (facts: InRing<{ id: string; key: string; addresses: Names; otherIds: Names }>, remedy: string) => ({
       head: `Members of ${facts.ring} share an instance ID`,
       text: sentences(
         `${nameList(facts.addresses)} keep overwriting ${shortName(facts.id)} in the hash ring ${shortName(facts.key)}, so requests alternate between them.`,
-        facts.otherIds.length > 0 && `The same happens to ${nameList(facts.otherIds)}.`,
+        facts.otherIds.length > 0 && `Also affected: ${nameList(facts.otherIds)}.`,
         remedy,
       ),
       short: 'A duplicate instance ID',
@@ -267,9 +268,9 @@ const ROWS = {
     level: 'problem',
     verdict: 'unsure',
     alert: alert('MemberFlapping', 'warning'),
-    summary: 'A member keeps being suspected and refuting it, so its pings or their answers get lost or come late.',
+    summary: 'A member is suspected repeatedly, and refutes each suspicion. Pings or their answers are lost or late.',
     remedy:
-      'Check for a firewall or NetworkPolicy that blocks one direction, for packet loss, and for CPU throttling, at the member and at its accusers.',
+      'Check for a firewall or NetworkPolicy that blocks one direction, for packet loss, CPU throttling and restarts, at the member and at its accusers.',
     object: { reason: 'MemberFlapping', effect: 'unready', hasEvent: true },
     say: (
       facts: InRing<{ who: Names; count: number; accusers: Names; since: string; port: number }>,
@@ -280,8 +281,8 @@ const ROWS = {
       return {
         head: `${who.length === 1 ? `A member of ${ring} keeps` : `${who.length} members of ${ring} keep`} being suspected`,
         text: sentences(
-          `${nameList(who.slice(0, 1))} was suspected ${figure(count)} times${by} since ${since}, and refuted it. Pings to port ${port} fail on every protocol that the app uses.`,
-          who.length > 1 && `The same happens to ${nameList(who.slice(1))}.`,
+          `${nameList(who.slice(0, 1))} was suspected ${figure(count)} times${by} since ${since}, and came back each time. A member is suspected when pings to port ${port} fail over TCP, and over UDP if the app uses it.`,
+          who.length > 1 && `Also affected: ${nameList(who.slice(1))}.`,
           remedy,
         ),
         short: `${some(who.length, 'member')} flapping`,
@@ -397,9 +398,9 @@ const ROWS = {
     alert: alert('MembersBehindNat', 'info', '1h'),
     summary:
       "Members advertise another address than their own, such as their node's with a host port, and it is not on the allowlist.",
-    remedy: `To reach accept, add the advertised addresses and the pod network to admit.cidrs. ${NAT_LIMIT} ${NAT_REMEDY}`,
+    remedy: `To reach accept, add the addresses that the members advertise and send from to admit.cidrs. ${NAT_LIMIT} ${NAT_REMEDY}`,
     say: ({ ring, who }: InRing<{ who: Names }>, remedy: string) => ({
-      head: `Members of ${ring} gossip through a host port or NAT`,
+      head: `Members of ${ring} gossip through a host port, NAT or a second interface`,
       text: `The advertised address of ${nameList(who)} is not on the allowlist. ${remedy}`,
       short: 'Behind a host port or NAT',
     }),
@@ -821,7 +822,7 @@ const ROWS = {
     summary: 'Members gossip through a host port or NAT, so the ring can only be partly protected.',
     remedy: NAT_REMEDY,
     say: (who: Names, remedy: string) =>
-      `Gossip reaches ${nameList(who)} through a host port or NAT. ${NAT_LIMIT} ${remedy}`,
+      `Gossip reaches ${nameList(who)} through a host port, NAT or a second interface. ${NAT_LIMIT} ${remedy}`,
   },
   namesake_refused: {
     level: 'warning',

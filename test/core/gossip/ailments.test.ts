@@ -130,6 +130,8 @@ t.test("a member whose table has only our app's address advertises that address 
     table('10.0.0.1', { 'former-app': DOCKER0 });
     table('10.0.0.8', { app: DOCKER0 });
     table('10.0.0.7', { 'former-app': DOCKER0 }, ['stripped']);
+    table('10.0.0.6', { restarted: DOCKER0 });
+    gossip.tableRead(frame({ kind: 'stream', answer: true }), { header: { join: false }, names: ['restarted'] });
     t.strictSame(wrong(), [], 'a restart of the app, and joins with itself');
     table('10.0.0.2', { other: DOCKER0, app: DOCKER0 });
     table('10.0.0.3', { other: DOCKER0 });
@@ -141,4 +143,31 @@ t.test("a member whose table has only our app's address advertises that address 
     table('10.0.0.4', { gone: DOCKER0 });
     t.strictSame([wrong(), wrong(3_600_001)], [['gone from 10.0.0.4'], []]);
   }
+});
+
+t.test('a ping shows that its member is running, whichever address it comes from', async (t) => {
+  const { gossip, pings } = ring();
+  gossip.message(frame(), alive('odd', '192.0.2.1'));
+  pings('10.0.0.5', '192.0.2.2');
+  t.equal(gossip.pingedMs('odd'), 0, 'another ring may have a member of that name');
+  pings('10.0.0.5', '192.0.2.1');
+  t.equal(gossip.pingedMs('odd'), START_MS + 50_000);
+});
+
+t.test('skipped merge warnings do not count towards the limit', async (t) => {
+  const identity = { cidrs: [], names: ['ours-*'] };
+  const gossip = createGossipView({
+    startedMs: START_MS,
+    identity,
+    graceMs: 0,
+    proven: () => false,
+    limits: { warnings: 1 },
+  });
+  for (const [i, name] of ['explained', 'unknown'].entries())
+    gossip.message(frame({ atMs: START_MS + i }), alive(name));
+  const warnings = gossip.warnings(START_MS + 10, undefined, ({ name }) => name === 'explained');
+  t.strictSame(
+    warnings.map(({ name }) => name),
+    ['unknown'],
+  );
 });

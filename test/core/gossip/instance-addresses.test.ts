@@ -20,7 +20,7 @@ function ring(...members: string[]) {
     duplicates: (afterMs = 0) => gossip.duplicateIds(atMs + afterMs),
     wrong: (afterMs = 0) =>
       Array.from(
-        withWrongAddress(gossip.instances(atMs).instances, gossip.members(atMs), atMs + afterMs),
+        withWrongAddress(gossip.instances(atMs).instances, gossip.members(atMs), atMs + afterMs, () => false),
         ({ id }) => id,
       ),
   };

@@ -29,6 +29,9 @@ const KINDS = [
   'nat_without_fence',
   'advertises_loopback',
   'registers_loopback',
+  'registers_docker0',
+  'registers_second_interface',
+  'masqueraded',
   'apart',
   'apart_with_namesake',
   'impostor',
@@ -68,21 +71,29 @@ function fenceOf({ stage = 'observe', app = 'plain', members }: Scene): FenceSta
     const [name, pod, node] = [nameOf(i), `10.0.1.${i}`, `192.168.0.${i}`];
     const advertised = { host_port: node, nat_without_fence: node, impostor: node, advertises_loopback: '127.0.0.1' };
     const address = kind in advertised ? advertised[kind as keyof typeof advertised] : pod;
-    const listed = kind === 'apart_with_namesake' ? `10.0.2.${i}` : pod;
+    const listed = kind === 'apart_with_namesake' || kind === 'masqueraded' ? `10.0.2.${i}` : pod;
+    const registered: Partial<Record<Kind, string>> = {
+      registers_loopback: '127.0.0.1',
+      registers_docker0: '172.18.0.1',
+      registers_second_interface: `10.0.3.${i}`,
+    };
+    // It sends from its node's address, where a member on the host network is split off.
+    if (kind === 'masqueraded')
+      gossip.message(from(listed), { ...ping('prod-0', name), SourceAddr: addressBytes(pod) });
     if (round === 0 && kind === 'foreign') fence.claim(name, pod);
     if (kind !== 'apart') fence.hear(alive(name, address, { Incarnation: kind === 'flapping' ? round + 1 : 1 }));
     if (kind === 'flapping' && round < 11) fence.hear(suspect(name, round + 1, 'prod-1'));
     if (kind === 'nat_without_fence' || kind === 'advertises_loopback')
       gossip.message(from(pod), { ...ping('prod-0', name), SourceAddr: addressBytes(address) });
     if (kind !== 'apart' && kind !== 'foreign')
-      gossip.kv(from(pod), ringPair(name, kind === 'registers_loopback' ? '127.0.0.1' : pod, fence.context.now()));
+      gossip.kv(from(pod), ringPair(name, registered[kind] ?? pod, fence.context.now()));
     if (round > 0) return;
     if (address === pod && kind !== 'foreign')
       fence.reports.set(name, { outcome: 'fence', stage, starting: false, atMs: fence.context.now() });
     if (kind === 'unreachable') unreachable.push({ name, address, port: 7946, sinceMs: fence.context.now() });
     if (address !== listed || kind === 'apart') {
       const advertises = kind === 'host_port' ? `${node}:7946` : undefined;
-      const guarded = kind === 'nat_without_fence' ? undefined : name;
+      const guarded = kind === 'nat_without_fence' || kind === 'masqueraded' ? undefined : name;
       const report = { outcome: 'unknown', problem: 'member_unknown', member: name, atMs: 0 } as const;
       missing.push({ name: guarded, address: listed, isApart: true });
       vacant.push(
@@ -103,9 +114,14 @@ function fenceOf({ stage = 'observe', app = 'plain', members }: Scene): FenceSta
   }
   return changed(fence, {
     adoption: {
-      own: { has: (address) => address === appAddress || address === '10.0.0.0', port: 7946 },
+      own: { has: (address) => [appAddress, '10.0.0.0', '172.18.0.1'].includes(address), port: 7946 },
       missing: () => missing,
-      evidence: { evidence: () => [...fence.adoption.evidence.evidence(), ...vacant] },
+      evidence: {
+        evidence: () => [
+          ...fence.adoption.evidence.evidence().map((row) => ({ ...row, listed: row.admitted })),
+          ...vacant,
+        ],
+      },
       unreachable: () => unreachable,
       cutOffs: () => (app === 'cut_off' ? [UNFENCED] : []),
     },
@@ -126,6 +142,9 @@ t.test('each situation has its own finding, and no other', async (t) => {
     nat_without_fence: ['members_behind_nat', 'members_unproven'],
     advertises_loopback: ['wrong_address'],
     registers_loopback: ['wrong_instance_address'],
+    registers_docker0: ['wrong_instance_address'],
+    registers_second_interface: ['isolated'],
+    masqueraded: ['split'],
     apart: ['split'],
     apart_with_namesake: ['split'],
     // It has the name of the listed pod's member, but a name alone proves nothing.
@@ -161,11 +180,18 @@ t.test('a ring behind allowed host ports is told how far it can be protected', a
   );
 });
 
+t.test('nobody is told to open a port for a member that may be foreign', async (t) => {
+  const unreachable = () => [{ name: nameOf(0), address: '192.168.0.0', port: 7946, sinceMs: 1 }];
+  const fence = changed(fenceOf({ members: ['impostor'] }), { adoption: { unreachable, missing: () => [] } });
+  t.strictSame(headlinesOf((await overviewAt(processOf(fence))).rings[0] as RingOverview), ['merge_suspected']);
+});
+
 /** The headlines that must not name a member of each kind. */
 const FALSE_OF: Partial<Record<Kind, readonly string[]>> = {
   host_port: ['merge_suspected', 'outside_rules', 'members_missing', 'wrong_address'],
   nat_without_fence: ['merge_suspected', 'outside_rules', 'members_missing', 'wrong_address'],
   advertises_loopback: ['merge_suspected', 'outside_rules', 'members_missing'],
+  registers_docker0: ['merge_suspected', 'outside_rules'],
   registers_loopback: ['merge_suspected', 'outside_rules', 'dead_instance'],
 };
 
@@ -189,7 +215,7 @@ t.test('for any mix of situations, the status is consistent', async (t) => {
       const sameHere = here.split(/, | and /).filter((one) => one === member || member.startsWith(`${one} (`));
       assert.deepEqual(sameHere, [], textOf('split'));
     }
-    assert.equal(codes.includes('split'), has('apart', 'apart_with_namesake', 'impostor'), 'a split');
+    assert.equal(codes.includes('split'), has('apart', 'apart_with_namesake', 'impostor', 'masqueraded'), 'a split');
 
     // The fence's own app is never foreign.
     const app = ring.members.rows.find(({ name }) => name === 'prod-0');
@@ -202,7 +228,8 @@ t.test('for any mix of situations, the status is consistent', async (t) => {
     assert.equal(ring.verdict.code, codes[0], 'the headline is the worst finding');
     assert.equal(
       codes.includes('isolated'),
-      scene.app !== 'cut_off' && scene.members.every((one) => one === 'healthy'),
+      scene.app !== 'cut_off' &&
+        scene.members.every((one) => one === 'healthy' || one === 'registers_second_interface'),
     );
     assert.equal(ring.living.foreign > 0, codes.includes('merged'), 'the count of foreign members');
     assert.equal(ring.merge !== null, codes.includes('merged') || codes.includes('merge_suspected'), 'the merge view');

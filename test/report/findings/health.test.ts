@@ -140,3 +140,22 @@ t.test('a healthy ring is no better protected than at its lowest fence', async (
   for (const fence of fences) fence.pass(60_000);
   t.equal((await overNodes(fences)).object.findings?.head, 'Gossip in tempo.prod is healthy, and partly protected');
 });
+
+t.test('members that left unnoticed are not suspected once the last member hears nobody', async (t) => {
+  const codesAfter = async (isStillHeard: boolean) => {
+    const fence = fedFence({ members: 0 });
+    fence.hear(alive('prod-7', '10.0.0.7'));
+    fence.pass(90_000);
+    fence.inspection.gossip?.setIdentity({ cidrs: [], names: [], dns: ['10.0.0.0'] });
+    if (isStillHeard) fence.inspection.gossip?.frame(frame({ atMs: fence.context.now() }), undefined);
+    const [ring] = (await overviewAt(processOf(fence))).rings;
+    return [ring?.verdict.code, ring?.members.rows[0]?.evidence.startsWith('It was a member')];
+  };
+  t.strictSame(
+    [await codesAfter(false), await codesAfter(true)],
+    [
+      ['members_unknown', true],
+      ['merge_suspected', false],
+    ],
+  );
+});

@@ -71,7 +71,7 @@ export type FenceReport =
       readonly problem: FenceProblem;
       /** The member that a fence with our label guards there, if gossip has none or another at the address. */
       readonly member?: string;
-      /** The address and port that this member advertises, if the address is not its own. */
+      /** The address and port that this member advertises, unless that is its own, listed address. */
       readonly advertises?: string;
       /** Set if that fence guards no member, because its gossip port is unused. */
       readonly unused?: UnusedFence;

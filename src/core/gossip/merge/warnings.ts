@@ -36,6 +36,7 @@ interface WarningOptions {
   readonly limit: number;
   /** Instances that quarantine removes. */
   readonly removed: ForeignInstances | undefined;
+  readonly skips?: ((warning: MergeWarning) => boolean) | undefined;
 }
 
 /**
@@ -46,7 +47,7 @@ export function mergeWarnings(
   members: Iterable<Member>,
   instances: readonly KvInstance[],
   nowMs: number,
-  { identity, graceMs, limit, removed, wallMs }: WarningOptions,
+  { identity, graceMs, limit, removed, wallMs, skips }: WarningOptions,
 ): MergeWarning[] {
   const out: MergeWarning[] = [];
   const { cidrs, dns, listedBy = 'admit.dns' } = identity;
@@ -76,7 +77,8 @@ export function mergeWarnings(
     if (outside !== undefined) out.push({ kind: 'instance', outside, ...row });
     else if (lacksMember(instance, wallMs)) out.push({ kind: 'instance_without_member', outside, ...row });
   }
-  return out.sort((a, b) => a.sinceMs - b.sinceMs).slice(0, limit);
+  const kept = skips === undefined ? out : out.filter((warning) => !skips(warning));
+  return kept.sort((a, b) => a.sinceMs - b.sinceMs).slice(0, limit);
 }
 
 /** Whether a live instance that came after the warm-up was never seen at a member's address. */
