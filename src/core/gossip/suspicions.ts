@@ -20,7 +20,9 @@ export interface FlappingMember {
   readonly address: string;
   /** How many suspicions it has refuted. */
   readonly count: number;
+  /** The times of the first and the last suspicion. */
   readonly sinceMs: number;
+  readonly lastMs: number;
   /** The members that suspected it. Empty if only member tables showed the suspicions, because these name no accuser. */
   readonly accusers: readonly string[];
 }
@@ -88,7 +90,7 @@ export class Suspicions {
     const count = member.incarnation > series.incarnation ? series.count : series.count - 1;
     const isRepeated = count >= REPEATED_SUSPICIONS.count && lastMs - sinceMs >= REPEATED_SUSPICIONS.spanMs;
     if (!isRepeated || !(isLiving(member) || mayReturn)) return undefined;
-    return { name, address, count, sinceMs, accusers: [...series.accusers].sort() };
+    return { name, address, count, sinceMs, lastMs, accusers: [...series.accusers].sort() };
   }
 }
 

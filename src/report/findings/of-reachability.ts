@@ -1,12 +1,16 @@
 /** The findings about members that are running, but cannot be reached or keep being suspected. */
 import { wallTime } from '../../base/process/clock.ts';
 import { groups } from '../../base/process/group-by.ts';
-import type { FlappingMember } from '../../core/gossip/suspicions.ts';
+import { type FlappingMember, REPEATED_SUSPICIONS } from '../../core/gossip/suspicions.ts';
+import type { RejectReason } from '../../core/policy/reason.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found } from './finding.ts';
 import { type RingReading, whoAt } from './reading.ts';
 import { compareText, nameList } from './words.ts';
+
+/** The reasons for which a fence rejects a member of its own ring that has no fence, or one at another stage. */
+const CUT_OFF_REASONS: readonly RejectReason[] = ['label_missing', 'label_foreign', 'peer_not_admitted'];
 
 /** `explained` are the names of members that another finding covers. */
 export function reachabilityFindings(reading: RingReading, explained: ReadonlySet<string>): (Finding | false)[] {
@@ -21,11 +25,30 @@ export function reachabilityFindings(reading: RingReading, explained: ReadonlySe
     .filter(({ name }) => !skipped.has(name));
   // A member that receives nothing misses the answers to its own pings, so it suspects healthy members too.
   const causes = new Set([...explained, ...unreachable.map(({ name }) => name)]);
-  const flapping = fences
-    .flatMap(({ ailments }) => ailments.flapping)
+  const reported = fences.flatMap(({ ailments }) => ailments.flapping);
+  const flapping = withoutFenceCause(reading, reported)
     .filter(({ name }) => !skipped.has(name) && !causes.has(name))
     .filter(({ accusers }) => causes.size === 0 || (accusers.length > 0 && !accusers.some((one) => causes.has(one))));
   return [unreachable.length > 0 && unreachableFinding(reading, unreachable), flappingFinding(reading, flapping)];
+}
+
+/**
+ * Fences cause suspicions themselves while they are stages apart, or reject a member. The network is suspect only if
+ * the suspicions go on after the last stage change and the last such rejection.
+ */
+function withoutFenceCause({ fences, members }: RingReading, reports: readonly FlappingMember[]): FlappingMember[] {
+  if (reports.length === 0) return [];
+  const addresses = new Set(members.flatMap(({ member, belongs }) => (belongs === 'foreign' ? [] : member.address)));
+  const rejectedMs = fences
+    .flatMap(({ rejections }) => rejections)
+    .filter(({ reason, wouldRejectAt }) => wouldRejectAt === undefined && CUT_OFF_REASONS.includes(reason))
+    // Anybody can forge the sender of a datagram.
+    .filter(
+      ({ kind, direction, peer }) => (kind === 'stream' || direction === 'outbound') && addresses.has(peer.address),
+    )
+    .reduce((latest, { lastMs }) => Math.max(latest, lastMs), 0);
+  const causedMs = Math.max(rejectedMs, ...fences.map(({ stageSinceMs }) => stageSinceMs));
+  return reports.filter(({ lastMs }) => lastMs - causedMs >= REPEATED_SUSPICIONS.spanMs);
 }
 
 type Unreachable = RingReading['lowest']['ailments']['unreachable'][number] & { readonly from: string };

@@ -34,7 +34,8 @@ t.test('a member is reported after three refuted suspicions, until they stop', a
   t.strictSame(flapping(), []);
   flap(1, 30_000);
   const sinceMs = START_MS + 30_000;
-  t.strictSame(flapping(), [{ name: 'slow', address: '10.0.0.1', count: 3, sinceMs, accusers: ['accuser'] }]);
+  const lastMs = START_MS + 90_000;
+  t.strictSame(flapping(), [{ name: 'slow', address: '10.0.0.1', count: 3, sinceMs, lastMs, accusers: ['accuser'] }]);
   t.strictSame(flapping(REPEATED_SUSPICIONS.keptMs + 1), []);
 });
 
