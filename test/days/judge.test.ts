@@ -130,8 +130,10 @@ t.test('the verdict agrees with the tables in both directions', async (t) => {
 t.test("a finding about the ring's health needs its cause", async (t) => {
   t.equal(outcome(sight(withInstances({}), 'DeadInstance')), 'VERDICT');
   t.equal(outcome(sight(withInstances({ 'logs-2': 1 }), 'DeadInstance')), '');
-  const allFindings = [{ code: 'udp_blocked', level: 'problem', text: '' } as const];
-  t.equal(falseAlarmsIn(sight(WHOLE, 'Isolated', { allFindings })).length, 1);
+  for (const code of ['udp_blocked', 'member_unreachable', 'member_flapping']) {
+    const allFindings = [{ code, level: 'problem', text: '' } as const];
+    t.equal(falseAlarmsIn(sight(WHOLE, 'Isolated', { allFindings })).length, 1, code);
+  }
   t.equal(falseAlarmsIn(sight(WHOLE, 'Isolated')).length, 0);
 });
 

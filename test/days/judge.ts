@@ -212,8 +212,11 @@ export function deadInstancesIn({ tables }: Side, freshFromS: number): readonly 
   return instances.flatMap(([id, atS]) => (atS < freshFromS && !running.has(id) ? id : []));
 }
 
-/** No operation causes these, so each is a false alarm, however briefly it stands. */
-const NEVER_CAUSED = ['udp_blocked', 'wrong_address', 'not_gossip'];
+/** Findings that say that the network between members is faulty. */
+export const NETWORK_CODES = ['udp_blocked', 'member_unreachable', 'member_flapping'];
+
+/** No operation of an ordinary day causes these, so each is a false alarm, however briefly it is active. */
+const NEVER_CAUSED = [...NETWORK_CODES, 'wrong_address', 'not_gossip'];
 
 export function falseAlarmsIn({ status }: Sight): readonly string[] {
   const alarms = (status?.allFindings ?? []).filter(({ code }) => NEVER_CAUSED.includes(code));
