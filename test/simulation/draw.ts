@@ -1,10 +1,18 @@
 /** Draws a random scene from a seed. Pure. */
 
 import { createDice, type Dice, type RingName, type Shape } from '../days/draw.ts';
-import { RINGS, type Scene, type SceneKind, type SceneOperation, type Sequence, SHAPES } from './scene.ts';
+import {
+  NETWORK_KINDS,
+  RINGS,
+  type Scene,
+  type SceneKind,
+  type SceneOperation,
+  type Sequence,
+  SHAPES,
+  STAGE_KINDS,
+} from './scene.ts';
 
 const MEMBER_KINDS: readonly SceneKind[] = ['scale', 'roll', 'restart', 'kill', 'recycle', 'label'];
-const STAGE_KINDS: readonly SceneKind[] = ['command', 'stage', 'lower', 'annotate-pod', 'stage-all'];
 const CLUSTER_KINDS: readonly SceneKind[] = [
   'lose-gateway',
   'lose-image',
@@ -16,13 +24,16 @@ const CLUSTER_KINDS: readonly SceneKind[] = [
 /** Gateways refuse each other's signatures if their clocks differ by much more. */
 const DRAWN_CLOCK_OFFSETS = ['-10', '0', '+10'];
 
+const NETWORK_ROUND_SHARE = 0.25;
+
 /** A scene of `count` operations. A longer scene of the same seed begins with the same ones. */
 export function drawScene(seed: string, count: number): Scene {
   const dice = createDice(seed);
   const rounds: Sequence[][] = [];
   for (let left = count; left > 0; ) {
     const round: Sequence[] = [];
-    for (const sequence of drawRound(dice)) {
+    const sequences = dice.random() < NETWORK_ROUND_SHARE ? drawNetworkRound(dice) : drawStageRound(dice);
+    for (const sequence of sequences) {
       if (left > 0) round.push(sequence.slice(0, left));
       left -= sequence.length;
     }
@@ -31,8 +42,8 @@ export function drawScene(seed: string, count: number): Scene {
   return rounds;
 }
 
-/** Stage changes go wrong when something else happens close to them, so each round piles several on one ring, and often disturbs the cluster. */
-function drawRound(dice: Dice): readonly Sequence[] {
+/** Stage changes go wrong when something else happens close to them, so such a round piles several on one ring, and often disturbs the cluster. */
+function drawStageRound(dice: Dice): readonly Sequence[] {
   const { random, pick } = dice;
   const ring = pick(RINGS);
   const sequences: Sequence[] = [];
@@ -45,6 +56,17 @@ function drawRound(dice: Dice): readonly Sequence[] {
 
   if (random() < 0.2) sequences.push([drawOperation(dice, STAGE_KINDS, ring)]);
   if (random() < 0.7) sequences.push([drawOperation(dice, MEMBER_KINDS, pick(RINGS))]);
+  return sequences;
+}
+
+/** A network fault comes mostly without a stage change, so that the judge can tell whether the fault has lowered a stage. */
+function drawNetworkRound(dice: Dice): readonly Sequence[] {
+  const { random, pick } = dice;
+  const ring = pick(RINGS);
+  const sequences: Sequence[] = [[drawOperation(dice, NETWORK_KINDS, ring)]];
+  if (random() < 0.3) sequences.push([drawOperation(dice, CLUSTER_KINDS, ring)]);
+  if (random() < 0.2) sequences.push([drawOperation(dice, STAGE_KINDS, ring)]);
+  if (random() < 0.5) sequences.push([drawOperation(dice, MEMBER_KINDS, pick(RINGS))]);
   return sequences;
 }
 

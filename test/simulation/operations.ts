@@ -3,6 +3,7 @@
 import { isBelow, type Stage } from '../../src/core/policy/stage.ts';
 import { printOperation } from '../days/draw.ts';
 import type { GatewayPod } from './model/gateway.ts';
+import { block, stall } from './network-faults.ts';
 import type { SimulatedRing } from './ring.ts';
 import type { RoundState } from './round.ts';
 import type { SceneKind, SceneOperation, SceneRound } from './scene.ts';
@@ -59,6 +60,10 @@ const ON_MEMBERS = {
     ring.label = label;
     return ring.roll();
   },
+
+  block: ({ cluster }, ring, words) => block(cluster.world, ring, words),
+
+  stall: ({ cluster }, ring, words) => stall(cluster.world, ring, words),
 } satisfies Record<string, RingOperation>;
 
 const ON_A_STAGE = {

@@ -19,6 +19,7 @@ import { Cluster } from './cluster.ts';
 import { judgeStages, keepsOutMergedMember } from './judge.ts';
 import { type LogLine, World } from './model/world.ts';
 import { perform } from './operations.ts';
+import { ReportWatch } from './report-watch.ts';
 import type { SimulatedRing } from './ring.ts';
 import { RoundState } from './round.ts';
 import { printSceneRound, type Scene, type SceneRound } from './scene.ts';
@@ -90,6 +91,18 @@ class RoundPlayer {
       const isOpen = ring.fences().some(({ stage }) => stage === 'observe');
       if (isOpen || ring.model.allowedStages(true).lowest === 'observe') state.opened.add(ring);
     }
+    const watch = new ReportWatch(this.#cluster, this.#round);
+    void watch.run();
+    const judged = await this.#performAndJudge();
+    watch.stop();
+    const faults = [...[...watch.faults].flatMap(([ring, found]) => named(ring, found)), ...judged];
+    if (faults.length === 0) await this.#prepareNextRound();
+    return faults;
+  }
+
+  async #performAndJudge(): Promise<readonly string[]> {
+    const { rings } = this.#cluster;
+    const state = this.#state;
     await perform(state, this.#round);
     if (state.faults.length > 0) return state.faults;
     if (state.undos.length > 0) {
@@ -101,15 +114,17 @@ class RoundPlayer {
     const faults = await this.#settleAll();
     if (faults.length > 0) return faults;
     const judged = rings.filter((ring) => !hasMergedPartlyFiltered(ring));
-    const losses = judged.flatMap((ring) => named(ring, judgeGivenUp(ring.look(), this.#circumstancesOf(ring)).faults));
-    if (losses.length > 0) return losses;
+    return judged.flatMap((ring) => named(ring, judgeGivenUp(ring.look(), this.#circumstancesOf(ring)).faults));
+  }
+
+  async #prepareNextRound(): Promise<void> {
+    const { world, rings } = this.#cluster;
     for (const ring of rings) ring.model.settle(highestOf(ring.fences().map(({ stage }) => stage)));
     const spoilt = rings.filter((ring) => ring.hasMetForeignMember || isSpoilt(ring.look())).map(({ name }) => name);
     if (spoilt.length > 0) {
       world.log('scene', `replacing ${spoilt.join(', ')}`);
       await this.#cluster.renew(spoilt);
     }
-    return [];
   }
 
   async #settleAll(): Promise<readonly string[]> {

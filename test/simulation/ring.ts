@@ -1,5 +1,6 @@
 /** A fenced ring and its unfenced twin, as in test/days/pair.ts. Whatever happens to the pods of one happens to those of the other. */
 
+import type { PeerFailure } from '../../src/commands/demo/member.ts';
 import type { TableEvent } from '../../src/commands/demo/table.ts';
 import type { Stage } from '../../src/core/policy/stage.ts';
 import { type RingStatus, readStatus } from '../../src/modes/leader/status.ts';
@@ -10,6 +11,7 @@ import type { ObjectKey } from './model/api-server.ts';
 import type { ClusterNode } from './model/node.ts';
 import { AppPod } from './model/pod.ts';
 import type { World } from './model/world.ts';
+import type { Block, Symptom } from './report-judge.ts';
 import type { StageModel } from './stage-model.ts';
 
 const STAGE_ANNOTATION = 'ringfence.dev/stage';
@@ -35,6 +37,9 @@ export class SimulatedRing {
   label = 'none';
   /** Whether a fenced member has learned of a foreign member in this round. */
   hasMetForeignMember = false;
+  /** What the fenced members have noticed of each other in this round. */
+  symptoms: Symptom[] = [];
+  lastBlock: Block | undefined;
   /** The members that were declared dead in this round, once for each time. */
   #declaredDead: string[] = [];
   readonly #world: World;
@@ -66,6 +71,7 @@ export class SimulatedRing {
 
   startRound(): void {
     this.hasMetForeignMember = false;
+    this.symptoms = [];
     this.#declaredDead = [];
   }
 
@@ -171,6 +177,7 @@ export class SimulatedRing {
       resolvePeers: () => this.#addressesOf(group),
       rejoinIntervalMs: this.name === 'logs' ? REJOIN_INTERVAL_MS : undefined,
       onMemberEvent: (event: TableEvent) => this.#recordEvent(name, event),
+      onPeerFailure: (failure: PeerFailure) => this.#recordFailure(name, failure),
     };
     const pod = new AppPod(this.#world.nodes[index % 2] as ClusterNode, {
       namespace: group,
@@ -196,7 +203,21 @@ export class SimulatedRing {
     // The twin is another ring. If it has met a fenced pod, it rightly declares that pod dead once the fences separate the two.
     if (kind === 'died' && isOurs(pod) === isOurs(name)) this.#declaredDead.push(name);
     if (isOurs(pod) && !isOurs(name)) this.hasMetForeignMember = true;
+    if (kind === 'suspected') this.#recordSymptom(pod, kind, name);
     this.#world.log(pod, `${name} ${kind}`);
+  }
+
+  #recordFailure(pod: string, { kind, name }: PeerFailure): void {
+    this.#recordSymptom(pod, kind, name);
+    this.#world.log(pod, `${name}: ${kind}`);
+  }
+
+  /** Ignores the twin, and members that no longer run. */
+  #recordSymptom(observer: string, kind: Symptom['kind'], memberName: string): void {
+    const pods = this.#podsOf(this.name);
+    const pod = pods.find(({ member }) => member?.name === memberName);
+    if (pod === undefined || !pods.some(({ spec }) => spec.name === observer)) return;
+    this.symptoms.push({ atMs: this.#world.nowMs, kind, pod: pod.spec.name });
   }
 
   #annotate(key: ObjectKey, stage: string | undefined): void {

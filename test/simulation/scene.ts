@@ -7,6 +7,8 @@ import { SHAPES as DAY, type Operation, printOperation, readOperation, type Shap
 export const RINGS = ['traces', 'logs', 'agents'] as const;
 export const NODES = ['1', '2'];
 
+const PODS = ['0', '1', '2', '3'];
+
 const onRings = (shape: Shape): Shape => ({ ...shape, rings: RINGS });
 
 /** README.md says what each does. Those with the weight 0 are never drawn. */
@@ -28,12 +30,17 @@ export const SHAPES = {
   command: { weight: 12, rings: RINGS, words: [STAGES, ['fleet', 'fleet', 'gateway'], NODES, ['forced', 'checked']] },
   'annotate-pod': { weight: 2, rings: RINGS, words: [[...STAGES, 'none', 'none']] },
   'set-clock': { weight: 2, words: [NODES, ['-3600', '-10', '0', '+10', '+3600']] },
+  block: { weight: 3, rings: RINGS, words: [PODS, ['in', 'out', 'peer'], ['tcp', 'udp', 'both']] },
+  stall: { weight: 2, rings: RINGS, words: [PODS, ['app', 'network']] },
   uninstall: { weight: 0, words: [] },
   wait: { weight: 0, words: [['0.1', '1', '5', '15', '60', '600']] },
   expect: { weight: 0, rings: RINGS, words: [STAGES] },
 } as const satisfies Record<string, Shape>;
 
 export type SceneKind = keyof typeof SHAPES;
+export const STAGE_KINDS: readonly SceneKind[] = ['command', 'stage', 'lower', 'annotate-pod', 'stage-all'];
+export const NETWORK_KINDS: readonly SceneKind[] = ['block', 'stall'];
+
 export type SceneOperation = Operation<SceneKind>;
 /** Operations that run one after the other. */
 export type Sequence = readonly SceneOperation[];

@@ -43,6 +43,8 @@ const SCENES: Readonly<Record<string, string>> = {
   'a new pod that the kernel fallback of its peers keeps out is reported, also if its fence remembers them': `
     lose-gateway 2 killed;
     lose-image 1, kill logs 1 pod`,
+  'a slow moment raises no finding': `
+    stall logs 1 app, stall agents 0 network`,
 };
 
 for (const [title, text] of Object.entries(SCENES)) {
@@ -50,6 +52,16 @@ for (const [title, text] of Object.entries(SCENES)) {
     t.strictSame((await playScene(readScene(text), '1')).faults, []);
   });
 }
+
+t.test('a blocked gossip port is reported with its member, until the block ends', async (t) => {
+  const scene = readScene('block logs 1 in tcp, block traces 2 in both, block agents 0 out tcp');
+  const { faults, lines } = await playScene(scene, '1');
+  t.strictSame(faults, []);
+  const log = lines.map(({ text }) => text).join('\n');
+  matches(t, log, /TCP connections from .* to logs-1-\w+ \(/);
+  matches(t, log, /TCP connections from .* to traces-2-\w+ \(/);
+  matches(t, log, /TCP connections from agents-0-\w+ to /);
+});
 
 t.test('without gateways a recycled address merges two rings, and the judge says so', async (t) => {
   const { faults, played } = await playScene(readScene('uninstall then recycle logs 1 knocking; roll logs'), '1');

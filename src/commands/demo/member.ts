@@ -27,6 +27,12 @@ import type { Arrivals, Transport } from './transport.ts';
 /** Makes the transport of a member, which gives `arrivals` what arrives. */
 export type TransportMaker = (arrivals: Arrivals) => Promise<Transport>;
 
+/** A problem with another member that memberlist only logs. A failed UDP ping counts if that member has answered over TCP. */
+export interface PeerFailure {
+  readonly kind: 'push/pull failed' | 'UDP ping failed';
+  readonly name: string;
+}
+
 /** Starts a member. Rejects with the transport's error when that cannot start. */
 export async function startMember(
   settings: MemberSettings,
@@ -52,6 +58,7 @@ export class EmbeddedMember implements ExchangeHost {
   readonly streamTimeoutMs: number;
   readonly #settings: MemberSettings;
   readonly #transport: Transport;
+  readonly #onFailure: (failure: PeerFailure) => void;
   readonly #broadcasts = createBroadcasts(() => this.table.size);
   readonly #acks = createAcks();
   readonly #timers: readonly NodeJS.Timeout[];
@@ -60,13 +67,19 @@ export class EmbeddedMember implements ExchangeHost {
   #streams = 0;
 
   /** Starts gossiping, probing and syncing at once (state.go `schedule`). */
-  constructor(settings: MemberSettings, transport: Transport, onEvent: (event: TableEvent) => void) {
+  constructor(
+    settings: MemberSettings,
+    transport: Transport,
+    onEvent: (event: TableEvent) => void,
+    onFailure: (failure: PeerFailure) => void = () => undefined,
+  ) {
     const { name, advertise, timing } = settings;
     this.name = name;
     this.endpoint = advertise;
     this.streamTimeoutMs = timing.streamTimeoutMs;
     this.#settings = settings;
     this.#transport = transport;
+    this.#onFailure = onFailure;
     this.table = new MemberTable({ settings, broadcast: this.#broadcasts.queue, onEvent });
     this.#timers = [
       setInterval(() => this.#gossip(), timing.gossipIntervalMs),
@@ -190,7 +203,10 @@ export class EmbeddedMember implements ExchangeHost {
   /** Syncs with one member. A failed sync is not repeated: the next one has another partner, and probes find out who is dead. */
   #sync(): void {
     const [partner] = this.#pickAlive(1, this.name);
-    if (partner !== undefined) pushPull(partner.endpoint, false, this).catch(() => undefined);
+    if (partner === undefined) return;
+    pushPull(partner.endpoint, false, this).catch(() =>
+      this.#onFailure({ kind: 'push/pull failed', name: partner.name }),
+    );
   }
 
   /** Probes the next member of the round (state.go `probe`). */
@@ -228,8 +244,10 @@ export class EmbeddedMember implements ExchangeHost {
       this.#send(helper.endpoint, { type: 'indirectPing', SeqNo: seq, Nack, ...place, ...this.#source() });
     }
     const leftMs = Math.max(1, probeIntervalMs - (performance.now() - startedMs));
-    const answers = await Promise.all([acked, pingOverTcp(endpoint, ping, leftMs, this)]);
-    if (!answers.includes(true)) this.table.suspect(accusation());
+    const [overUdp, overTcp] = await Promise.all([acked, pingOverTcp(endpoint, ping, leftMs, this)]);
+    if (overUdp) return;
+    if (overTcp) this.#onFailure({ kind: 'UDP ping failed', name });
+    else this.table.suspect(accusation());
   }
 
   /** Up to `count` living members other than this one and the one named `except`. */

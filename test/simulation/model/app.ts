@@ -1,7 +1,7 @@
 /** An app: the demo's memberlist member, with a cluster label and the join behaviour of Loki, Tempo or serf. */
 
 import type { Socket } from 'node:net';
-import { EmbeddedMember } from '../../../src/commands/demo/member.ts';
+import { EmbeddedMember, type PeerFailure } from '../../../src/commands/demo/member.ts';
 import { LAN_TIMING } from '../../../src/commands/demo/settings.ts';
 import type { TableEvent } from '../../../src/commands/demo/table.ts';
 import { encodeLabelHeader, peekPacketLabel } from '../../../src/core/protocol/label.ts';
@@ -20,6 +20,7 @@ export interface AppSettings {
   /** Set if it repeats its join, as with `rejoin_interval`. */
   readonly rejoinIntervalMs?: number | undefined;
   onMemberEvent(event: TableEvent): void;
+  onPeerFailure?(failure: PeerFailure): void;
 }
 
 /** Call it in `process`. */
@@ -40,6 +41,7 @@ export function startApp(
     { name, advertise: { address: sandbox.address, port: GOSSIP_PORT }, timing: LAN_TIMING },
     { sendPacket, answerPacket: sendPacket, dial, async stop() {} },
     settings.onMemberEvent,
+    settings.onPeerFailure,
   );
   sandbox.bind(GOSSIP_PORT, {
     process,

@@ -33,6 +33,8 @@ export class SimulatedGatewayNode implements GatewayNode {
       createPath: (parts) => new MemoryPath(this.#process, this.#sandboxes.get(network) as Sandbox, parts),
     }),
   };
+  /** What the gateway's own admin API serves. Undefined until that has started. */
+  adminState: ProcessState | undefined;
   readonly #node: ClusterNode;
   readonly #process: SimulatedProcess;
   readonly #sandboxes = new WeakMap<Network, Sandbox>();
@@ -121,6 +123,7 @@ export class SimulatedGatewayNode implements GatewayNode {
   }
 
   async startAdmin(state: ProcessState, options: AdminOptions): Promise<AdminServer> {
+    this.adminState = state;
     return this.#serve(this.#process.host as Host, state, options);
   }
 

@@ -8,6 +8,8 @@ import type { Config } from '../../../src/inputs/config/resolve.ts';
 import { GatewayAssembly, type RunningGateway } from '../../../src/modes/assembly/gateway.ts';
 import { TABLE_REVISION } from '../../../src/modes/gateway/known-apps.ts';
 import { REVISION_LABEL } from '../../../src/modes/gateway/other-gateways.ts';
+import type { Overview } from '../../../src/report/admin/overview/model.ts';
+import { overviewOf } from '../../../src/report/admin/overview/overview.ts';
 import { STATE_DIRECTORY } from './disk.ts';
 import { SimulatedGatewayNode } from './gateway-node.ts';
 import { Host } from './network.ts';
@@ -17,6 +19,7 @@ import { SimulatedProcess } from './process.ts';
 /** The name of the Helm release, of its namespace and of its Lease. */
 export const RELEASE = 'ringfence';
 const ADMIN_PORT = 9746;
+const OVERVIEW_TIMEOUT_MS = 100;
 const WRITE_TOKEN = 'the-write-token-of-the-simulation';
 const POD_LABELS = {
   'app.kubernetes.io/name': 'ringfence',
@@ -109,6 +112,17 @@ export class GatewayPod {
   /** Updates the mounted ConfigMap to the chart's current values. */
   syncValues(): void {
     this.#container?.node.changeSettings(configOf(this.node.world.values).gateway as GatewayFile);
+  }
+
+  /** What `ringfence status` and the web UI would show. Undefined unless the gateway answers. */
+  async overview(): Promise<Overview | undefined> {
+    const { world } = this.node;
+    const { process } = this;
+    const state = this.#container?.node.adminState;
+    if (state === undefined || !process?.isRunning) return undefined;
+    const options = { admin: { address: '::', port: ADMIN_PORT }, takesToken: true };
+    const answer = world.process.call(process, () => overviewOf(state, options));
+    return Promise.race([answer, world.sleep(OVERVIEW_TIMEOUT_MS).then(() => undefined)]);
   }
 
   /** Runs `ringfence stage` in the pod, as `kubectl exec` does. */

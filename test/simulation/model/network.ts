@@ -1,9 +1,10 @@
-/** The pod network. It delays traffic by about a millisecond, and loses only what is sent to an address that nobody has. */
+/** The pod network. It delays traffic by about a millisecond, and loses only what a firewall drops or what is sent to an address that nobody has. */
 
 import type { Socket as DatagramSocket } from 'node:dgram';
 import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import type { Endpoint } from '../../../src/proxy/contract.ts';
+import { drops, type FirewallRule, type Protocol } from './firewall.ts';
 import type { SimulatedProcess } from './process.ts';
 import { MemorySocket, systemError } from './socket.ts';
 
@@ -33,6 +34,7 @@ export type PodNetwork = Map<string, Host>;
 export class Host {
   readonly network: PodNetwork;
   readonly address: string;
+  firewall: FirewallRule | undefined;
   readonly #listeners = new Map<number, Listener>();
   readonly #receivers = new Map<number, Receiver>();
   #nextPort = FIRST_EPHEMERAL_PORT;
@@ -88,11 +90,13 @@ export class Host {
   }
 
   send(fromPort: number, to: Endpoint, datagram: Uint8Array): void {
-    this.peerAt(to.address)?.receiveDatagram(to.port, Buffer.from(datagram), { address: this.address, port: fromPort });
+    const from = { address: this.address, port: fromPort };
+    this.reachablePeer('udp', to)?.receiveDatagram(to.port, Buffer.from(datagram), from);
   }
 
   connect(process: SimulatedProcess, to: Endpoint): Socket {
-    return dial(process, this.address, () => this.peerAt(to.address)?.receiveSyn(to.port, this.address) ?? 'dropped');
+    const route = () => this.reachablePeer('tcp', to)?.receiveSyn(to.port, this.address) ?? 'dropped';
+    return dial(process, this.address, route);
   }
 
   /** A socket with the part of node:dgram's interface that the fence's pings use. With port 0 the system chooses one. */
@@ -109,6 +113,16 @@ export class Host {
 
   protected peerAt(address: string): Host | undefined {
     return this.isAttached ? this.network.get(address) : undefined;
+  }
+
+  /** The host at `to`, unless its firewall or ours drops the packet. */
+  protected reachablePeer(protocol: Protocol, { address, port }: Endpoint): Host | undefined {
+    const peer = this.peerAt(address);
+    if (peer === this) return peer;
+    const isDropped =
+      drops(this.firewall, { direction: 'out', protocol, port, peer: address }) ||
+      drops(peer?.firewall, { direction: 'in', protocol, port, peer: this.address });
+    return isDropped ? undefined : peer;
   }
 }
 

@@ -62,6 +62,13 @@ export class AppPod {
     this.#startApp();
   }
 
+  /** Stops the app's process for a while, as a long garbage collection does. The kernel queues what arrives. */
+  async pauseApp(durationMs: number): Promise<void> {
+    this.#process?.freeze();
+    await this.node.world.sleep(durationMs);
+    this.#process?.resume();
+  }
+
   /** Lets the app leave its ring, and deletes the pod. */
   async delete(): Promise<void> {
     const { world } = this.node;

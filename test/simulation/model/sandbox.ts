@@ -18,7 +18,7 @@ export class Sandbox extends Host {
 
   /** Sends a datagram from the app's gossip port. */
   sendGossip(to: Endpoint, datagram: Uint8Array): void {
-    const peer = this.peerAt(to.address);
+    const peer = this.reachablePeer('udp', to);
     if (peer !== undefined && this.#bypassesFences(peer)) {
       peer.deliver(to.port, datagram, { address: this.address, port: GOSSIP_PORT });
       return;
@@ -31,7 +31,7 @@ export class Sandbox extends Host {
   /** Opens a gossip connection of the app. */
   dialGossip(app: SimulatedProcess, to: Endpoint): Socket {
     return dial(app, this.address, () => {
-      const peer = this.peerAt(to.address);
+      const peer = this.reachablePeer('tcp', to);
       if (peer !== undefined && this.#bypassesFences(peer)) return peer.listenerAt(to.port);
       const route = this.#routeFor(to.address);
       if (route === 'passed') return peer?.receiveSyn(to.port, this.address) ?? 'dropped';

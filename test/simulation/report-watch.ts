@@ -1,0 +1,120 @@
+/** Samples the members' tables, the GossipRings and the gateways throughout a round, so that a false finding cannot come and go between two judgements. */
+
+import { isBelow, type Stage } from '../../src/core/policy/stage.ts';
+import type { Overview } from '../../src/report/admin/overview/model.ts';
+import { foreignersIn, type Sight } from '../days/judge.ts';
+import type { Cluster } from './cluster.ts';
+import type { AppPod } from './model/pod.ts';
+import type { SimulatedProcess } from './model/process.ts';
+import { judgeReports, type Report } from './report-judge.ts';
+import type { SimulatedRing } from './ring.ts';
+import { NETWORK_KINDS, type SceneKind, type SceneRound, STAGE_KINDS } from './scene.ts';
+
+/** As often as the leader asks the gateways. */
+const SAMPLE_MS = 5_000;
+
+/** These can lower a ring's stage, or leave a new member without a fence, for which `auto` lowers it. */
+const LOWERING_KINDS: readonly SceneKind[] = [...STAGE_KINDS, 'lose-image'];
+
+export class ReportWatch {
+  /** The first faults of each ring. Later ones usually repeat them. */
+  readonly faults = new Map<SimulatedRing, readonly string[]>();
+  readonly #cluster: Cluster;
+  readonly #round: SceneRound;
+  readonly #wholeSinceMs = new Map<SimulatedRing, number>();
+  readonly #stages = new Map<AppPod, Stage>();
+  #gateways: readonly (SimulatedProcess | undefined)[] = [];
+  #gatewaysUpSinceMs = 0;
+  #isStopped = false;
+
+  constructor(cluster: Cluster, round: SceneRound) {
+    this.#cluster = cluster;
+    this.#round = round;
+  }
+
+  /** Samples until `stop`. */
+  async run(): Promise<void> {
+    const { world } = this.#cluster;
+    while (!this.#isStopped) {
+      const overviews = await Promise.all(world.gateways.map((gateway) => gateway.overview()));
+      if (!this.#isStopped) this.#sample(overviews.filter((overview) => overview !== undefined));
+      await world.sleep(SAMPLE_MS);
+    }
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  #sample(overviews: readonly Overview[]): void {
+    const { world, rings } = this.#cluster;
+    this.#trackGateways();
+    for (const ring of rings) {
+      const sight = ring.look();
+      const moment = {
+        nowMs: world.nowMs,
+        reports: reportsOn(ring, sight, overviews),
+        wholeSinceMs: this.#trackTables(ring, sight),
+        symptoms: ring.symptoms,
+        block: ring.lastBlock,
+        gatewaysUpSinceMs: this.#gatewaysUpSinceMs,
+        mayCutOff: this.#has(ring, LOWERING_KINDS),
+      };
+      const faults = [...judgeReports(moment), ...this.#loweredStages(ring)];
+      if (faults.length === 0 || this.faults.has(ring)) continue;
+      this.faults.set(ring, faults);
+      world.log('judge', `${ring.name}: ${faults.join('; ')}`);
+    }
+  }
+
+  /** A gateway can restart between two samples. It then has another process. */
+  #trackGateways(): void {
+    const { world } = this.#cluster;
+    const processes = world.gateways.map(({ process }) => process);
+    const haveRun = processes.every((process, index) => process?.isRunning && process === this.#gateways[index]);
+    if (!haveRun || !world.apiRoute.isUp) this.#gatewaysUpSinceMs = world.nowMs;
+    this.#gateways = processes;
+  }
+
+  /** Records the missing members as symptoms. Returns since when the tables have been whole. */
+  #trackTables(ring: SimulatedRing, { fenced }: Sight): number {
+    const { nowMs } = this.#cluster.world;
+    const missing = fenced.tables.filter(({ name }) => fenced.tables.some(({ alive }) => !alive.includes(name)));
+    for (const { pod } of missing) ring.symptoms.push({ atMs: nowMs, kind: 'missing', pod });
+    const { living, remains } = foreignersIn(fenced, 0);
+    const isWhole = missing.length + living.length + remains.length === 0;
+    const lastSuspicionMs = ring.symptoms.findLast(({ kind }) => kind === 'suspected')?.atMs ?? 0;
+    const sinceMs = isWhole ? Math.max(this.#wholeSinceMs.get(ring) ?? nowMs, lastSuspicionMs) : nowMs;
+    this.#wholeSinceMs.set(ring, sinceMs);
+    return sinceMs;
+  }
+
+  /** A network fault must not lower a stage, even briefly. */
+  #loweredStages(ring: SimulatedRing): readonly string[] {
+    if (!this.#has(ring, NETWORK_KINDS) || this.#has(ring, LOWERING_KINDS)) return [];
+    return ring.fences().flatMap(({ pod, stage }) => {
+      const before = this.#stages.get(pod) ?? stage;
+      this.#stages.set(pod, stage);
+      return isBelow(stage, before) ? `STAGE: a network fault took ${pod.spec.name} from ${before} to ${stage}` : [];
+    });
+  }
+
+  /** Whether the round has such an operation on the ring, or on the whole cluster. */
+  #has({ name }: SimulatedRing, kinds: readonly SceneKind[]): boolean {
+    return this.#round.flat().some(({ kind, ring = name }) => ring === name && kinds.includes(kind));
+  }
+}
+
+function reportsOn(ring: SimulatedRing, { status }: Sight, overviews: readonly Overview[]): readonly Report[] {
+  const ofGateways = overviews.flatMap(({ title, rings }) =>
+    rings
+      .filter(({ id }) => id === ring.id)
+      .map(({ verdict, findings = [] }) => ({ source: `the ${title}`, isHealthy: verdict.kind === 'own', findings })),
+  );
+  const ofObject = {
+    source: 'the GossipRing',
+    isHealthy: status?.verdict === 'Isolated',
+    findings: status?.allFindings ?? [],
+  };
+  return [ofObject, ...ofGateways];
+}
