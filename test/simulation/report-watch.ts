@@ -89,13 +89,15 @@ export class ReportWatch {
     return sinceMs;
   }
 
-  /** A network fault must not lower a stage, even briefly. */
+  /** A network fault must not lower a stage, even briefly. A new ring starts at `enforce`, and may still be on its way down to its configured stage. */
   #loweredStages(ring: SimulatedRing): readonly string[] {
     if (!this.#has(ring, NETWORK_KINDS) || this.#has(ring, LOWERING_KINDS)) return [];
+    const { lowest } = ring.model.allowedStages(true);
     return ring.fences().flatMap(({ pod, stage }) => {
       const before = this.#stages.get(pod) ?? stage;
       this.#stages.set(pod, stage);
-      return isBelow(stage, before) ? `STAGE: a network fault took ${pod.spec.name} from ${before} to ${stage}` : [];
+      const wasLowered = isBelow(stage, before) && isBelow(stage, lowest);
+      return wasLowered ? `STAGE: a network fault took ${pod.spec.name} from ${before} to ${stage}` : [];
     });
   }
 
