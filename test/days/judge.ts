@@ -216,7 +216,14 @@ export function deadInstancesIn({ tables }: Side, freshFromS: number): readonly 
 export const NETWORK_CODES = ['udp_blocked', 'member_unreachable', 'member_flapping'];
 
 /** No operation of an ordinary day causes these, so each is a false alarm, however briefly it is active. */
-const NEVER_CAUSED = [...NETWORK_CODES, 'wrong_address', 'not_gossip'];
+const NEVER_CAUSED = [
+  ...NETWORK_CODES,
+  'wrong_address',
+  'wrong_instance_address',
+  'duplicate_instance_id',
+  'members_behind_nat',
+  'not_gossip',
+];
 
 export function falseAlarmsIn({ status }: Sight): readonly string[] {
   const alarms = (status?.allFindings ?? []).filter(({ code }) => NEVER_CAUSED.includes(code));

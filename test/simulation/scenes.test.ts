@@ -43,6 +43,11 @@ const SCENES: Readonly<Record<string, string>> = {
   'a new pod that the kernel fallback of its peers keeps out is reported, also if its fence remembers them': `
     lose-gateway 2 killed;
     lose-image 1, kill logs 1 pod`,
+  'members that leave while the fence is frozen are not suspected of being foreign': `
+    wait 60 then lose-gateway 1 frozen, wait 60 then scale logs 1`,
+  'suspicions during a cut-off on another node are not blamed on the network': `
+    stage logs accept spec;
+    lose-api then lose-api then lose-api, command logs enforce gateway 2 forced`,
   'a slow moment raises no finding': `
     stall logs 1 app, stall agents 0 network`,
 };

@@ -154,6 +154,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       ...adoption,
       rejoin,
       cutOffs,
+      lastCutOffMs: () => this.#cutOffs.lastCutOffMs(),
       unreachable: () => adoption.identity.unreachable.all(),
       joinsWithoutKeys: withoutKeys,
       vetoedJoins: vetoed,

@@ -17,7 +17,7 @@ import type { FenceState } from './state.ts';
 /** How long gossip from a listed address shows which member runs there, in ms. */
 const SENDER_VALID_MS = 600_000;
 
-/** A living member that advertises another address than the listed one: through a host port, NAT or a second interface. */
+/** A live member that advertises another address than the listed one: through a host port, NAT or a second interface. */
 export interface MemberBehindNat extends Tuple {
   readonly listedAddress: string;
   /** Whether the ring's fence at the listed address confirms it. Otherwise only its gossip from there shows it. */
@@ -25,7 +25,7 @@ export interface MemberBehindNat extends Tuple {
 }
 
 export class MemberAddresses {
-  /** The listed addresses that no living member has under any of its addresses. */
+  /** The listed addresses that no live member has under any of its addresses. */
   readonly missing: readonly MissingMember[];
   readonly behindNat: readonly MemberBehindNat[];
   /** The other members that advertise a wrong address. */
@@ -67,7 +67,7 @@ export class MemberAddresses {
     return this.#addressesByName.get(name)?.includes(address) ?? false;
   }
 
-  /** Whether the ID is that of a living member that has shown the ring's label or a fence of the ring. */
+  /** Whether the ID is that of a live member that has shown the ring's label or a fence of the ring. */
   isProvenId(id: string): boolean {
     this.#provenIds ??= new Set(
       this.#fence.adoption.evidence

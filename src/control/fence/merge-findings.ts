@@ -1,24 +1,11 @@
 /** The merge alarms and warnings that users see: those of the gossip view, without the ones that are known to be false. */
 import { hostOf } from '../../core/gossip/gossip.ts';
-import type { Member } from '../../core/gossip/members.ts';
 import type { MergeAlarm } from '../../core/gossip/merge/alarms.ts';
 import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
-import type { GossipView } from '../../core/gossip/view.ts';
 import { isHostLocal } from '../../core/gossip/wrong-addresses.ts';
 import { createIdentity } from '../../core/policy/admission.ts';
 import { MemberAddresses } from './member-addresses.ts';
 import type { FenceState } from './state.ts';
-
-/** An app with any live peer hears gossip more often than this, in ms. */
-const SILENCE_MS = 30_000;
-
-/**
- * Whether a member that is no longer listed has left without the fence noticing, for example while it was frozen. The
- * next push/pull would show that, but the last member of a ring has none.
- */
-export function hasLeftUnseen({ admitted, outside, lastSeenMs }: Member, gossip: GossipView, nowMs: number): boolean {
-  return admitted && outside === 'address' && nowMs - Math.max(gossip.heardMs(), lastSeenMs) > SILENCE_MS;
-}
 
 /** After a merge, another ring's gossip can name the fence's own app before the app does. */
 export function mergeAlarmsOf({ inspection: { gossip } }: FenceState, nowMs: number): readonly MergeAlarm[] {
@@ -41,7 +28,7 @@ export function mergeWarningsOf(fence: FenceState, nowMs: number): readonly Merg
     if (outsideName(name)) return false;
     const isUnusable = isHostLocal(ip) || fence.adoption.own.has(ip) || ip === gossip.appAddress();
     if (kind === 'member') {
-      if (hasLeftUnseen(gossip.member(name) as Member, gossip, nowMs)) return true;
+      if (gossip.member(name)?.mayHaveLeft) return true;
       // Another ring's member can send from an allowed address too, if a node masquerades it.
       return addresses.explains(name, ip) && (broughtBy === undefined || isUnusable || confirmed.has(name));
     }

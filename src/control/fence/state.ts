@@ -86,6 +86,8 @@ export interface FenceState {
     cutOffs(): readonly CutOff[];
     /** Asks again where the last answer of a member's fence is not our own stage. Resolves with whether it has asked anybody. Never rejects. */
     recheckFences(): Promise<boolean>;
+    /** When a member was last known to be cut off; 0: never. */
+    lastCutOffMs(): number;
     /** Joins the halves of a split ring. Never rejects. Text says why nothing was tried. */
     rejoin(): Promise<readonly Rejoined[] | string>;
     /** Addresses of members whose failed join cannot be made up without the gossip keys. */

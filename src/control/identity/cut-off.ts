@@ -88,6 +88,7 @@ export class CutOffWatch {
   readonly #options: CutOffOptions;
   readonly #troubles = new Map<string, Trouble>();
   #lookedMs = 0;
+  #lastCutOffMs = 0;
   #running = 0;
 
   constructor(options: CutOffOptions) {
@@ -96,6 +97,11 @@ export class CutOffWatch {
 
   all(): readonly CutOff[] {
     return [...this.#troubles.values()].flatMap(({ cutOff }) => cutOff ?? []);
+  }
+
+  /** When a member was last known to be cut off; 0: never. */
+  lastCutOffMs(): number {
+    return this.#lastCutOffMs;
   }
 
   hasTrouble(): boolean {
@@ -120,6 +126,7 @@ export class CutOffWatch {
       trouble.refusal = { reason, direction, firstMs: trouble.refusal?.firstMs ?? lastMs, lastMs };
     }
     this.#lookedMs = nowMs;
+    if (this.all().length > 0) this.#lastCutOffMs = nowMs;
 
     const due: (readonly [Trouble, Known])[] = [];
     let unlisted = 0;

@@ -120,7 +120,7 @@ export class UnreachableMembers {
   }
 }
 
-/** A restarted member may have its predecessor's address and port, so a living member takes precedence. */
+/** A restarted member may have its predecessor's address and port, so a live member takes precedence. */
 function byEndpoint(members: readonly WatchedMember[]): ReadonlyMap<string, WatchedMember> {
   const sorted = members.toSorted((a, b) => Number(isLiving(a)) - Number(isLiving(b)));
   return new Map(sorted.map((member) => [endpointKey(member.address, member.port), member]));

@@ -63,6 +63,8 @@ export interface FenceReading {
   readonly hasIdentityRules: boolean;
   readonly warmingUp: boolean;
   readonly cutOffs: readonly CutOff[];
+  /** 0: no member was ever cut off. */
+  readonly lastCutOffMs: number;
   readonly ailments: Ailments;
   readonly alarms: readonly MergeAlarm[];
   readonly warnings: readonly MergeWarning[];
@@ -111,6 +113,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     hasIdentityRules: gossip?.hasIdentityRules() ?? false,
     warmingUp: gossip?.warmingUp(nowMs) ?? true,
     cutOffs: fence.adoption.cutOffs(),
+    lastCutOffMs: fence.adoption.lastCutOffMs(),
     ailments: ailmentsOf(fence, nowMs),
     alarms: mergeAlarmsOf(fence, nowMs),
     warnings: mergeWarningsOf(fence, nowMs),

@@ -11,7 +11,6 @@ import {
   standingOf,
 } from '../adoption/readiness/standing.ts';
 import { MemberAddresses } from '../fence/member-addresses.ts';
-import { hasLeftUnseen } from '../fence/merge-findings.ts';
 import type { FenceState } from '../fence/state.ts';
 
 export interface JudgedMember extends Belonging {
@@ -34,7 +33,7 @@ export function judgedMembers(fence: FenceState, addresses = new MemberAddresses
     const row = rows.get(member.name);
     // The evidence may be a second older, and the member may have moved.
     const shown = row?.address === member.address ? row : undefined;
-    const isFormer = member.isFormer || hasLeftUnseen(member, gossip, nowMs);
+    const isFormer = member.isFormer || gossip.member(member.name)?.mayHaveLeft;
     const standing = reportedStanding(
       member,
       standingOf(isFormer ? { ...member, isFormer } : member, shown),

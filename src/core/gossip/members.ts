@@ -54,6 +54,11 @@ export interface Member {
   readonly outside: Outside | undefined;
   /** Whether the member ever satisfied the identity rules at `address`. DNS drops members that are cut off or not ready. */
   readonly admitted: boolean;
+  /**
+   * Whether gossip has not named the member since the rules stopped allowing it. The fence may have missed its leave, so
+   * reports draw no conclusion from `outside` yet.
+   */
+  readonly mayHaveLeft?: boolean;
   /** The peer whose member table brought this member, if that table was another ring's (other-rings-table.ts). */
   readonly broughtBy: FrameSource['peer'] | undefined;
 }
@@ -240,6 +245,7 @@ export class Members {
       stateSinceMs: said.atMs,
       outside: undefined,
       admitted: false,
+      mayHaveLeft: false,
       broughtBy: undefined,
     };
     this.#take(said, member, message, state);
@@ -268,12 +274,15 @@ export class Members {
   }
 
   #judge(member: Writable): void {
-    member.outside = this.#identity.outside(member.name, member.address);
+    const outside = this.#identity.outside(member.name, member.address);
+    if (outside !== member.outside) member.mayHaveLeft = outside === 'address' && member.admitted;
+    member.outside = outside;
     member.admitted ||= member.outside === undefined;
   }
 
   #touch({ atMs }: Said, member: Writable): void {
     member.lastSeenMs = atMs;
+    member.mayHaveLeft = false;
     this.#table.put(member.name, member, this.#options.isConfirmed(member.address, atMs));
   }
 

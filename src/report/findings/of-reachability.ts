@@ -34,7 +34,7 @@ export function reachabilityFindings(reading: RingReading, explained: ReadonlySe
 
 /**
  * Fences cause suspicions themselves while they are stages apart, or reject a member. The network is suspect only if
- * the suspicions go on after the last stage change and the last such rejection.
+ * the suspicions go on after the last stage change, cut-off and such rejection.
  */
 function withoutFenceCause({ fences, members }: RingReading, reports: readonly FlappingMember[]): FlappingMember[] {
   if (reports.length === 0) return [];
@@ -47,7 +47,10 @@ function withoutFenceCause({ fences, members }: RingReading, reports: readonly F
       ({ kind, direction, peer }) => (kind === 'stream' || direction === 'outbound') && addresses.has(peer.address),
     )
     .reduce((latest, { lastMs }) => Math.max(latest, lastMs), 0);
-  const causedMs = Math.max(rejectedMs, ...fences.map(({ stageSinceMs }) => stageSinceMs));
+  const causedMs = Math.max(
+    rejectedMs,
+    ...fences.flatMap(({ stageSinceMs, lastCutOffMs }) => [stageSinceMs, lastCutOffMs]),
+  );
   return reports.filter(({ lastMs }) => lastMs - causedMs >= REPEATED_SUSPICIONS.spanMs);
 }
 

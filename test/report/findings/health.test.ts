@@ -141,13 +141,13 @@ t.test('a healthy ring is no better protected than at its lowest fence', async (
   t.equal((await overNodes(fences)).object.findings?.head, 'Gossip in tempo.prod is healthy, and partly protected');
 });
 
-t.test('members that left unnoticed are not suspected once the last member hears nobody', async (t) => {
-  const codesAfter = async (isStillHeard: boolean) => {
+t.test('a member that is no longer listed is suspected only once gossip names it again', async (t) => {
+  const codesAfter = async (isNamedAgain: boolean) => {
     const fence = fedFence({ members: 0 });
     fence.hear(alive('prod-7', '10.0.0.7'));
     fence.pass(90_000);
     fence.inspection.gossip?.setIdentity({ cidrs: [], names: [], dns: ['10.0.0.0'] });
-    if (isStillHeard) fence.inspection.gossip?.frame(frame({ atMs: fence.context.now() }), undefined);
+    if (isNamedAgain) fence.hear(alive('prod-7', '10.0.0.7'));
     const [ring] = (await overviewAt(processOf(fence))).rings;
     return [ring?.verdict.code, ring?.members.rows[0]?.evidence.startsWith('It was a member')];
   };

@@ -415,6 +415,8 @@ t.test("a pod's run before a reboot is no suspect, although another ring's fence
   fence.hear(alive('prod-1-0123abcd', '10.0.0.7'));
   fence.reports.set('prod-1-0123abcd', { outcome: 'unknown', problem: 'other_cluster', atMs: fence.context.now() });
   fence.inspection.gossip?.setIdentity({ cidrs: [], names: [], dns: ['10.0.0.0', '10.0.0.1'] });
+  matches(t, await verdictOf(fence), /^own/, 'until gossip names it again');
+  fence.hear(alive('prod-1-0123abcd', '10.0.0.7'));
   matches(t, await verdictOf(fence), /^unsure: Foreign members may be in/);
   fence.pass(120_000);
   matches(t, await verdictOf(fence), /^own/);
