@@ -42,9 +42,31 @@ const nodeAffinity = z.strictObject({
   preferredDuringSchedulingIgnoredDuringExecution: objects,
 });
 
+/** A number of nodes, or a percentage. The template rejects unsafe strategies, because it can explain why. */
+const nodeCount = z.union([z.int().min(0).max(100_000), z.string().regex(/^(100|\d\d?)%$/)]);
+const updateStrategy = z.strictObject({
+  type: z.enum(['RollingUpdate', 'OnDelete']),
+  rollingUpdate: z.strictObject({ maxSurge: nodeCount, maxUnavailable: nodeCount }).partial(),
+});
+
+const serviceAccount = z.strictObject({
+  create: z.boolean(),
+  // The limit of Kubernetes, less the suffix of the webhook's account.
+  name: z
+    .string()
+    .max(253 - '-webhook'.length)
+    .regex(/^([a-z]([a-z0-9.-]*[a-z0-9])?)?$/),
+  annotations: labels,
+});
+
 /** values.yaml has no default for these: --reuse-values would carry one back to an earlier chart, whose schema refuses it. */
 const WITHOUT_DEFAULTS = z.strictObject({
   netnsDir: z.string().regex(/^([/][\w.-]+)+$/),
+  updateStrategy: updateStrategy.partial(),
+  minReadySeconds: z.int().min(0).max(86_400),
+  serviceAccount: serviceAccount.partial(),
+  rbac: z.strictObject({ create: z.boolean() }).partial(),
+  commonLabels: z.record(z.string(), z.string().regex(/^([A-Za-z0-9]([\w.-]{0,61}[A-Za-z0-9])?)?$/)),
   podLabels: labels,
   podAnnotations: labels,
   affinity: z
@@ -65,6 +87,11 @@ const WITHOUT_DEFAULTS = z.strictObject({
 const VALUES = z.strictObject({
   webhook: WEBHOOK,
   image: z.strictObject({
+    // A host with an optional port and path, but no scheme. It has no default, like the values in WITHOUT_DEFAULTS.
+    registry: z
+      .string()
+      .regex(/^(([\w.-]+|\[[\da-fA-F:]+\])(:\d+)?([/][\w.-]+)*[/]?)?$/)
+      .optional(),
     repository: text,
     tag: z.string(),
     digest: z
@@ -99,11 +126,40 @@ const VALUES = z.strictObject({
   global: object.optional(),
 });
 
+const OCTET = String.raw`(25[0-5]|(2[0-4]|1\d|[1-9])?\d)`;
+const IPV4_CIDR = String.raw`(${OCTET}\.){3}${OCTET}(/0*([12]?\d|3[0-2]))?`;
+const IPV6_CIDR = String.raw`([\da-fA-F]*:){2,}[\da-fA-F.]*(/0*(\d\d?|1[01]\d|12[0-8]))?`;
+const REQUIREMENT = String.raw`(![\w./-]+|[\w./-]+( *(==?|!=) *[\w.-]*| +(in|notin) +\([^()]+\))?)`;
+
+/**
+ * Helm must accept every value that a gateway accepts. A gateway expands variables, removes surrounding quotes and
+ * spaces, and repairs pasted Unicode, so the pattern leaves those cases to it.
+ */
+function lenientPattern(syntax: string): { readonly pattern: string } {
+  return { pattern: String.raw`^["' ]*(${syntax})["' ]*$|\$\{|[^ -~]` };
+}
+
+/** Syntax checks for CIDRs and selectors. They do not apply with `enabled: false`, where nothing reads the settings. */
+function gatewaySyntax(): object {
+  const selector = lenientPattern(`${REQUIREMENT}( *, *${REQUIREMENT})*`);
+  const admit = { properties: { cidrs: { items: lenientPattern(`${IPV4_CIDR}|${IPV6_CIDR}`) } } };
+  return {
+    if: { properties: { enabled: { const: false } }, required: ['enabled'] },
+    else: {
+      properties: { selector: { ...selector, items: selector }, admit, rings: { items: { properties: { admit } } } },
+    },
+  };
+}
+
 export function renderChartSchema(): string {
   const { properties, ...schema } = z.toJSONSchema(VALUES, { io: 'input' });
   const config = configJsonSchema() as { properties: Record<'gateway' | 'log', { properties: object }> };
   const { gateway: settings, log } = config.properties;
-  const gateway = { ...settings, properties: { enabled: { type: 'boolean' }, ...settings.properties } };
+  const gateway = {
+    ...settings,
+    properties: { enabled: { type: 'boolean' }, ...settings.properties },
+    ...gatewaySyntax(),
+  };
   return `${JSON.stringify({ ...schema, properties: { gateway, log, ...properties } }, null, 2)}\n`;
 }
 

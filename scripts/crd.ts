@@ -52,7 +52,7 @@ export function renderCrd(): string {
     spec: {
       group,
       scope: 'Namespaced',
-      names: { kind: RING_KIND.kind, plural: 'gossiprings', singular: 'gossipring' },
+      names: { kind: RING_KIND.kind, plural: 'gossiprings', singular: 'gossipring', shortNames: ['gring'] },
       versions: [
         {
           name: version,

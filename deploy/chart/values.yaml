@@ -39,6 +39,8 @@ webhook:
 log: { level: info }
 
 image:
+  # Prepended to the repository. global.imageRegistry is ignored.
+  # registry: registry.example
   repository: ringfence
   # By default the chart's appVersion.
   tag: ""
@@ -61,11 +63,25 @@ resources:
 nodeSelector: { kubernetes.io/os: linux }
 tolerations: [{ operator: Exists }]
 
+# A new gateway always starts before the old one stops, by default on 10% of the nodes at a time. OnDelete and a maxUnavailable above 0 are rejected.
+# This example updates one node at a time, and continues when the new gateway has been ready for 30 s.
+# updateStrategy: { rollingUpdate: { maxSurge: 1 } }
+# minReadySeconds: 30
+
 # By default the chart makes a high class that never evicts a pod: on a full node a new gateway waits. "" is no class.
 # priorityClassName: system-node-critical
 
 # Where the container runtime keeps the network namespaces of pods, if not in /run/netns: docs/install/platforms.md.
 # netnsDir: /run/docker/netns
+
+# Added to every object and pod, and never to a selector.
+# commonLabels: { team: sre }
+
+# The gateways' ServiceAccount, by default named after the release. The webhook's has the same name with the suffix -webhook.
+# serviceAccount: { create: true, name: "", annotations: {} }
+
+# With `create: false`, you provide the roles and bindings: docs/reference/chart.md#service-accounts-and-rbac.
+# rbac: { create: true }
 
 # For the gateways and the pods that remove them. The chart adds what keeps meshes out, and keeps these pods off Fargate and virtual nodes.
 # podLabels: { team: sre }

@@ -38,6 +38,8 @@ spec:
     kind: GossipRing
     plural: gossiprings
     singular: gossipring
+    shortNames:
+      - gring
   versions:
     - name: v1alpha1
       served: true

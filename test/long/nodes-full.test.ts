@@ -65,7 +65,8 @@ t.test('full nodes', { skip }, async (t) => {
     );
 
   await step('a wrong value is refused by name, and the fences keep what they had', async (t) => {
-    await upgrade('gateway.stage=observe,gateway.admit.cidrs={10.0.0.0/99}');
+    // The chart's schema checks IPv6 addresses only roughly, so this one reaches the gateways.
+    await upgrade('gateway.stage=observe,gateway.admit.cidrs={fd00:::1/64}');
     await gateways.hurryValues(cluster);
     await untilObjectSays(/accept +gateway.stage .*keep their former values.*gateway.admit.cidrs\[0\]/);
     t.comment(await kubectl('get', 'gossiprings', '-A', '-o=wide'));

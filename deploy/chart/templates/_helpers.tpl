@@ -8,10 +8,24 @@ app.kubernetes.io/name: ringfence
 app.kubernetes.io/instance: {{ include "ringfence.name" . }}
 {{- end }}
 
-{{- define "ringfence.labels" -}}
+{{- define "ringfence.own-labels" -}}
 {{ include "ringfence.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}
+
+{{/* The labels of an object. Never use them in a selector: a selector is immutable, and commonLabels can change. */}}
+{{- define "ringfence.labels" -}}
+{{ include "ringfence.own-labels" . }}
+{{- include "ringfence.common-labels" . }}
+{{- end }}
+
+{{/* Appends commonLabels to a list of labels. Pods get them too, so the restrictions on podLabels apply. */}}
+{{- define "ringfence.common-labels" -}}
+{{- with .Values.commonLabels }}
+{{- $_ := include "ringfence.pod-labels" $ }}
+{{ toYaml . }}
+{{- end }}
 {{- end }}
 
 {{- define "ringfence.remover" -}}
@@ -24,13 +38,45 @@ app.kubernetes.io/instance: {{ include "ringfence.name" . }}
 {{ if dig "enabled" true .Values.gateway }}true{{ end }}
 {{- end }}
 
+{{/* The gateways' ServiceAccount. */}}
+{{- define "ringfence.service-account" -}}
+{{ (default dict .Values.serviceAccount).name | default (include "ringfence.name" .) }}
+{{- end }}
+
+{{/* Empty with serviceAccount.create=false. */}}
+{{- define "ringfence.creates-service-accounts" -}}
+{{ if dig "create" true (default dict .Values.serviceAccount) }}true{{ end }}
+{{- end }}
+
+{{/* Empty with rbac.create=false. */}}
+{{- define "ringfence.creates-rbac" -}}
+{{ if dig "create" true (default dict .Values.rbac) }}true{{ end }}
+{{- end }}
+
+{{/* The DaemonSet's rollingUpdate. A strategy that leaves a node without a gateway during an update is rejected. */}}
+{{- define "ringfence.rolling-update" -}}
+{{- $strategy := default dict .Values.updateStrategy }}
+{{- $surge := dig "rollingUpdate" "maxSurge" "10%" $strategy }}
+{{- $why := "otherwise a node's old gateway stops before the new one runs, which can cut off its members. To update one node at a time, set updateStrategy.rollingUpdate.maxSurge=1" }}
+{{- if ne (dig "type" "RollingUpdate" $strategy) "RollingUpdate" }}
+  {{- fail (print "updateStrategy.type must be RollingUpdate: " $why) }}
+{{- else if not (regexMatch "^0+%?$" (dig "rollingUpdate" "maxUnavailable" 0 $strategy | toString)) }}
+  {{- fail (print "updateStrategy.rollingUpdate.maxUnavailable must be 0: " $why) }}
+{{- else if regexMatch "^0+%?$" (toString $surge) }}
+  {{- fail (print "updateStrategy.rollingUpdate.maxSurge must be greater than 0: " $why) }}
+{{- end -}}
+{ maxSurge: {{ $surge }}, maxUnavailable: 0 }
+{{- end }}
+
 {{/* The program's configuration. The program fills in the variables from its environment. */}}
 {{- define "ringfence.config" -}}
 {{- $admin := dict "address" "[::]:9746" "writeToken" "${RINGFENCE_TOKEN:-}" }}
 {{- dict "gateway" (omit .Values.gateway "enabled") "log" .Values.log "admin" $admin "stateFile" "/var/lib/ringfence/state.json" | toYaml }}
 {{- end }}
 
+{{/* global.imageRegistry is ignored on purpose: it would change the image of existing installations below a parent chart that sets it. */}}
 {{- define "ringfence.image" -}}
+{{ with .Values.image.registry }}{{ trimSuffix "/" . }}/{{ end -}}
 {{ .Values.image.repository }}{{ with .Values.image.digest }}@{{ . }}{{ else }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ end }}
 {{- end }}
 

@@ -1,8 +1,19 @@
 {{/* The labels of gateways and hook pods: the user's, and those that keep meshes out. A mesh's proxy would cut gateways off from each other, and keep a job from ending. */}}
 {{- define "ringfence.pod-labels" -}}
 {{- $noMesh := dict "sidecar.istio.io/inject" "false" "istio.io/dataplane-mode" "none" "kuma.io/sidecar-injection" "disabled" }}
-{{- $reserved := concat (include "ringfence.labels" . | fromYaml | keys) (list "ringfence.dev/finds-members" "ringfence.dev/known-apps" "pod-template-generation") }}
-{{- include "ringfence.add-entries" (dict "name" "podLabels" "written" .Values.podLabels "own" $noMesh "reserved" $reserved) }}
+{{- $reserved := concat (include "ringfence.own-labels" . | fromYaml | keys) (list "ringfence.dev/finds-members" "ringfence.dev/known-apps" "pod-template-generation") }}
+{{- $common := include "ringfence.add-entries" (dict "name" "commonLabels" "written" .Values.commonLabels "own" (deepCopy $noMesh) "reserved" $reserved) | fromYaml }}
+{{- $labels := include "ringfence.add-entries" (dict "name" "podLabels" "written" .Values.podLabels "own" $noMesh "reserved" $reserved) | fromYaml }}
+{{- include "ringfence.override-labels" (list $common $labels) }}
+{{- end }}
+
+{{/* Prints a list of label maps as one, in which later maps override earlier ones. Unlike `merge`, it treats an empty value like any other. */}}
+{{- define "ringfence.override-labels" -}}
+{{- $labels := dict }}
+{{- range . }}
+  {{- range $key, $value := . }}{{ $_ := set $labels $key $value }}{{ end }}
+{{- end }}
+{{- toYaml $labels }}
 {{- end }}
 
 {{- define "ringfence.pod-annotations" -}}

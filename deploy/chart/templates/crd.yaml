@@ -4,6 +4,10 @@
 {{- $isOurs := and (eq (get $owner "meta.helm.sh/release-name") .Release.Name) (eq (get $owner "meta.helm.sh/release-namespace") .Release.Namespace) }}
 {{- /* It is a template, because Helm does not upgrade what is in crds/. Another release of the chart may have brought it already. */}}
 {{- if or (not $old) $isOurs }}
-{{ .Files.Get "files/crd.yaml" }}
+{{- $crd := .Files.Get "files/crd.yaml" }}
+{{- with .Values.commonLabels }}
+  {{- $crd = replace "\nmetadata:\n" (printf "\nmetadata:\n  labels: %s\n" (toJson .)) $crd }}
+{{- end }}
+{{ $crd }}
 {{- end }}
 {{- end }}

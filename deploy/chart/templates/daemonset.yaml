@@ -15,10 +15,13 @@ spec:
   # The new gateway opens the same ports in the same pods before the old one ends, so that no frame is lost. A share of the nodes is rounded up, so an
   # update takes some ten rounds at most, however large the cluster is. Where the new gateway finds no room, the old one stays and the update waits.
   updateStrategy:
-    rollingUpdate: { maxSurge: 10%, maxUnavailable: 0 }
+    rollingUpdate: {{ include "ringfence.rolling-update" . }}
+  {{- with .Values.minReadySeconds }}
+  minReadySeconds: {{ int . }}
+  {{- end }}
   template:
     metadata:
-      labels: {{- include "ringfence.labels" . | nindent 8 }}
+      labels: {{- include "ringfence.own-labels" . | nindent 8 }}
         # The gateways tell an upgrade or a rollback by pods that lack these labels, or have a lower number.
         ringfence.dev/finds-members: "true"
         ringfence.dev/known-apps: "2"
@@ -27,7 +30,7 @@ spec:
         kubectl.kubernetes.io/default-container: gateway
         checksum/config: {{ include "ringfence.restart-checksum" . }}
     spec:
-      serviceAccountName: {{ include "ringfence.name" . }}
+      serviceAccountName: {{ include "ringfence.service-account" . }}
       {{- include "ringfence.everywhere" . | nindent 6 }}
       affinity:
         nodeAffinity: {{- include "ringfence.node-affinity" . | nindent 10 }}

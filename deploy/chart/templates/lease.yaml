@@ -6,6 +6,7 @@ metadata:
   name: {{ include "ringfence.name" . }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "ringfence.labels" . | nindent 4 }}
+{{- if include "ringfence.creates-rbac" . }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -35,6 +36,7 @@ roleRef:
   name: {{ include "ringfence.name" . }}
 subjects:
   - kind: ServiceAccount
-    name: {{ include "ringfence.name" . }}
+    name: {{ include "ringfence.service-account" . }}
     namespace: {{ .Release.Namespace }}
+{{- end }}
 {{- end }}

@@ -1,8 +1,8 @@
-{{- if include "ringfence.is-openshift" . }}
+{{- if and (include "ringfence.is-openshift" .) (include "ringfence.creates-rbac" .) }}
 {{- /* The security context constraint (SCC) of each account. The default one allows no capabilities, no folders of the node, and no fixed user. */}}
 {{- $constraints := dict }}
-{{- if include "ringfence.has-gateway" . }}{{ $_ := set $constraints (include "ringfence.name" .) "privileged" }}{{ end }}
-{{- if include "ringfence.has-webhook" . }}{{ $_ := set $constraints (include "ringfence.webhook.name" .) "nonroot-v2" }}{{ end }}
+{{- if include "ringfence.has-gateway" . }}{{ $_ := set $constraints (include "ringfence.service-account" .) "privileged" }}{{ end }}
+{{- if include "ringfence.has-webhook" . }}{{ $_ := set $constraints (include "ringfence.webhook.service-account" .) "nonroot-v2" }}{{ end }}
 {{- range $account, $constraint := $constraints }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -4,11 +4,7 @@ kind: PodMonitor
 metadata:
   name: {{ include "ringfence.name" . }}
   namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "ringfence.labels" . | nindent 4 }}
-    {{- with .Values.podMonitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  labels: {{- include "ringfence.override-labels" (list (include "ringfence.labels" . | fromYaml) .Values.podMonitor.labels) | nindent 4 }}
 spec:
   selector:
     matchLabels: {{- include "ringfence.selector" . | nindent 6 }}

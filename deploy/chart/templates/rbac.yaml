@@ -1,10 +1,16 @@
 {{- if include "ringfence.has-gateway" . }}
+{{- if include "ringfence.creates-service-accounts" . }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ include "ringfence.name" . }}
+  name: {{ include "ringfence.service-account" . }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "ringfence.labels" . | nindent 4 }}
+  {{- with (default dict .Values.serviceAccount).annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+{{- end }}
+{{- if include "ringfence.creates-rbac" . }}
 ---
 # The gateway maps addresses to pods on every node, because rings span nodes. Services show which ClusterIPs lead to a ring.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -47,6 +53,7 @@ roleRef:
   name: {{ include "ringfence.name" . }}
 subjects:
   - kind: ServiceAccount
-    name: {{ include "ringfence.name" . }}
+    name: {{ include "ringfence.service-account" . }}
     namespace: {{ .Release.Namespace }}
+{{- end }}
 {{- end }}

@@ -5,7 +5,7 @@ kind: Job
 metadata:
   name: {{ include "ringfence.name" . }}-remover
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "ringfence.remover" . | nindent 4 }}
+  labels: {{- print (include "ringfence.remover" .) (include "ringfence.common-labels" .) | nindent 4 }}
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "2"
@@ -20,7 +20,7 @@ spec:
         {{- include "ringfence.pod-labels" . | nindent 8 }}
       annotations: {{- include "ringfence.pod-annotations" . | nindent 8 }}
     spec:
-      serviceAccountName: {{ include "ringfence.name" . }}
+      serviceAccountName: {{ include "ringfence.service-account" . }}
       restartPolicy: Never
       {{- include "ringfence.pod" . | nindent 6 }}
       affinity:

@@ -6,7 +6,7 @@ kind: DaemonSet
 metadata:
   name: {{ include "ringfence.name" . }}-remover
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "ringfence.remover" . | nindent 4 }}
+  labels: {{- print (include "ringfence.remover" .) (include "ringfence.common-labels" .) | nindent 4 }}
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "1"
@@ -24,7 +24,7 @@ spec:
       affinity:
         nodeAffinity: {{- include "ringfence.node-affinity" . | nindent 10 }}
       {{- if include "ringfence.is-openshift" . }}
-      serviceAccountName: {{ include "ringfence.name" . }}
+      serviceAccountName: {{ include "ringfence.service-account" . }}
       {{- end }}
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 0

@@ -10,7 +10,7 @@ metadata:
 data:
   {{ $key }}: {{ dig "data" $key (randAlphaNum 48 | b64enc) $old }}
 {{- end }}
-{{- if include "ringfence.has-gateway" . }}
+{{- if and (include "ringfence.has-gateway" .) (include "ringfence.creates-rbac" .) }}
 ---
 # The gateways watch this one Secret, so that all of them take a new token at the same moment.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -37,6 +37,6 @@ roleRef:
   name: {{ include "ringfence.name" . }}-token
 subjects:
   - kind: ServiceAccount
-    name: {{ include "ringfence.name" . }}
+    name: {{ include "ringfence.service-account" . }}
     namespace: {{ .Release.Namespace }}
 {{- end }}

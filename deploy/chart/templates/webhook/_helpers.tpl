@@ -7,6 +7,10 @@
 {{ include "ringfence.name" . }}-webhook
 {{- end }}
 
+{{- define "ringfence.webhook.service-account" -}}
+{{ include "ringfence.service-account" . }}-webhook
+{{- end }}
+
 {{/* The name that the API server expects in the certificate. */}}
 {{- define "ringfence.webhook.host" -}}
 {{ include "ringfence.webhook.name" . }}.{{ .Release.Namespace }}.svc

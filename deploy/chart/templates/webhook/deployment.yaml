@@ -18,7 +18,7 @@ spec:
         checksum/config: {{ include "ringfence.restart-checksum" . }}
       {{- end }}
     spec:
-      serviceAccountName: {{ include "ringfence.webhook.name" . }}
+      serviceAccountName: {{ include "ringfence.webhook.service-account" . }}
       imagePullSecrets: {{- toYaml .Values.imagePullSecrets | nindent 8 }}
       nodeSelector: {{- toYaml $webhook.nodeSelector | nindent 8 }}
       tolerations: {{- toYaml $webhook.tolerations | nindent 8 }}

@@ -1,8 +1,17 @@
 {{- if (include "ringfence.has-webhook" .) }}
 {{- $name := include "ringfence.webhook.name" . }}
+{{- if include "ringfence.creates-service-accounts" . }}
 apiVersion: v1
 kind: ServiceAccount
-metadata: {{- include "ringfence.webhook.metadata" . | nindent 2 }}
+metadata:
+  name: {{ include "ringfence.webhook.service-account" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "ringfence.webhook.labels" . | nindent 4 }}
+  {{- with (default dict .Values.serviceAccount).annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+{{- end }}
+{{- if include "ringfence.creates-rbac" . }}
 ---
 # A review lacks the labels and annotations of the pod's namespace.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -26,6 +35,7 @@ roleRef:
   name: {{ $name }}
 subjects:
   - kind: ServiceAccount
-    name: {{ $name }}
+    name: {{ include "ringfence.webhook.service-account" . }}
     namespace: {{ .Release.Namespace | quote }}
+{{- end }}
 {{- end }}
