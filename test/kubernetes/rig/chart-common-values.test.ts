@@ -1,6 +1,6 @@
 /** Renders the values that most Helm charts have: update strategy, common labels, registry, service account and RBAC. */
 import { execFileSync } from 'node:child_process';
-import { cpSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { parseAllDocuments } from 'yaml';
@@ -180,4 +180,16 @@ t.test('a malformed CIDR or selector fails at helm template', { skip }, async (t
   };
   t.doesNotThrow(() => render({ gateway: valid }));
   t.doesNotThrow(() => render({ gateway: { enabled: false, selector: '', admit } }), 'unused settings are not checked');
+});
+
+t.test('the values of the GitOps examples', { skip }, async (t) => {
+  const specOf = (file: string, kind: string): KubernetesObject =>
+    parseAllDocuments(readFileSync(`examples/gitops/${file}`, 'utf8'))
+      .map((document) => document.toJS())
+      .find((object) => object.kind === kind).spec;
+  const argo = specOf('argocd.yaml', 'Application').source.helm.valuesObject;
+  t.strictSame(render(argo), render(argo), 'Argo CD renders the same objects each time');
+  for (const values of [argo, specOf('flux.yaml', 'HelmRelease').values]) {
+    t.equal(daemonSetSpec(values).template.spec.containers[0].image, 'registry.example/ringfence:0.1.0');
+  }
 });

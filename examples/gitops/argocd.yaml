@@ -1,0 +1,29 @@
+# Installs Ringfence with Argo CD. See docs/install/gitops.md.
+apiVersion: argoproj.io/v1alpha1
+kind: Application
+metadata:
+  name: ringfence
+  namespace: argocd
+  finalizers: [resources-finalizer.argocd.argoproj.io]
+spec:
+  project: default
+  source:
+    repoURL: https://git.example/ringfence.git
+    # The commit that you built the image from.
+    targetRevision: COMMIT
+    path: deploy/chart
+    helm:
+      releaseName: ringfence
+      valuesObject:
+        image: { registry: registry.example, tag: 0.1.0 }
+        # Argo CD cannot read the existing Secret, so the chart would generate a new token on every render.
+        writeToken: { secret: ringfence-token }
+  destination:
+    server: https://kubernetes.default.svc
+    namespace: ringfence
+  syncPolicy:
+    # Pruning skips the hook that removes the nftables rules from the members' pods.
+    automated: { prune: false, selfHeal: true }
+    syncOptions: [CreateNamespace=true]
+    managedNamespaceMetadata:
+      labels: { pod-security.kubernetes.io/enforce: privileged }
