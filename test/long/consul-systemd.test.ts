@@ -150,7 +150,7 @@ t.test('docs/install/hosts.md under systemd', { skip }, async (t) => {
   await blockedAtObserve.sh('nft delete table inet vpn');
 
   const [exported, ...steps] = blockAfter('4. Advance').trim().split('\n');
-  for (const step of steps) await untilItWorks(first, `TOKEN=${TOKEN}; ${exported}; ${step}`);
+  for (const step of steps) await first.sh(`TOKEN=${TOKEN}; ${exported}; ${step}`);
   const isEnforcing = async (machine: Machine) =>
     t.equal(
       (await machine.sh('curl -s localhost:9746/metrics')).match(/^ringfence_stage{.*"enforce".* 1$/gm)?.length,

@@ -28,7 +28,6 @@ export interface CheckFlags extends Target {
   readonly namespace?: readonly string[];
   readonly allNamespaces?: boolean;
   readonly json?: boolean;
-  readonly output?: 'json';
 }
 
 /** The chart lies beside `dist`, in a checkout and in the installed package. */
@@ -79,7 +78,7 @@ export async function check(flags: CheckFlags): Promise<number> {
   })
     .catch(explain)
     .finally(end);
-  if (flags.json === true || flags.output === 'json')
+  if (flags.json === true)
     process.stdout.write(`${JSON.stringify({ context: context ?? null, ...report }, null, 2)}\n`);
   else print(formatReport(report, context));
   const { exit } = OUTCOMES[report.rings[0]?.verdict ?? 'unknown'];

@@ -4,6 +4,7 @@ import { Command, CommanderError, Option } from 'commander';
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
 import { COMMIT, VERSION } from '../../base/process/version.ts';
 import { print, Refusal } from '../../base/terminal/print.ts';
+import { STAGES } from '../../core/policy/stage.ts';
 import { DEFAULT_ADMIN } from '../../report/admin/http.ts';
 import type { DemoFlags } from '../demo/demo.ts';
 import type { InspectFlags } from '../inspect/inspect.ts';
@@ -14,6 +15,7 @@ import { withToken } from './client/token.ts';
 import type { DryRunFlags } from './gateway/dry-run.ts';
 import type { GatewayFlags } from './gateway/run.ts';
 import { addExamples } from './help/examples.ts';
+import { groupCommands } from './help/groups.ts';
 import type { InterceptFlags } from './intercept.ts';
 import { addSidecarFlags } from './sidecar/flags.ts';
 import type { InjectFlags } from './sidecar/inject.ts';
@@ -29,7 +31,7 @@ async function main(argv: readonly string[]): Promise<number> {
     exitCode = await code;
   };
   try {
-    await createProgram(finish).parseAsync(argv, { from: 'user' });
+    await createProgram(finish).parseAsync(withWaitTime(argv), { from: 'user' });
     return exitCode;
   } catch (error) {
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
@@ -43,6 +45,15 @@ async function main(argv: readonly string[]): Promise<number> {
     );
     return EXIT.failure;
   }
+}
+
+/** The default of `stage --wait`. The step to enforce alone takes ten minutes with the default settings. */
+const DEFAULT_WAIT = '30m';
+
+/** The value of `--wait` is optional, so the parser would take the stage in `stage --wait enforce` for it. */
+function withWaitTime(argv: readonly string[]): string[] {
+  const isStage = (word: string | undefined) => STAGES.some((stage) => stage === word);
+  return argv.map((word, i) => (word === '--wait' && isStage(argv[i + 1]) ? `--wait=${DEFAULT_WAIT}` : word));
 }
 
 type Finish = (code: Promise<number> | number) => Promise<void>;
@@ -65,7 +76,6 @@ function createProgram(finish: Finish): Command {
     .option('-A, --all-namespaces', 'check all namespaces (the default, unless the configuration names some)')
     .option('-c, --config <file>', "a gateway's configuration, where the defaults do not find the rings")
     .option('--json', 'print JSON')
-    .addOption(new Option('-o, --output <format>', 'the same as --json').choices(['json']))
     .action(async (flags: CheckFlags) => finish((await import('./check.ts')).check(flags)));
   addOffline(program, finish);
   addConfigCommand(program, 'run', 'run the fences of a configuration', async (config: string) => {
@@ -121,8 +131,19 @@ function createProgram(finish: Finish): Command {
     );
   addWebhookCommand(program, finish);
   addOnline(program, finish);
+  addOutputFlags(program);
   addExamples(program);
+  groupCommands(program);
   return program;
+}
+
+/** Gives every command with `--json` kubectl's spelling of it too. */
+function addOutputFlags(program: Command): void {
+  for (const command of program.commands) {
+    if (!command.options.some(({ long }) => long === '--json')) continue;
+    const output = new Option('-o, --output <format>', 'the same as --json');
+    command.addOption(output.choices(['json']).implies({ json: true }));
+  }
 }
 
 /** Adds a sub-command that takes its configuration as `FILE` or as `-c FILE`. */
@@ -147,6 +168,13 @@ async function gatewayCommand({ config, dryRun, remove, ...flags }: GatewayComma
   if (config === undefined) throw new CliError(EXIT.usage, ['ringfence: gateway needs a configuration: -c FILE']);
   if (dryRun === true) return (await import('./gateway/dry-run.ts')).dryRun(config, flags);
   return (await import('./gateway/run.ts')).runGateway(config, flags);
+}
+
+async function statusCommand(flags: StatusFlags): Promise<number> {
+  const code = await (flags.fleet === true
+    ? (await import('./status/fleet.ts')).printFleet(flags)
+    : (await import('./status/status.ts')).printStatus(flags));
+  return flags.exitCode === true ? (await import('./status/exit-code.ts')).askExitCode(flags) : code;
 }
 
 /** Sub-commands that need nothing but files. */
@@ -227,6 +255,12 @@ function addOnline(program: Command, finish: Finish): void {
     .argument('<stage>', 'the stage to go to')
     .option('--force', 'take a step that is not known to be safe, or several at once')
     .option('--fleet', 'move every fence of the ring, or none; with observe --force, open all that answer')
+    .addOption(
+      new Option('--wait [duration]', 'take each step on the way as soon as it is safe; fail after this long').preset(
+        DEFAULT_WAIT,
+      ),
+    )
+    .option('--dry-run', 'only say whether the step would be taken')
     .action(async (stage: string, flags: StageFlags) =>
       finish((await import('./stage/stage.ts')).setStage(stage, withToken(flags))),
     );
@@ -242,13 +276,8 @@ function addOnline(program: Command, finish: Finish): void {
     .option('-v, --verbose', 'print every detail: counters, settings, and each alarm and note')
     .option('--json', 'as JSON')
     .option('--fleet', 'list the members and the stage of their fences; a gateway asks all nodes')
-    .action(async (flags: StatusFlags) =>
-      finish(
-        flags.fleet === true
-          ? (await import('./status/fleet.ts')).printFleet(withToken(flags))
-          : (await import('./status/status.ts')).printStatus(withToken(flags)),
-      ),
-    );
+    .option('--exit-code', 'exit with 2 if a ring has a problem, and with 4 if its health is not known')
+    .action(async (flags: StatusFlags) => finish(statusCommand(withToken(flags))));
   online('watch')
     .description('show a ring live: its members, denied frames, and whether the next stage is safe')
     .action(async (flags: WatchFlags) => finish((await import('./watch/watch.ts')).watch(withToken(flags))));

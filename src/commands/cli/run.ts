@@ -56,7 +56,7 @@ export async function run(file: string, engines = createEngines()): Promise<numb
     }
     limitHeapGrowth();
     log.info({ admin: formatEndpoint(address) }, `admin API on http://${formatEndpoint(address)}`);
-    return await Promise.race([untilSignalled(running, signals, log), crashed]);
+    return await Promise.race([untilSignalled(running, rings, signals, log), crashed]);
   } finally {
     log.close();
   }
@@ -135,12 +135,15 @@ function wayOut(error: StartError | AdminStartError): string {
 /** First signal: drain, then stop. Second: stop at once. */
 async function untilSignalled(
   { fences, watch, labels, stateFile }: Running,
+  rings: Rings<Fence>,
   signals: Signals,
   log: Log,
 ): Promise<number> {
   const first = await signals.next();
+  const graceMs = Math.max(0, ...rings.fences.map(({ config }) => config.drainGraceMs));
   watch.stop();
-  log.info({ signal: first }, `${first}: forwarding goes on until the app is gone or the grace ends`);
+  const drains = `draining until the app has stopped, for at most ${graceMs / 1_000} s (limits.drainGrace)`;
+  log.info({ signal: first }, `${first}: ${drains}; a second signal (Ctrl-C) stops at once`);
   await labels?.stop();
   const drained = fences.drain().then(() => undefined);
   const hurry = await Promise.race([drained, signals.next()]);

@@ -11,6 +11,8 @@ t.test('the help of each command ends with one example, whose flags exist', asyn
   matches(t, stdout, /\nExample:\n {2}ringfence .*\n$/);
   const names = [...stdout.matchAll(/^ {2}(?!help|ringfence)([a-z][a-z-]+)/gm)].map(([, name = '']) => name);
   t.ok(names.length > 10);
+  matches(t, stdout, /\nEveryday commands:\n {2}status /);
+  t.strictSame(names.slice(0, 3), ['status', 'watch', 'stage']);
   for (const name of names) {
     const [help, example = ''] = (await ringfence([name, '--help'])).stdout.split('\nExample:\n');
     matches(t, example, new RegExp(`^ {2}.*ringfence ${name}.*\n$`), name);

@@ -143,6 +143,11 @@ t.test('a second signal stops at once', async (t) => {
   const { code, stdout } = await fence.finished;
   t.equal(code, 0);
   matches(t, stdout, /second signal \(SIGINT\): stopping at once/);
+  matches(
+    t,
+    stdout,
+    /SIGTERM: draining until the app has stopped, for at most \d+ s .*a second signal \(Ctrl-C\) stops at once/,
+  );
 });
 
 t.test('two signals at once end it in order, and so does one that comes while it starts', async (t) => {

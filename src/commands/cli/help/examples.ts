@@ -17,7 +17,7 @@ const EXAMPLES: Readonly<Record<string, string>> = {
   'network-policy': 'ringfence network-policy -c gateway.yaml > policies.yaml',
   await: 'ringfence await --timeout 30s',
   webhook: 'ringfence webhook --cert-file tls.crt --key-file tls.key --unfit deny',
-  stage: 'ringfence stage accept --fence traces',
+  stage: 'ringfence stage enforce --fleet --wait --ring tempo.prod',
   rejoin: 'ringfence rejoin --ring tempo.prod',
   status: 'ringfence status --fleet --admin http://10.4.0.7:9746',
   watch: 'ringfence watch --ring tempo.prod',

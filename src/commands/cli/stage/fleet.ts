@@ -7,7 +7,6 @@ import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { print, Refusal } from '../../../base/terminal/print.ts';
 import { type Text, toned } from '../../../base/terminal/text.ts';
 import { highestOrder, orderAfter, type StepOrder } from '../../../control/adoption/manual-step.ts';
-import { STARTING_WHY } from '../../../control/adoption/stage-guard.ts';
 import { STAGES, type Stage } from '../../../core/policy/stage.ts';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
 import { hasToken, isWrongToken } from '../../../report/admin/auth.ts';
@@ -24,6 +23,7 @@ import {
   whyUnanswered,
 } from '../client/admin.ts';
 import type { GatewayAt } from '../client/other-gateways.ts';
+import { type CheckedStep, isStarting } from './checked-step.ts';
 import { type Fleet, type FleetFlags, fleetOf, LIST_MS, lastOrderIn, type Member, nameOf } from './fleet-members.ts';
 import { remark, restartWarnings } from './remark.ts';
 import { namedMembers } from './ring.ts';
@@ -107,6 +107,13 @@ export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Pr
 
 /** Asks all fences of the ring whether they would take the step, and then all of them to take it. Rejects with a CliError that names who refused or was silent. */
 export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number = STEP_MS): Promise<number> {
+  const { refusal, take } = await checkFleet(stage, flags, timeMs);
+  if (refusal !== undefined) throw refusal;
+  return take();
+}
+
+/** Asks all fences of the ring whether they would take the step. */
+export async function checkFleet(stage: string, flags: FleetFlags, timeMs: number = STEP_MS): Promise<CheckedStep> {
   const fleet = await fleetOf(flags);
   const { force = false } = flags;
   const ring =
@@ -129,33 +136,37 @@ export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number
   // A forced step down is the remedy for a member without a fence, so it cannot wait for that member's answer.
   const excused = force && goesDown(stage, checked) && { needsGateways: false, mayBeSilent: () => true };
   const results = sayRound(flags, fleet, { ...goal, ...excused, stages: STAGES }, checked);
+  const take = async (): Promise<number> => {
+    const untilMs = performance.now() + timeMs;
+    const answers = new Map(checked.answers);
+    // Another process may know more commands than the first. The time stays, because a late answer may tell of a later one.
+    const known = highestOrder([...answers.values()].flatMap(rowsOf).map(lastOrderIn));
+    const callAt = callsOf(flags, body, { sequence: orderAfter(known, proposed).sequence, atMs: proposed.atMs });
+    const ready = [...answers.keys()].filter((admin) => rowsOf(answers.get(admin)).length > 0);
+    await askEach(ready, async (admin) => void answers.set(admin, await insist(callAt(admin), untilMs)));
+    // Whoever passed the check has a fence, and must not be silent now.
+    const mayBeSilent = (member: Member) =>
+      goal.mayBeSilent(member) && !ready.includes(adminAt(member.address, fleet.admin));
+    const said = sayRound(flags, fleet, { ...goal, mayBeSilent }, { ...checked, answers });
+    const moved = [...answers.values()].flatMap(rowsOf).filter(({ error }) => error === undefined);
+    // A fence that was ahead has taken the same step by now, or is named as not moved.
+    return finish(said, 'NOT MOVED', there, [...namedMembers('cuts', moved, 'fence_ahead'), ...restartWarnings(moved)]);
+  };
+  const fences = [...checked.answers.values()].flatMap(rowsOf);
+  return { fences, reasons: linesOf(results, false), refusal: refusalOf(stage, results, there), take };
+}
+
+function refusalOf(stage: string, results: readonly Said[], there: Text): Refusal | undefined {
   const refusals = linesOf(results, false);
-  if (refusals.length > 0) {
-    const more = refusals.length - REFUSALS_MAX;
-    const haveAllAnswered = results.every(({ isOk, isRefusedStep }) => isOk || isRefusedStep);
-    throw new Refusal([
-      toned('bad', `ringfence: no fence went to ${stage}, because the ring takes the step as a whole`),
-      ...refusals.slice(0, REFUSALS_MAX).map((line) => paragraph('  ', line, 4)),
-      ...(more > 0 ? [`  and ${more} more`] : []),
-      ...(haveAllAnswered
-        ? []
-        : [['Where a member has no fence that answers, run this at each fence instead: ', there]]),
-    ]);
-  }
-  const untilMs = performance.now() + timeMs;
-  const answers = new Map(checked.answers);
-  // Another process may know more commands than the first. The time stays, because a late answer may tell of a later one.
-  const known = highestOrder([...answers.values()].flatMap(rowsOf).map(lastOrderIn));
-  const callAt = callsOf(flags, body, { sequence: orderAfter(known, proposed).sequence, atMs: proposed.atMs });
-  const ready = [...answers.keys()].filter((admin) => rowsOf(answers.get(admin)).length > 0);
-  await askEach(ready, async (admin) => void answers.set(admin, await insist(callAt(admin), untilMs)));
-  // Whoever passed the check has a fence, and must not be silent now.
-  const mayBeSilent = (member: Member) =>
-    goal.mayBeSilent(member) && !ready.includes(adminAt(member.address, fleet.admin));
-  const said = sayRound(flags, fleet, { ...goal, mayBeSilent }, { ...checked, answers });
-  const moved = [...answers.values()].flatMap(rowsOf).filter(({ error }) => error === undefined);
-  // A fence that was ahead has taken the same step by now, or is named as not moved.
-  return finish(said, 'NOT MOVED', there, [...namedMembers('cuts', moved, 'fence_ahead'), ...restartWarnings(moved)]);
+  if (refusals.length === 0) return undefined;
+  const more = refusals.length - REFUSALS_MAX;
+  const haveAllAnswered = results.every(({ isOk, isRefusedStep }) => isOk || isRefusedStep);
+  return new Refusal([
+    toned('bad', `ringfence: no fence went to ${stage}, because the ring takes the step as a whole`),
+    ...refusals.slice(0, REFUSALS_MAX).map((line) => paragraph('  ', line, 4)),
+    ...(more > 0 ? [`  and ${more} more`] : []),
+    ...(haveAllAnswered ? [] : [['Where a member has no fence that answers, run this at each fence instead: ', there]]),
+  ]);
 }
 
 /** Whether every fence that answered the check is at that stage or above it. */
@@ -346,10 +357,6 @@ function sayMember(asked: Member, answer: Answer, goal: Goal): Said {
   if (failed !== undefined) return failed;
   if (own !== undefined) return sayFence(who, own, goal);
   return { isOk: isGone, text: `${who}: the fence there guards another member` };
-}
-
-function isStarting({ code, error }: Fields): boolean {
-  return code === 'starting' || error === STARTING_WHY;
 }
 
 function sayFence(who: string, row: Fields, { stages }: Goal): Said {

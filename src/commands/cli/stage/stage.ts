@@ -5,7 +5,8 @@ import type { Block } from '../../../base/terminal/layout.ts';
 import { print, Refusal } from '../../../base/terminal/print.ts';
 import { toned } from '../../../base/terminal/text.ts';
 import { ADOPTION_PATH } from '../../../control/probe/fleet.ts';
-import { STAGES } from '../../../core/policy/stage.ts';
+import { STAGES, type Stage } from '../../../core/policy/stage.ts';
+import { parseDuration } from '../../../inputs/config/units.ts';
 import type { WriteToken } from '../../../report/admin/auth.ts';
 import {
   AdminRefusal,
@@ -14,32 +15,71 @@ import {
   callAdmin,
   fieldsOf,
   listOf,
+  noSuchFence,
   noSuchRing,
   textOf,
 } from '../client/admin.ts';
-import { openFleet, stepFleet } from './fleet.ts';
+import { type CheckedStep, type CheckStep, isStarting } from './checked-step.ts';
+import { dryRun } from './dry-run.ts';
+import { checkFleet, openFleet, stepFleet } from './fleet.ts';
 import { keyOf } from './fleet-members.ts';
 import { type RemarkKind, remark, restartWarnings } from './remark.ts';
 import { sayRing } from './ring.ts';
+import { waitForStage } from './wait.ts';
 
 export interface StageFlags {
   readonly admin: string;
   readonly force?: boolean;
   readonly fleet?: boolean;
+  readonly dryRun?: boolean;
+  /** How long to wait, such as "30m". */
+  readonly wait?: string;
   readonly fence?: string;
   readonly ring?: string;
   readonly token?: WriteToken;
 }
 
 /** If the fence refuses, rejects with a CliError that has its reason, the members that the step would cut off, and the missing evidence. */
-export async function setStage(stage: string, flags: StageFlags): Promise<number> {
-  if (!STAGES.some((name) => name === stage)) {
-    throw new CliError(EXIT.usage, [oneLine(`ringfence: no stage named ${stage}; there are: ${STAGES.join(', ')}`)]);
+export async function setStage(name: string, flags: StageFlags): Promise<number> {
+  const stage = STAGES.find((known) => known === name);
+  if (stage === undefined) {
+    throw new CliError(EXIT.usage, [oneLine(`ringfence: no stage named ${name}; there are: ${STAGES.join(', ')}`)]);
   }
-  if (flags.fleet === true)
-    return stage === 'observe' && flags.force === true ? openFleet(flags) : stepFleet(stage, flags);
+  const check: CheckStep = (step) => (flags.fleet === true ? checkFleet(step, flags) : checkHere(step, flags));
+  if (flags.wait !== undefined) return waitForStage(stage, { check, timeoutMs: waitMs(flags) });
+  if (flags.dryRun === true) return dryRun(stage, check);
+  if (flags.fleet !== true) return stepHere(stage, flags);
+  return stage === 'observe' && flags.force === true ? openFleet(flags) : stepFleet(stage, flags);
+}
+
+function waitMs({ wait = '', force, dryRun: isDryRun }: StageFlags): number {
+  const refuse = (why: string) => new CliError(EXIT.usage, [`ringfence: ${why}`]);
+  if (force === true) throw refuse('--wait takes only safe steps, so it cannot be combined with --force');
+  if (isDryRun === true) throw refuse('--wait cannot be combined with --dry-run');
+  const timeoutMs = parseDuration(wait);
+  if (timeoutMs === undefined) throw refuse('--wait takes a duration such as --wait=30s or --wait=20m');
+  return timeoutMs;
+}
+
+/** Asks the fences at `--admin` whether they would take the step. */
+async function checkHere(stage: Stage, flags: StageFlags): Promise<CheckedStep> {
   const { admin, token, fence: only, force = false } = flags;
-  const whom = flags.ring === undefined ? { fence: only } : { label: await ringKeyAt(flags.ring, flags) };
+  const body = { label: await ringKeyAt(flags), stage, force, check: true };
+  const answer = await callAdmin({ admin, token, path: '/api/v1/stage', timeoutMs: RING_TIME_MS, body });
+  const fences = listOf(fieldsOf(answer)['fences'])
+    .map(fieldsOf)
+    .filter(({ fence }) => only === undefined || flags.ring !== undefined || fence === only);
+  // A fence whose app does not gossip yet follows the others, but alone it refuses.
+  const refused = fences.filter((row) => row['error'] !== undefined && (!isStarting(row) || fences.every(isStarting)));
+  const reasons = refused.map(({ fence, error }) => `${textOf(fence)}: ${textOf(error)}`);
+  const refusal = reasons.length === 0 ? undefined : new Refusal([toned('bad', `ringfence: ${reasons[0]}`)]);
+  return { fences, reasons, refusal, take: () => stepHere(stage, flags) };
+}
+
+/** Changes the stage of the fences at `--admin` only. */
+async function stepHere(stage: Stage, flags: StageFlags): Promise<number> {
+  const { admin, token, fence: only, force = false } = flags;
+  const whom = flags.ring === undefined ? { fence: only } : { label: await ringKeyAt(flags) };
   const call = { admin, token, path: '/api/v1/stage', timeoutMs: RING_TIME_MS };
   const answer = await ask({ ...call, body: { stage, force, ...whom } });
   const { fences } = fieldsOf(answer);
@@ -58,15 +98,25 @@ export async function setStage(stage: string, flags: StageFlags): Promise<number
 /** The timeout of a stage request, in ms. Each fence of the ring asks all others first. */
 const RING_TIME_MS = 30_000;
 
-/** What a request calls the ring that the API shows as `ring`. Rejects with a CliError when there is none. */
-async function ringKeyAt(ring: string, { admin, token }: StageFlags): Promise<string> {
+/** What a request calls the ring that the flags select. Rejects with a CliError unless they select exactly one. */
+async function ringKeyAt({ admin, token, ring, fence }: StageFlags): Promise<string> {
   const fences = adoptionFences(await callAdmin({ admin, path: ADOPTION_PATH, token }), undefined) ?? [];
-  const found = fences.find(({ cluster }) => cluster === ring);
-  if (found !== undefined) return keyOf(found);
-  throw noSuchRing(
-    ring,
-    fences.map(({ cluster }) => cluster),
+  const rings = fences.map(({ cluster }) => cluster);
+  const [found, ...others] = fences.filter(({ cluster, name }) =>
+    ring === undefined ? fence === undefined || name === fence : cluster === ring,
   );
+  if (found === undefined && ring !== undefined) throw noSuchRing(ring, rings);
+  if (found === undefined && fence !== undefined)
+    throw noSuchFence(
+      fence,
+      fences.map(({ name }) => String(name)),
+    );
+  if (found === undefined) throw new CliError(EXIT.failure, ['ringfence: this process has no fence yet']);
+  if (others.every(({ cluster }) => cluster === found['cluster'])) return keyOf(found);
+  const names = [...new Set(rings)].join(', ');
+  throw new CliError(EXIT.failure, [
+    oneLine(`ringfence: this process guards several rings; choose one with --ring: ${names}`),
+  ]);
 }
 
 async function ask(call: Parameters<typeof callAdmin>[0]): Promise<unknown> {

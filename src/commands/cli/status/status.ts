@@ -34,6 +34,7 @@ export interface StatusFlags {
   readonly admin: string;
   readonly json?: boolean;
   readonly verbose?: boolean;
+  readonly exitCode?: boolean;
   readonly fleet?: boolean;
   readonly fence?: string;
   readonly ring?: string;

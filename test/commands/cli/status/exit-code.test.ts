@@ -1,0 +1,35 @@
+import t, { type Test } from 'tap';
+import { exitCodeOf } from '../../../../src/commands/cli/status/exit-code.ts';
+import { startAdmin } from '../../../../src/report/admin/server.ts';
+import { processOf } from '../../../report/admin/helpers.ts';
+import { overNodes, overviewAt, RING, type Trouble, troubledFence } from '../../../report/findings/scenes.ts';
+import { freePort, ringfence } from '../fence-process.ts';
+
+t.test('the exit code tells a problem from an unknown state', async (t) => {
+  const codeOf = async (...troubles: Trouble[]) =>
+    exitCodeOf(await overviewAt(processOf(troubledFence('observe', troubles))), {});
+  t.strictSame([await codeOf(), await codeOf('members_unproven'), await codeOf('objects')], [0, 0, 0]);
+  for (const one of ['cut_off', 'merged', 'split', 'partition_without_owner', 'keys_wrong'] as const)
+    t.equal(await codeOf(one), 2, one);
+  t.strictSame([await codeOf('merge_suspected'), exitCodeOf(undefined, {})], [4, 4]);
+});
+
+t.test('a gateway counts the problems of other nodes', async (t) => {
+  const { gateways } = await overNodes([troubledFence('enforce', []), troubledFence('enforce', ['split'], 1)]);
+  for (const gateway of gateways) t.equal(exitCodeOf(await overviewAt(gateway), { ring: RING }), 2);
+});
+
+async function splitRing(t: Test): Promise<string> {
+  const address = { address: '127.0.0.1', port: await freePort() };
+  const admin = await startAdmin(processOf(troubledFence('enforce', ['split'])), { address, writeToken: '' });
+  t.teardown(() => admin.stop());
+  return `http://127.0.0.1:${address.port}`;
+}
+
+t.test('status exits with it only on request, and -o json means --json', async (t) => {
+  const admin = await splitRing(t);
+  t.equal((await ringfence(['status', '--admin', admin])).code, 0);
+  const { code, stdout } = await ringfence(['status', '--admin', admin, '--exit-code', '-o', 'json']);
+  t.strictSame([code, JSON.parse(stdout).fences.length], [2, 1]);
+  t.strictSame(Object.keys(JSON.parse((await ringfence(['version', '-o', 'json'])).stdout)), ['version', 'commit']);
+});
