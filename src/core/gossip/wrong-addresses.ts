@@ -56,8 +56,9 @@ export class WrongAddresses {
     else if (names.length === 1) this.#joiningName = names[0];
   }
 
+  /** Until the app has pinged, the member table takes any member at a local address for it. */
   #isApp(name: string): boolean {
-    return this.#members.isApp(name) || name === this.#joiningName;
+    return name === (this.#joiningName ?? this.#members.app.name);
   }
 
   #tableOfPeer({ peer, atMs }: FrameSource, names: readonly string[]): void {

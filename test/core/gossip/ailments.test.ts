@@ -133,7 +133,7 @@ t.test("a member whose table has only our app's address advertises that address 
     table('10.0.0.6', { restarted: DOCKER0 });
     gossip.tableRead(frame({ kind: 'stream', answer: true }), { header: { join: false }, names: ['restarted'] });
     t.strictSame(wrong(), [], 'a restart of the app, and joins with itself');
-    table('10.0.0.2', { other: DOCKER0, app: DOCKER0 });
+    table('10.0.0.2', { other: DOCKER0, restarted: DOCKER0 });
     table('10.0.0.3', { other: DOCKER0 });
     gossip.message(appFrame(), dead('other'));
     gossip.members(START_MS + 1_800_000);
@@ -169,5 +169,23 @@ t.test('skipped merge warnings do not count towards the limit', async (t) => {
   t.strictSame(
     warnings.map(({ name }) => name),
     ['unknown'],
+  );
+});
+
+t.test("members at the app's address stay reported when the app's own table lists them", async (t) => {
+  const identity = { cidrs: [], names: [] };
+  const isLocal = (address: string) => address === '172.17.0.1';
+  const gossip = createGossipView({ startedMs: START_MS, identity, graceMs: 0, proven: () => false, isLocal });
+  const table = (answer: boolean, ...names: string[]) => {
+    const source = appFrame({ kind: 'stream', answer });
+    for (const name of names) gossip.node(source, row(name, 'alive', '172.17.0.1'));
+    gossip.tableRead(source, { header: { join: true }, names });
+  };
+  table(false, 'app');
+  table(true, 'other');
+  table(false, 'app', 'other');
+  t.strictSame(
+    gossip.wrongAddresses.all(START_MS).map(({ name }) => name),
+    ['other'],
   );
 });
