@@ -2,7 +2,8 @@
 import type { Story } from '../../report/admin/overview/model.ts';
 
 export interface Chapters {
-  add(text: string): void;
+  /** A chapter with a command asks the user to run it, and is replaced by the next chapter. */
+  add(text: string, command?: string): void;
   /** Adds the last one. */
   end(text: string, command?: string): void;
   story(): Story;
@@ -12,7 +13,12 @@ export function createChapters(): Chapters {
   let story: Story = { title: 'The demo: two Tempo clusters and a recycled address', steps: [], ended: false };
   const add = (text: string, ended: boolean, command?: string) => {
     const step = { at: new Date().toISOString(), text, ...(command === undefined ? {} : { command }) };
-    story = { ...story, steps: [...story.steps, step], ended };
+    const kept = story.steps.filter((earlier) => earlier.command === undefined);
+    story = { ...story, steps: [...kept, step], ended };
   };
-  return { add: (text) => add(text, false), end: (text, command) => add(text, true, command), story: () => story };
+  return {
+    add: (text, command) => add(text, false, command),
+    end: (text, command) => add(text, true, command),
+    story: () => story,
+  };
 }

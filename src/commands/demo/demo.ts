@@ -9,7 +9,7 @@ import { openBrowser } from './browser.ts';
 import { createChapters } from './chapters.ts';
 import { openDemoFences } from './fences.ts';
 import { createNarrator } from './narrator.ts';
-import { demoCommandLine, expectFree, type Place, partCommandLine } from './place.ts';
+import { demoCommandLine, enforceCommandLine, expectFree, type Place } from './place.ts';
 import {
   type ConnectPod,
   createPods,
@@ -107,7 +107,7 @@ async function playWithFences(
     const play = { pods, ...setting };
     const story = playOpening(play).then(() =>
       options.merges
-        ? playMerge(play, fences, partCommandLine(fences.url))
+        ? playMerge(play, fences, (ring) => enforceCommandLine(fences.url, ring))
         : playFenced(play, fences, `${demoCommandLine()} --merge`),
     );
     return await Promise.race([story, aborted(signal)]);

@@ -18,7 +18,7 @@ import { createReadyChecks } from '../../modes/run/ready-checks.ts';
 import type { Endpoint, Rejection } from '../../proxy/contract.ts';
 import { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
 import type { ListenPath } from '../../proxy/listen/listen.ts';
-import { OWN_NETWORK } from '../../proxy/network.ts';
+import { type Network, OWN_NETWORK } from '../../proxy/network.ts';
 import type { Story } from '../../report/admin/overview/model.ts';
 import { startAdmin } from '../../report/admin/server.ts';
 import { createMetrics } from '../../report/metrics/metrics.ts';
@@ -58,11 +58,13 @@ export async function openDemoFences(
     },
   };
   const shared = { sink, scheduler: new InspectionScheduler(), clock: SYSTEM_CLOCK, engines: createEngines() };
-  const env = { ...shared, stateFile: undefined, adminPort: 0, network: OWN_NETWORK };
+  const env = { ...shared, stateFile: undefined, adminPort: 0 };
   const rings = new Rings<Fence>({ clock: SYSTEM_CLOCK });
   const fences = new Map<string, ListenFence>();
-  for (const config of pods.map(configOf))
-    fences.set(config.name, await Fence.createInside(config, rings.of(config), env));
+  for (const pod of pods) {
+    const config = configOf(pod);
+    fences.set(pod.name, await Fence.createInside(config, rings.of(config), { ...env, network: networkOf(pod) }));
+  }
   const all = [...fences.values()];
   // Only metrics keep the others: the fence of a dead pod is not ready, and would list its last members for ever.
   const running = rings.fences;
@@ -95,6 +97,8 @@ export async function openDemoFences(
       };
     },
     rejected: () => sumRejected(all),
+    isEnforcing: (cluster) =>
+      running.every(({ config, adoption }) => config.cluster !== cluster || adoption.machine.stage() === 'enforce'),
     async observe() {
       isQuiet = true;
       const request = { stage: 'observe', force: true, origin: 'api', by: 'the demo' } as const;
@@ -105,6 +109,14 @@ export async function openDemoFences(
       await admin.stop();
     },
   };
+}
+
+/**
+ * A real pod has its own network namespace, so its fence connects from the pod's address. On loopback the kernel would
+ * choose 127.0.0.1, which the other ring would count as one more member.
+ */
+function networkOf({ endpoint }: PodSpec): Network {
+  return { ...OWN_NETWORK, connect: (to, from = endpoint.address) => OWN_NETWORK.connect(to, from) };
 }
 
 /**

@@ -88,11 +88,15 @@ export function demoCommandLine(): string {
   return script === 'start' ? 'npm start --' : `${script === 'npx' ? 'npx ' : ''}ringfence demo`;
 }
 
-/** What parts the merged rings of the demo at `url`. After `npm start`, `ringfence` is not on the PATH. */
-export function partCommandLine(url: string): string {
+/**
+ * The command that forces a ring of the demo at `url` to enforce. After `npm start`, `ringfence` is not on the PATH.
+ * The demo has no write token and refuses any, so the empty `--token` overrides a RINGFENCE_TOKEN in the user's shell.
+ */
+export function enforceCommandLine(url: string, ring: string): string {
   const { npm_lifecycle_event: script } = process.env;
   const program = script === 'start' ? 'dist/ringfence.js' : `${script === 'npx' ? 'npx ' : ''}ringfence`;
-  return `${program} stage enforce --ring tempo-blue --force${url === DEFAULT_ADMIN ? '' : ` --admin ${url}`}`;
+  const admin = url === DEFAULT_ADMIN ? '' : ` --admin ${url}`;
+  return `${program} stage enforce --ring ${ring} --force --token ''${admin}`;
 }
 
 function commandFor({ fenced, merges, net, gossipPort, adminPort }: Place): string {

@@ -31,9 +31,14 @@ export interface Rejected {
 /** What the story needs of the fences. */
 export interface StoryFences {
   rejected(): Rejected;
+  /** Whether every fence of the cluster is at `enforce`. */
+  isEnforcing(cluster: ClusterName): boolean;
   /** Forces every fence to the stage `observe`. */
   observe(): Promise<void>;
 }
+
+/** Returns the command that forces a ring to `enforce`. */
+type EnforceCommand = (ring: ClusterName) => string;
 
 export interface Play {
   readonly pods: Pods;
@@ -126,7 +131,7 @@ export async function playFenced(play: Play, fences: StoryFences, mergeCommand: 
 }
 
 /** Goes on from the opening until `signal` aborts: the fences hold once, then only watch while the rings merge. */
-export async function playMerge(play: Play, fences: StoryFences, partCommand: string): Promise<never> {
+export async function playMerge(play: Play, fences: StoryFences, enforceCommand: EnforceCommand): Promise<never> {
   const { pods, narrator, chapters, signal, speed } = play;
   await replaceGreen2(play);
   await rejoin(play, 0);
@@ -141,14 +146,32 @@ export async function playMerge(play: Play, fences: StoryFences, partCommand: st
     await sleep(PACE_MS / speed, undefined, { signal });
   } while (!pods.running('tempo-blue').some(hasGreens));
   chapters.add('The next dial gets through. The two rings are one. Blue can tell, as it has seen the green label.');
-  chapters.end(
-    'The steps below need a file and safety checks, which the demo lacks. Part its rings by force:',
-    partCommand,
-  );
-  narrator.print(`\nTo part the rings, run this in a second terminal:\n\n${partCommand}\n`);
+  const guided = guideSeparation(play, fences, enforceCommand);
+  const summaries = keepSummarising(play, fences);
+  await Promise.all([guided, summaries]);
+  return summaries;
+}
+
+/** Asks the user for one command at a time, until both rings are at `enforce`. */
+async function guideSeparation(play: Play, fences: StoryFences, enforceCommand: EnforceCommand): Promise<void> {
+  const { narrator, chapters, signal } = play;
+  const ask = async (ring: ClusterName, text: string): Promise<void> => {
+    if (fences.isEnforcing(ring)) return;
+    chapters.add(text, enforceCommand(ring));
+    narrator.print(`\n${text}\n\n${enforceCommand(ring)}\n`);
+    await until(() => fences.isEnforcing(ring), signal, Number.POSITIVE_INFINITY);
+  };
+  await ask('tempo-blue', 'The demo can skip the safety checks. To separate its rings, run this in a second terminal:');
+  await ask('tempo-green', 'tempo-blue now rejects tempo-green, which is still unprotected. To protect it too, run:');
+  const ending = "Both rings are at enforce again, and reject each other's gossip.";
+  chapters.end(ending);
+  narrator.print(`\n${ending}\n`);
+}
+
+async function keepSummarising(play: Play, fences: StoryFences): Promise<never> {
   for (;;) {
     summarise(play, fences.rejected());
-    await sleep(SUMMARY_MS / speed, undefined, { signal });
+    await sleep(SUMMARY_MS / play.speed, undefined, { signal: play.signal });
   }
 }
 

@@ -5,10 +5,11 @@ import type { Test } from 'tap';
 import t from 'tap';
 import { openerFor } from '../../../src/commands/demo/browser.ts';
 import { demo, demoCommand } from '../../../src/commands/demo/demo.ts';
+import type { Overview } from '../../../src/report/admin/overview/model.ts';
 import { lacks, matches, rejects, throws } from '../../matches.ts';
 import { requireLoopbackRange } from '../../platform.ts';
 import { PATIENCE_MS } from '../../proxy/sockets.ts';
-import { start } from '../cli/fence-process.ts';
+import { eventually, start } from '../cli/fence-process.ts';
 
 t.jobs = 2;
 
@@ -110,14 +111,37 @@ t.test(
   },
 );
 
-t.test('the command that a merge shows parts the rings', { skip: requireLoopbackRange() }, async (t) => {
-  const show = new Show(t, { fenced: true, merges: true, net: '127.0.176' });
-  const [, command = ''] = await show.line(/ringfence (stage .*)/);
-  await show.line(/tempo-blue HAS FOREIGN MEMBERS/);
-  const stage = start(command.split(' '));
-  t.teardown(() => stage.child.kill());
-  await t.resolves(show.line(/FOREIGN.*summary +tempo-blue 3 members · tempo-green 3 members/s));
-});
+t.test(
+  'the printed commands separate the rings, even with RINGFENCE_TOKEN set',
+  { skip: requireLoopbackRange() },
+  async (t) => {
+    const show = new Show(t, { fenced: true, merges: true, net: '127.0.176' });
+    const [, url] = await show.line(/(http:\/\/127\.0\.0\.1:\d+)/);
+    const overview = async (): Promise<Overview> => JSON.parse(await get(`${url}/api/v1/overview`));
+    const runCommandFor = async (ring: string) => {
+      const [, command = ''] = await show.line(new RegExp(`ringfence (stage .*${ring}.*)`));
+      const words = command.split(' ').map((word) => (word === "''" ? '' : word));
+      const { code, stderr } = await start(words, { RINGFENCE_TOKEN: 'token-of-a-real-cluster' }).finished;
+      t.strictSame({ code, stderr }, { code: 0, stderr: '' }, command);
+    };
+    await show.line(/tempo-blue HAS FOREIGN MEMBERS/);
+    lacks(t, show.text, '--ring tempo-green', 'one command at a time');
+    await runCommandFor('tempo-blue');
+    await show.line(/FOREIGN.*summary +tempo-blue 3 members · tempo-green 3 members/s);
+
+    await runCommandFor('tempo-green');
+    await show.line(/Both rings are at enforce again/);
+    const story = await eventually('the end of the story', async () => {
+      const { story } = await overview();
+      return story?.ended ? story : undefined;
+    });
+    t.strictSame(
+      story.steps.flatMap(({ command }) => command ?? []),
+      [],
+      'no command is offered after it was run',
+    );
+  },
+);
 
 t.test(
   'without fences they merge, every list holds all six that live, and it ends by itself',
