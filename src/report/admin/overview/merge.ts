@@ -143,7 +143,11 @@ export function namePattern(ours: readonly string[], theirs: readonly string[]):
 
 function advanceStep(next: NextStep | null): RemedyStep[] {
   if (next === null || next.to === 'enforce') return [];
-  return [{ text: 'Then take every fence to label, one stage at a time.', code: next.command }];
+  const text = sentences(
+    `Then advance every fence to ${next.to}.`,
+    next.to === 'accept' && 'When all are there, do the same for label.',
+  );
+  return [{ text, code: next.command }];
 }
 
 /** A ring that stays behind keeps our instances, and goes on writing to them. Only a gateway knows the other ring's name, and so its command. */

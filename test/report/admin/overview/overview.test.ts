@@ -228,6 +228,18 @@ t.test('a merge lasts while a foreigner is alive', async (t) => {
   t.equal((await ringOf(fence)).merge, null);
 });
 
+t.test("a merge's step names the stage of its command first", async (t) => {
+  for (const [stage, next] of [
+    ['observe', 'accept'],
+    ['accept', 'label'],
+  ] as const) {
+    const fence = fedFence({ stage });
+    fence.merge('dev-0', '10.9.0.1');
+    const step = (await ringOf(fence)).merge?.remedy.steps[1];
+    matches(t, step, { text: containing(`Then advance every fence to ${next}.`), code: `ringfence stage ${next}` });
+  }
+});
+
 const lacking = (fence: FenceState, isApart: boolean) => {
   const missing = [
     { name: 'prod-\u001b3', address: '10.0.0.3', isApart },
