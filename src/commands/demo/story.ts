@@ -162,7 +162,7 @@ async function guideSeparation(play: Play, fences: StoryFences, enforceCommand: 
     await until(() => fences.isEnforcing(ring), signal, Number.POSITIVE_INFINITY);
   };
   await ask('tempo-blue', 'The demo can skip the safety checks. To separate its rings, run this in a second terminal:');
-  await ask('tempo-green', 'tempo-blue now rejects tempo-green, which is still unprotected. To protect it too, run:');
+  await ask('tempo-green', 'tempo-blue is protected again. Protect tempo-green too, skipping accept and label:');
   const ending = "Both rings are at enforce again, and reject each other's gossip.";
   chapters.end(ending);
   narrator.print(`\n${ending}\n`);

@@ -27,7 +27,11 @@ export function App(): VNode {
           {overview.away && <WasAway away={overview.away} />}
           {overview.gateway && <Problems problems={overview.gateway.problems} />}
           {overview.gateway?.cluster && (
-            <Cluster cluster={overview.gateway.cluster} hasLocalRings={overview.rings.length > 0} />
+            <Cluster
+              cluster={overview.gateway.cluster}
+              bannerText={isLive ? overview.verdict.text : ''}
+              hasLocalRings={overview.rings.length > 0}
+            />
           )}
           <Rings overview={overview} isLive={isLive} />
           {overview.gateway && <Pods gateway={overview.gateway} />}

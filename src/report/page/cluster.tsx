@@ -4,36 +4,44 @@ import { useState } from 'preact/hooks';
 import type { ClusterOverview, ClusterRow } from '../admin/overview/model.ts';
 import { type Column, Table } from './parts/table.tsx';
 
-const COLUMNS: readonly Column<ClusterRow>[] = [
+interface ShownRow extends ClusterRow {
+  readonly remarks: string;
+}
+
+const COLUMNS: readonly Column<ShownRow>[] = [
   { title: 'Ring', text: ({ id }) => id, isName: true },
   { title: 'App', text: ({ app }) => app, isName: true },
   { title: 'Fenced', text: ({ fenced, members }) => `${fenced} of ${members}` },
   { title: 'Stage', text: ({ stage, isOutdated }) => (isOutdated ? `${stage} on this node` : (stage ?? '')) },
   { title: 'Goal', text: ({ goal }) => goal ?? '' },
   { title: 'Verdict', text: ({ verdict }) => verdict.short },
-  { title: 'Remarks', text: remarksOf, isProse: true },
+  { title: 'Remarks', text: ({ remarks }) => remarks, isProse: true },
 ];
 
-function remarksOf({ verdict, progress }: ClusterRow): string {
-  return [verdict.kind === 'own' ? [] : verdict.text, progress ?? []].flat().join(' ');
+function remarksOf({ verdict, progress }: ClusterRow, bannerText: string): string {
+  const isNews = verdict.kind !== 'own' && !bannerText.includes(verdict.text);
+  return [isNews ? verdict.text : [], progress ?? []].flat().join(' ');
 }
 
 interface ClusterProps {
   readonly cluster: ClusterOverview;
+  /** What the banner says already, so that no row repeats it. */
+  readonly bannerText: string;
   /** Whether this node's rings follow. */
   readonly hasLocalRings: boolean;
 }
 
-export function Cluster({ cluster, hasLocalRings }: ClusterProps): VNode {
+export function Cluster({ cluster, bannerText, hasLocalRings }: ClusterProps): VNode {
   const [query, setQuery] = useState('');
   if (cluster.leader === null) return <p class="cluster wrap soft">{cluster.note}</p>;
+  const rows = cluster.rings.rows.map((row) => ({ ...row, remarks: remarksOf(row, bannerText) }));
   return (
     <div class="cluster wrap">
       <Table
         title="Rings of all nodes"
         hint="Ring, app or verdict"
         columns={COLUMNS}
-        list={cluster.rings}
+        list={{ total: cluster.rings.total, rows }}
         keyOf={({ id }) => id}
         query={query}
         onQuery={setQuery}

@@ -1,12 +1,12 @@
 /** A row for each ring where there are several, and one ring in full. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import type { Overview, RingOverview } from '../admin/overview/model.ts';
-import { Icon, VERDICT_ICONS } from './parts/icon.tsx';
+import type { Overview } from '../admin/overview/model.ts';
 import { Ring } from './ring/ring.tsx';
+import { RingTable } from './ring-table.tsx';
 
 export function Rings({ overview, isLive }: { readonly overview: Overview; readonly isLive: boolean }): VNode | null {
-  const { rings, worst, takesToken } = overview;
+  const { rings, worst, takesToken, story } = overview;
   const [chosen, setChosen] = useState(() => new URLSearchParams(location.search).get('ring'));
   const shown = rings.find(({ id }) => id === chosen) ?? rings.find(({ id }) => id === worst);
   if (shown === undefined) return null;
@@ -17,48 +17,29 @@ export function Rings({ overview, isLive }: { readonly overview: Overview; reado
   };
   // The page follows the worst ring until the user clicks or types in one.
   const keep = () => setChosen(shown.id);
-  const isInBanner = isLive && overview.verdict.head === shown.verdict.head;
+  const isOverallVerdict = overview.verdict.head === shown.verdict.head;
+  const isInBanner = isLive && isOverallVerdict;
+  // Verdicts repeat the summary of foreign traffic. It is shown once: in the banner, or else in its own section.
+  const trafficSummary = shown.knocks.text;
   return (
     <>
-      {rings.length > 1 && (
-        <>
-          <nav class="rings wrap" aria-label="Rings">
-            {rings.map((ring) => (
-              <RingRow key={ring.id} ring={ring} isShown={ring === shown} onChoose={choose} />
-            ))}
-          </nav>
-          <div class="ring-head wrap" id="ring">
-            <h2>{isInBanner ? shown.cluster : shown.verdict.head}</h2>
-            {!isInBanner && <p class="soft">{shown.verdict.text}</p>}
-          </div>
-        </>
+      {rings.length > 1 && <RingTable rings={rings} shown={shown} onChoose={choose} />}
+      {(rings.length > 1 || !isOverallVerdict) && (
+        <div class="ring-head wrap" id="ring">
+          <h2>{isInBanner ? shown.cluster : shown.verdict.head}</h2>
+          {!isInBanner && <p class="soft">{shown.verdict.text.replace(trafficSummary, '')}</p>}
+        </div>
       )}
       <div onFocusIn={keep} onPointerDown={keep}>
-        <Ring key={shown.id} ring={shown} takesToken={takesToken} isLive={isLive} />
+        <Ring
+          key={shown.id}
+          ring={shown}
+          takesToken={takesToken}
+          isLive={isLive}
+          isTrafficInBanner={isLive && overview.verdict.text.includes(trafficSummary)}
+          hasDemoCommand={story?.steps.at(-1)?.command !== undefined}
+        />
       </div>
     </>
-  );
-}
-
-interface RingRowProps {
-  readonly ring: RingOverview;
-  readonly isShown: boolean;
-  onChoose(id: string): void;
-}
-
-function RingRow({ ring, isShown, onChoose }: RingRowProps): VNode {
-  const { id, cluster, verdict, knocks, ladder, merge, problems } = ring;
-  return (
-    <button type="button" aria-current={isShown} onClick={() => onChoose(id)}>
-      <Icon {...VERDICT_ICONS[verdict.kind]} />
-      <b>
-        {cluster} {problems.length > 0 && <small class="foreign">needs attention</small>}
-      </b>
-      <span class={['cut_off', 'merged', 'split'].includes(verdict.kind) ? 'foreign' : undefined}>{verdict.short}</span>
-      <span class={knocks.kind === 'none' ? 'answer quiet' : 'answer foreign'}>{knocks.short}</span>
-      <span class={merge === null && ladder.advice.kind === 'top' ? 'answer quiet' : 'answer'}>
-        {merge === null ? ladder.advice.short : merge.remedy.head}
-      </span>
-    </button>
   );
 }

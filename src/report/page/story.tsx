@@ -14,7 +14,7 @@ export function DemoStory({ story }: { readonly story: Story }): VNode {
           {story.steps.map(({ text }) => (
             <li key={text}>{text}</li>
           ))}
-          {!story.ended && <li class="pending" aria-hidden="true" />}
+          {!story.ended && !command && <li class="pending" aria-hidden="true" />}
         </ol>
         {command && <Command text={command} />}
       </details>

@@ -21,6 +21,10 @@ export interface Visit {
   readonly page: Page;
   /** Waits until something that `selector` finds shows `text`. */
   sees(selector: string, text: string | RegExp): Promise<void>;
+  /** The commands and configuration snippets that are visible. */
+  commands(): Promise<string[]>;
+  /** How often the visible text contains `text`. */
+  occurrences(text: string): Promise<number>;
   /** No errors and no outside requests so far, nothing for axe to find, no sideways scrolling. With SCREENSHOTS=FOLDER it keeps pictures. */
   audit(name: string): Promise<void>;
 }
@@ -47,6 +51,8 @@ export async function visit(t: Test, browser: Browser, url: string): Promise<Vis
       }
       t.pass(`${selector} shows ${text}`);
     },
+    commands: () => page.locator('.command code:visible').allTextContents(),
+    occurrences: async (text) => (await page.innerText('main')).split(text).length - 1,
     async audit(name) {
       await auditThemes(t, page, name);
       await auditWidths(t, page, name);

@@ -7,6 +7,7 @@ import type { Browser } from 'playwright-core';
 import t, { type Test } from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { Rings } from '../../../src/control/ring/rings.ts';
+import type { Stage } from '../../../src/core/policy/stage.ts';
 import { startAdmin } from '../../../src/report/admin/server.ts';
 import { FENCE_RADIUS, seatingOf } from '../../../src/report/page/ring/geometry.ts';
 import { eventually, freePort, start } from '../../commands/cli/fence-process.ts';
@@ -18,6 +19,7 @@ import { fenceOf, gatewayState, podState } from '../admin/gateway-state.ts';
 import { heldGateway, heldSidecar, serve } from '../admin/held.ts';
 import { processOf, processWith } from '../admin/helpers.ts';
 import { fedFence } from '../admin/overview/fed-fence.ts';
+import { fenceOf as addressScene } from '../findings/address-scenes.ts';
 import { troubledFence } from '../findings/scenes.ts';
 import { launch, type Visit, visit } from './browser.ts';
 import { membersOf, proxyTo, runFences, TOKEN } from './fences.ts';
@@ -40,13 +42,12 @@ t.test('the demo tells its story, and a merge shows as it happens', { skip }, as
   const demo = start(['demo', '--merge', '--port', '0', '--net', '127.0.61', '--gossip-port', `${await freePort()}`]);
   t.teardown(() => demo.child.kill('SIGKILL'));
   const url = await eventually('the URL', async () => /Watch it at +(\S+)\n/.exec(demo.output())?.[1]);
-  const { page, sees, audit } = await open(t, url);
+  const { page, sees, commands, audit } = await open(t, url);
   await sees('.story', 'The fence of blue-2 turns it away');
   await sees('h1', /merged/);
   await sees('.story', 'The two rings are one');
   await page.click('.rings button:has(b:text("tempo-blue"))');
-  await sees('#arrivals', /tempo-green.*green-0.*Brought by/);
-  await sees('#remedy code', 'quarantine: true');
+  await sees('#arrivals', /green-0.*From tempo-green. Brought by/);
   await sees('#knocks', /another cluster's label.*green-0.*labelled tempo-green/);
   await sees('#members tr', /green-1.*foreign/);
   await sees('figcaption', /[34] of another cluster, inside/);
@@ -57,7 +58,77 @@ t.test('the demo tells its story, and a merge shows as it happens', { skip }, as
   const rowsOf = (selector: string) =>
     page.evaluate(`new Set([...document.querySelectorAll('${selector}')].map((one) => one.offsetTop)).size`);
   t.strictSame([await rowsOf('.story li'), await rowsOf('.story code span')], [1, 1], 'steps and command: a row each');
+  matches(t, await commands(), [/stage enforce --ring tempo-blue/], "the demo's command is the only one");
+  await audit('demo-merged');
+
+  await start(['stage', 'enforce', '--ring', 'tempo-blue', '--force', '--admin', url]).finished;
+  await sees('.story .command', 'tempo-green');
+  await sees('#members h2', /^Members 3, and \d dead or left$/);
+  await page.click('.rings td:text("observe")');
+  await sees('.ring-head h2', /tempo-green is healthy/);
+  matches(t, await commands(), [/stage enforce --ring tempo-green/]);
+  // Blue's fences check on the members that they lost. Unlike an app's pings, theirs name no sender.
+  await page
+    .locator('#knocks .excerpt', { hasText: /^ping\s*$/ })
+    .first()
+    .waitFor({ state: 'attached' });
+  const senders = await page.locator('#outsiders td:first-child').allTextContents();
+  t.strictSame(senders, ['127.0.61.11', '127.0.61.12', '127.0.61.23'], 'a ring of three counts as three senders');
+  await audit('demo-separated');
+});
+
+t.test('a merge offers one command at a time', { skip }, async (t) => {
+  const state = processOf(troubledFence('observe', ['merged']));
+  const { page, sees, commands, occurrences, audit } = await open(t, await serve(t, state));
+  await sees('#remedy', 'advance every fence to accept');
+  matches(t, await commands(), [/quarantine: true/]);
+  t.equal(await occurrences('Safe to advance'), 0);
+  t.equal(await occurrences('came in from'), 0, 'the banner is not repeated');
   await audit('merge');
+  await page.locator('#remedy li', { hasText: 'advance every fence' }).getByText('Show how').press('Enter');
+  await sees('#remedy code', 'ringfence stage accept');
+  matches(t, await commands(), [/^ringfence stage accept/]);
+});
+
+t.test('the table of rings has column heads and a next action for each ring', { skip }, async (t) => {
+  const ringAt = (cluster: string, stage: Stage) => {
+    const fence = fedFence({ stage, unmarked: [], settings: { name: cluster, cluster: `${cluster}.prod` } });
+    fence.pass(60_000);
+    return fence;
+  };
+  const tempo = ringAt('tempo', 'enforce');
+  tempo.knock({ address: '10.9.0.1' });
+  const state = processOf(ringAt('loki', 'observe'), ringAt('mimir', 'label'), tempo);
+  const { page, sees, commands, occurrences, audit } = await open(t, await serve(t, state));
+  await sees('.ring-head', 'tempo.prod');
+  const heads = await page.locator('.rings').getByRole('columnheader').allTextContents();
+  t.strictSame(heads, ['Ring', 'Status', 'Foreign traffic', 'Stage', 'Next action']);
+  const actions = await page.locator('.rings td:last-child').allTextContents();
+  matches(t, actions, ['Advance to accept', /^Before enforce, wait about \d+ min$/, 'None']);
+  t.equal(await occurrences('1 member of tempo.dev knocked once'), 1, 'foreign traffic is summarised once');
+  await audit('rings');
+
+  await page.getByRole('button', { name: 'loki.prod' }).click();
+  await sees('#stages h2', 'Safe to advance to accept');
+  matches(t, await commands(), [/^ringfence stage accept/]);
+  await page.getByRole('button', { name: 'mimir.prod' }).click();
+  await sees('#stages .lead', /wait about \d+ min/);
+  t.strictSame(await commands(), [], 'no command while the step needs time');
+  await audit('wait');
+});
+
+t.test('a finding comes before the next stage', { skip }, async (t) => {
+  for (const [name, kind, banner] of [
+    ['unreachable', 'unreachable', /cannot be reached.*Check NetworkPolicies/],
+    ['nat', 'host_port', /host port, NAT.*admit\.cidrs/],
+  ] as const) {
+    const state = processOf(addressScene({ members: [kind] }));
+    const { sees, commands, occurrences, audit } = await open(t, await serve(t, state));
+    await sees('.banner', banner);
+    t.strictSame(await commands(), [], `${name}: no command competes with the banner`);
+    t.equal(await occurrences('Safe to advance'), 0);
+    await audit(name);
+  }
 });
 
 t.test('a split ring shows its halves, and the command that joins them', { skip }, async (t) => {
@@ -66,7 +137,7 @@ t.test('a split ring shows its halves, and the command that joins them', { skip 
   const starting = fedFence({ members: 0, settings: { name: 'logs', cluster: 'loki.prod' } });
   const { sees, audit } = await open(t, await serve(t, processOf(half, starting)));
   await sees('.banner', /tempo.prod is split.*prod-0 and prod-1.*prod-3 \(10.0.0.3\).*ringfence rejoin/);
-  await sees('.rings button', /loki.prod.*Still looking/);
+  await sees('.rings tr', /loki.prod.*Still looking/);
   await audit('split');
 });
 
@@ -80,7 +151,7 @@ t.test('a climb: who is in the way, the refusal of the guard, and the step with 
   const fences = await runFences(t, { 'loki.prod': { stage: 'observe', admit: { cidrs: ['127.62.0.0/16'] } } });
   const [own, straggler] = [membersOf('ingester', 62, 5), { name: 'querier-0', address: '127.63.0.1' }];
   await fences.tell('loki.prod', [...own, straggler]);
-  const { page, sees, audit } = await open(t, (await proxyTo(t, fences.url)).url);
+  const { page, sees, commands, audit } = await open(t, (await proxyTo(t, fences.url)).url);
   const stage = async () => /"stage": "(\w+)"/.exec(await (await fetch(`${fences.url}api/v1/status`)).text())?.[1];
   const enter = async (token: string) => {
     await page.getByLabel('Write token').fill(token);
@@ -88,14 +159,16 @@ t.test('a climb: who is in the way, the refusal of the guard, and the step with 
   };
   await sees('.ladder', /querier-0.*would be cut off/);
   await sees('.drawing text', /ingester-1zone-b/);
-  await page.locator('.ladder .command button').press('Enter');
-  await sees('.ladder button', 'Copied');
+  t.strictSame(await commands(), [], 'the command of an unsafe step is collapsed');
+  await page.getByText('How to advance to accept').press('Enter');
+  await page.locator('.advance .command button').press('Enter');
+  await sees('.advance button', 'Copied');
   matches(t, await page.evaluate('navigator.clipboard.readText()'), /^ringfence stage accept/);
   t.ok(await page.isDisabled('[type=submit]'), 'no step without a token, not even on loopback');
   await enter('a-guess');
-  await sees('.stage-form', 'wrong token');
+  await sees('.advance', 'wrong token');
   await enter(TOKEN);
-  await sees('.stage-form', /Refused.*querier-0/s);
+  await sees('.advance', /Refused.*querier-0/s);
   t.equal(await stage(), 'observe');
   await audit('climb');
 
@@ -104,7 +177,7 @@ t.test('a climb: who is in the way, the refusal of the guard, and the step with 
   await sees('#stages h2', /^Safe/);
   await enter(TOKEN);
   await sees('[aria-current=step] b', 'accept');
-  await sees('.stage-form', 'Went to accept');
+  await sees('.advance', 'Went to accept');
   t.equal(await stage(), 'accept');
   const kept = await page.evaluate<string>('JSON.stringify([localStorage, sessionStorage, document.cookie, location])');
   lacks(t, kept + (await page.content()), TOKEN, 'the token is kept nowhere');
@@ -238,7 +311,7 @@ t.test("a gateway shows other nodes' rings, and their names stay text", { skip }
     verdict,
     knocks: undefined,
     silentNodes: ['n7'],
-    progress: undefined,
+    progress: 'Waits for <b>n7</b>.',
     isStalled: false,
   };
   const cluster = () => ({ leader: 'ringfence-a', isLeader: false, rings: [ring] });
@@ -247,9 +320,11 @@ t.test("a gateway shows other nodes' rings, and their names stay text", { skip }
   const state = { ...processWith(rings), gateway: gatewayState({ cluster }) };
   const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: 0 }, writeToken: '' });
   t.teardown(admin.stop);
-  const { sees, audit } = await open(t, `http://127.0.0.1:${admin.address.port}/`);
+  const { sees, occurrences, audit } = await open(t, `http://127.0.0.1:${admin.address.port}/`);
   await sees('h1', 'loki has merged');
-  await sees('.cluster tr', /loki.*8 of 9.*accept.*Merged.*With <b>tempo<\/b>/);
+  await sees('.cluster tr', /loki.*8 of 9.*accept.*Merged.*Waits for <b>n7<\/b>/);
+  t.equal(await occurrences('With <b>tempo</b>.'), 1, 'the table does not repeat the banner');
+  await sees('.ring-head h2', 'tempo');
   await sees('main', /No answer from n7/);
   await audit('cluster');
 });
@@ -264,9 +339,11 @@ t.test('a gateway shows its pods, also before it has a ring', { skip }, async (t
   await sees('#pods tr', /default\/b.*skipped.*network of its node/);
   rings.add(fenceOf('a', 'tempo', []));
   rings.add(fenceOf('c', 'tempo', [['d', '10.0.0.4']], false));
+  await sees('#stages h2', 'Do not advance');
+  await page.getByText('How to advance to accept').click();
   await page.getByLabel('Write token').fill(TOKEN);
   await page.keyboard.press('Enter');
-  await sees('.stage-form', /Refused by 2 of 2:\sdefault\/a: .*\sdefault\/c: accept is not safe/);
+  await sees('.advance', /Refused by 2 of 2:\sdefault\/a: .*\sdefault\/c: accept is not safe/);
   await audit('gateway');
 });
 

@@ -35,13 +35,15 @@ export interface Search {
 interface TableProps<Row> extends Search {
   /** In lower case it is the id of the section. */
   readonly title: string;
+  /** Follows the title. The default is the number of rows. */
+  readonly totalText?: string;
   readonly hint: string;
   readonly columns: readonly Column<Row>[];
   readonly list: Bounded<Row>;
   keyOf(row: Row): string;
 }
 
-export function Table<Row>({ title, hint, columns, list, keyOf, query, onQuery }: TableProps<Row>): VNode {
+export function Table<Row>({ title, totalText, hint, columns, list, keyOf, query, onQuery }: TableProps<Row>): VNode {
   const [order, setOrder] = useState<Order<Row>>();
   const [showsAll, setShowsAll] = useState(false);
   const id = title.toLowerCase();
@@ -51,7 +53,7 @@ export function Table<Row>({ title, hint, columns, list, keyOf, query, onQuery }
     <section class="table" id={id} aria-label={title}>
       <div class="bar">
         <h2>
-          {title} <span class="soft">{number(list.total)}</span>
+          {title} <span class="soft">{totalText ?? number(list.total)}</span>
         </h2>
         <span class="soft" role="status">
           {query !== '' && `${count(rows.length, 'row')} found`}

@@ -10,11 +10,16 @@ const ROWS_PER_REASON = 2;
 /** A row is active if its last frame is at most this much older than the newest frame of all rows. */
 const COUNTING_MS = 30_000;
 
-export function Knocks({ ring: { knocks, rejections } }: { readonly ring: RingOverview }): VNode {
+interface KnocksProps {
+  readonly ring: RingOverview;
+  readonly showsSummary: boolean;
+}
+
+export function Knocks({ ring: { knocks, rejections }, showsSummary }: KnocksProps): VNode {
   const rows = inSteadyOrder(rejections.rows);
   const reasons = new Map(rows.map(({ reason, sentence }) => [reason, sentence]));
   return (
-    <Section id="knocks" icon={KNOCK_ICONS[knocks.kind]} answer={knocks}>
+    <Section id="knocks" icon={KNOCK_ICONS[knocks.kind]} answer={showsSummary ? knocks : { head: knocks.head }}>
       {[...reasons].map(([reason, sentence]) => {
         const own = rows.filter((row) => row.reason === reason);
         return (

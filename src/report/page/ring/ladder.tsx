@@ -1,18 +1,47 @@
-/** The four stages, the members that block the next one, and the command that enters it. */
+/** The four stages, and the members that block the next one. */
 import type { ComponentChildren, VNode } from 'preact';
-import type { Ladder, NextStep } from '../../admin/overview/model.ts';
+import type { NextStep, RingOverview } from '../../admin/overview/model.ts';
 import { count } from '../format.ts';
-import { Command } from '../parts/command.tsx';
-import { ADVICE_ICONS, Icon } from '../parts/icon.tsx';
+import { nextActionOf } from '../next-action.ts';
+import { ADVICE_ICONS, Icon, type IconProps } from '../parts/icon.tsx';
 import { FirstRows, Section, Sentences, Who } from '../parts/text.tsx';
 import { Ago } from '../parts/time.tsx';
 
 const OBSTACLES_SHOWN = 4;
 
-export function Stages({ ladder, children }: { readonly ladder: Ladder; readonly children: ComponentChildren }): VNode {
-  const { advice, rungs, next, since } = ladder;
+interface StageHeading {
+  readonly icon: IconProps;
+  readonly head: string;
+  readonly text: string;
+}
+
+/** While something else needs attention, "Safe to advance" would read as the next action. */
+export function stageHeadingOf(ring: RingOverview): StageHeading {
+  const { advice, stage, next } = ring.ladder;
+  const { kind } = nextActionOf(ring);
+  if (next === null || advice.kind !== 'safe' || (kind !== 'finding' && kind !== 'merge')) {
+    return { icon: ADVICE_ICONS[advice.kind], head: advice.head, text: advice.text };
+  }
+  const first = kind === 'merge' ? 'Follow the steps above.' : 'Check the findings above first.';
+  return {
+    icon: { shape: 'circle', line: stage },
+    head: `At ${stage}`,
+    text: `${first} Advancing to ${next.to} would not cut off any of your members.`,
+  };
+}
+
+export function Stages({
+  ring,
+  children,
+}: {
+  readonly ring: RingOverview;
+  readonly children: ComponentChildren;
+}): VNode {
+  const { ladder } = ring;
+  const { rungs, next, since } = ladder;
+  const heading = stageHeadingOf(ring);
   return (
-    <Section id="stages" icon={ADVICE_ICONS[advice.kind]} answer={advice}>
+    <Section id="stages" icon={heading.icon} answer={heading}>
       <ol class="ladder">
         {rungs.map(({ stage, does, fences }) => (
           <li key={stage} aria-current={stage === ladder.stage ? 'step' : undefined}>
@@ -36,7 +65,7 @@ export function Stages({ ladder, children }: { readonly ladder: Ladder; readonly
   );
 }
 
-function Step({ next: { against, notes, lead, command } }: { readonly next: NextStep }): VNode {
+function Step({ next: { against, notes } }: { readonly next: NextStep }): VNode {
   return (
     <>
       <FirstRows list={against} max={OBSTACLES_SHOWN}>
@@ -49,8 +78,6 @@ function Step({ next: { against, notes, lead, command } }: { readonly next: Next
         )}
       </FirstRows>
       {notes.length > 0 && <Sentences sentences={notes} />}
-      <p class="aside">{lead}</p>
-      <Command text={command} />
     </>
   );
 }

@@ -1,33 +1,58 @@
 /** A merge: what to do about it, and who came in how. */
 import type { VNode } from 'preact';
+import { useState } from 'preact/hooks';
 import type { Arrival, Merge } from '../../admin/overview/model.ts';
 import { Command } from '../parts/command.tsx';
 import { VERDICT_ICONS } from '../parts/icon.tsx';
-import { FirstRows, Section, Who } from '../parts/text.tsx';
+import { FirstRows, Name, Section, Who } from '../parts/text.tsx';
 import { Ago } from '../parts/time.tsx';
 import { MARKS } from './marks.ts';
 
 const ROWS_SHOWN = 4;
 
-export function Remedy({ merge: { remedy } }: { readonly merge: Merge }): VNode {
+interface RemedyProps {
+  readonly merge: Merge;
+  /** If not, no command is shown until the user asks for one. */
+  readonly isNextAction: boolean;
+}
+
+/** Lists every step, but shows one command at a time. */
+export function Remedy({ merge: { remedy }, isNextAction }: RemedyProps): VNode {
+  const [chosenCode, setChosenCode] = useState<string>();
+  const codes = remedy.steps.flatMap(({ code }) => code ?? []);
+  const defaultCode = isNextAction ? codes[0] : undefined;
+  const shownCode = codes.find((code) => code === chosenCode) ?? defaultCode;
   return (
-    <Section id="remedy" icon={VERDICT_ICONS.own} answer={remedy}>
-      <ol class="numbered">
+    <Section id="remedy" icon={VERDICT_ICONS.own} answer={{ head: remedy.head }}>
+      <ol class="steps">
         {remedy.steps.map(({ text, code }) => (
-          <li key={text}>
-            {text}
-            {code !== null && <Command text={code} />}
+          <li key={text} aria-current={code === shownCode ? 'step' : undefined}>
+            {text}{' '}
+            {code !== null && (
+              <button type="button" class="show" aria-expanded={code === shownCode} onClick={() => setChosenCode(code)}>
+                Show how
+              </button>
+            )}
+            {code === shownCode && <Command text={code} />}
           </li>
         ))}
       </ol>
+      <p class="aside soft">{remedy.text}</p>
     </Section>
   );
 }
 
-export function Arrivals({ merge }: { readonly merge: Merge }): VNode {
+interface ArrivalsProps {
+  readonly merge: Merge;
+  /** Whether the ring's verdict already says how many members came from which ring. */
+  readonly isVerdict: boolean;
+}
+
+export function Arrivals({ merge, isVerdict }: ArrivalsProps): VNode {
   const mark = merge.certain ? MARKS.foreign : MARKS.doubtful;
+  const head = isVerdict && merge.arrivals.total > 0 ? 'How the foreign members joined' : merge.head;
   return (
-    <Section id="arrivals" icon={{ ...mark, style: 'filled' }} answer={merge}>
+    <Section id="arrivals" icon={{ ...mark, style: 'filled' }} answer={{ head }}>
       <FirstRows list={merge.arrivals} max={ROWS_SHOWN}>
         {(arrival) => <ArrivalRow key={`${arrival.cluster} ${arrival.text}`} arrival={arrival} />}
       </FirstRows>
@@ -38,7 +63,7 @@ export function Arrivals({ merge }: { readonly merge: Merge }): VNode {
   );
 }
 
-function ArrivalRow({ arrival: { members, at, text } }: { readonly arrival: Arrival }): VNode {
+function ArrivalRow({ arrival: { cluster, members, at, text } }: { readonly arrival: Arrival }): VNode {
   return (
     <li>
       <FirstRows list={members} max={ROWS_SHOWN} class="names">
@@ -49,7 +74,9 @@ function ArrivalRow({ arrival: { members, at, text } }: { readonly arrival: Arri
         )}
       </FirstRows>
       <Ago time={at} />
-      <p>{text}</p>
+      <p>
+        From <Name text={cluster} />. {text}
+      </p>
     </li>
   );
 }

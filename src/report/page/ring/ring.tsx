@@ -2,24 +2,29 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { RingOverview } from '../../admin/overview/model.ts';
-import { ADVICE_ICONS, Icon, KNOCK_ICONS, VERDICT_ICONS } from '../parts/icon.tsx';
+import { nextActionOf } from '../next-action.ts';
+import { Icon, KNOCK_ICONS, VERDICT_ICONS } from '../parts/icon.tsx';
 import { Problems, Sentences } from '../parts/text.tsx';
 import { Ago } from '../parts/time.tsx';
+import { Advance } from './advance.tsx';
 import { Figure } from './figure.tsx';
 import { Knocks } from './knocks.tsx';
-import { Stages } from './ladder.tsx';
+import { Stages, stageHeadingOf } from './ladder.tsx';
 import { Arrivals, Remedy } from './merge.tsx';
-import { StageForm } from './stage-form.tsx';
 import { Members, Outsiders, Peers } from './tables.tsx';
 
 interface RingProps {
   readonly ring: RingOverview;
   readonly takesToken: boolean;
   readonly isLive: boolean;
+  readonly isTrafficInBanner: boolean;
+  /** The demo's own command is then the next action. */
+  readonly hasDemoCommand: boolean;
 }
 
-export function Ring({ ring, takesToken, isLive }: RingProps): VNode {
+export function Ring({ ring, takesToken, isLive, isTrafficInBanner, hasDemoCommand }: RingProps): VNode {
   const { merge, ladder } = ring;
+  const offered = hasDemoCommand ? undefined : nextActionOf(ring).kind;
   const [query, setQuery] = useState('');
   const find = (name: string) => {
     setQuery(name);
@@ -32,21 +37,26 @@ export function Ring({ ring, takesToken, isLive }: RingProps): VNode {
       <div class="ring wrap">
         <div class="beside">
           <Figure ring={ring} onPick={find} />
-          {merge && <Arrivals merge={merge} />}
+          {merge && <Arrivals merge={merge} isVerdict={ring.verdict.kind === 'merged'} />}
           {ring.notes.length > 0 && <Notes ring={ring} />}
         </div>
         <div>
-          {merge && <Remedy merge={merge} />}
+          {merge && <Remedy merge={merge} isNextAction={offered === 'merge'} />}
           <div class="answers">
-            <Knocks ring={ring} />
-            <Stages ladder={ladder}>
-              <StageForm next={ladder.next} takesToken={takesToken} isLive={isLive} />
+            <Knocks ring={ring} showsSummary={!isTrafficInBanner} />
+            <Stages ring={ring}>
+              <Advance
+                next={ladder.next}
+                isNextAction={offered === 'advance'}
+                takesToken={takesToken}
+                isLive={isLive}
+              />
             </Stages>
           </div>
         </div>
       </div>
       <div class="wrap">
-        <Members list={ring.members} query={query} onQuery={setQuery} />
+        <Members list={ring.members} alive={ring.living.total} query={query} onQuery={setQuery} />
         {ring.outsiders.total > 0 && <Outsiders list={ring.outsiders} />}
         <Peers list={ring.peers} />
         <Facts ring={ring} />
@@ -56,11 +66,12 @@ export function Ring({ ring, takesToken, isLive }: RingProps): VNode {
 }
 
 /** On a phone, these bring all answers onto the first screen. */
-function Shortcuts({ ring: { merge, knocks, ladder } }: { readonly ring: RingOverview }): VNode {
+function Shortcuts({ ring }: { readonly ring: RingOverview }): VNode {
+  const { merge, knocks } = ring;
   const links = [
     ...(merge === null ? [] : [{ to: '#remedy', icon: VERDICT_ICONS.own, head: merge.remedy.head }]),
     { to: '#knocks', icon: KNOCK_ICONS[knocks.kind], head: knocks.head },
-    { to: '#stages', icon: ADVICE_ICONS[ladder.advice.kind], head: ladder.advice.head },
+    { to: '#stages', ...stageHeadingOf(ring) },
   ];
   return (
     <nav class="shortcuts wrap" aria-label="In short">

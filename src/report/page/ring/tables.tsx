@@ -65,9 +65,24 @@ const MEMBER_COLUMNS: readonly Column<MemberRow>[] = [
   },
 ];
 
-export function Members(props: Search & { readonly list: Bounded<MemberRow> }): VNode {
+interface MembersProps extends Search {
+  readonly list: Bounded<MemberRow>;
+  /** How many of them are alive or suspect. */
+  readonly alive: number;
+}
+
+export function Members({ alive, ...props }: MembersProps): VNode {
+  const gone = props.list.total - alive;
+  const totalText = gone > 0 ? `${number(alive)}, and ${number(gone)} dead or left` : number(alive);
   return (
-    <Table title="Members" hint="Name, address, zone or state" columns={MEMBER_COLUMNS} keyOf={memberKey} {...props} />
+    <Table
+      title="Members"
+      totalText={totalText}
+      hint="Name, address, zone or state"
+      columns={MEMBER_COLUMNS}
+      keyOf={memberKey}
+      {...props}
+    />
   );
 }
 

@@ -1,12 +1,15 @@
-/** The one thing that the page can change: it asks for the next stage, with a token that it keeps in memory only. */
+/** The two ways to advance a ring: a command to copy, and a form whose token is kept in memory only. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { NextStep } from '../../admin/overview/model.ts';
+import { Command } from '../parts/command.tsx';
 
 const ANSWER_TIMEOUT_MS = 30_000;
 
-interface StageFormProps {
+interface AdvanceProps {
   readonly next: NextStep | null;
+  /** If not, the command and the form are collapsed. */
+  readonly isNextAction: boolean;
   readonly takesToken: boolean;
   /** The form needs a live connection, because the next stage of a stale overview may be a step down by now. */
   readonly isLive: boolean;
@@ -17,7 +20,7 @@ interface Outcome {
   readonly text: string;
 }
 
-export function StageForm({ next, takesToken, isLive }: StageFormProps): VNode {
+export function Advance({ next, isNextAction, takesToken, isLive }: AdvanceProps): VNode {
   const [token, setToken] = useState('');
   const [outcome, setOutcome] = useState<Outcome>();
   const onSubmit = async (event: Event) => {
@@ -30,22 +33,29 @@ export function StageForm({ next, takesToken, isLive }: StageFormProps): VNode {
     setOutcome(answer);
   };
   return (
-    <div class="stage-form">
-      {next !== null && takesToken && (
-        <form onSubmit={onSubmit}>
-          <label>
-            Write token, to take the step here
-            <input
-              type="password"
-              autocomplete="off"
-              value={token}
-              onInput={({ currentTarget }) => setToken(currentTarget.value)}
-            />
-          </label>
-          <button type="submit" disabled={token.trim() === '' || !isLive}>
-            Go to {next.to}
-          </button>
-        </form>
+    <div class="advance">
+      {next !== null && (
+        <details open={isNextAction}>
+          <summary>How to advance to {next.to}</summary>
+          <p class="aside soft">{next.lead}</p>
+          <Command text={next.command} />
+          {takesToken && (
+            <form onSubmit={onSubmit}>
+              <label>
+                Write token, to take the step here
+                <input
+                  type="password"
+                  autocomplete="off"
+                  value={token}
+                  onInput={({ currentTarget }) => setToken(currentTarget.value)}
+                />
+              </label>
+              <button type="submit" disabled={token.trim() === '' || !isLive}>
+                Go to {next.to}
+              </button>
+            </form>
+          )}
+        </details>
       )}
       <p role="status" class={outcome?.kind === 'failed' ? 'aside foreign' : 'aside'}>
         {outcome?.text}

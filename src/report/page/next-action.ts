@@ -1,0 +1,24 @@
+/** Chooses the one action that the web UI offers for a ring. The commands of all other actions are collapsed. */
+import type { RingOverview, Verdict } from '../admin/overview/model.ts';
+
+export interface NextAction {
+  /** `finding`: the verdict or a problem says what to do. `blocked`: the next stage is not known to be safe. */
+  readonly kind: 'finding' | 'merge' | 'blocked' | 'wait' | 'advance' | 'none';
+  /** A few words for the table of rings. */
+  readonly text: string;
+}
+
+const CHECK_FINDINGS: NextAction = { kind: 'finding', text: 'Check the findings' };
+const HEALTHY: readonly Verdict['kind'][] = ['own', 'no_merge_seen'];
+
+export function nextActionOf({ verdict, merge, problems, ladder: { advice, next } }: RingOverview): NextAction {
+  // The fix for a cut-off member may lower the stage, so it comes before the steps for a merge, which raise it.
+  if (verdict.kind === 'cut_off') return CHECK_FINDINGS;
+  if (merge !== null) return { kind: 'merge', text: merge.remedy.head };
+  if (!HEALTHY.includes(verdict.kind) || problems.length > 0) return CHECK_FINDINGS;
+  if (next === null) return { kind: 'none', text: 'None' };
+  if (next.wait !== undefined) return { kind: 'wait', text: `Before ${next.to}, ${next.wait}` };
+  if (advice.kind !== 'safe') return { kind: 'blocked', text: `Check what blocks ${next.to}` };
+  if (next.auto) return { kind: 'wait', text: `None: advances to ${next.to} automatically` };
+  return { kind: 'advance', text: `Advance to ${next.to}` };
+}

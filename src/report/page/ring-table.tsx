@@ -1,0 +1,76 @@
+/** A row for each ring of this process. Choosing a row shows that ring in full. */
+import type { VNode } from 'preact';
+import type { RingOverview } from '../admin/overview/model.ts';
+import { nextActionOf } from './next-action.ts';
+import { Icon, VERDICT_ICONS } from './parts/icon.tsx';
+
+interface Column {
+  readonly title: string;
+  text(ring: RingOverview): string;
+  /** `quiet` cells say that there is nothing to report, and are hidden on a phone. */
+  tone?(ring: RingOverview): 'foreign' | 'quiet' | undefined;
+}
+
+const COLUMNS: readonly Column[] = [
+  {
+    title: 'Status',
+    text: ({ verdict }) => verdict.short,
+    tone: ({ verdict }) => (['cut_off', 'merged', 'split'].includes(verdict.kind) ? 'foreign' : undefined),
+  },
+  {
+    title: 'Foreign traffic',
+    text: ({ knocks }) => knocks.short,
+    tone: ({ knocks }) => (knocks.kind === 'none' ? 'quiet' : 'foreign'),
+  },
+  { title: 'Stage', text: ({ ladder }) => ladder.stage },
+  {
+    title: 'Next action',
+    text: (ring) => nextActionOf(ring).text,
+    tone: (ring) => (nextActionOf(ring).kind === 'none' ? 'quiet' : undefined),
+  },
+];
+
+interface RingTableProps {
+  readonly rings: readonly RingOverview[];
+  readonly shown: RingOverview;
+  onChoose(id: string): void;
+}
+
+export function RingTable({ rings, shown, onChoose }: RingTableProps): VNode {
+  return (
+    <nav class="rings table wrap" aria-label="Rings">
+      <table>
+        <thead>
+          <tr>
+            <th scope="col">Ring</th>
+            {COLUMNS.map(({ title }) => (
+              <th key={title} scope="col">
+                {title}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {rings.map((ring) => (
+            // A click on the button, by mouse or keyboard, bubbles up to the row.
+            <tr key={ring.id} onClick={() => onChoose(ring.id)}>
+              <td>
+                <button type="button" aria-current={ring === shown}>
+                  <Icon {...VERDICT_ICONS[ring.verdict.kind]} />
+                  <b>
+                    {ring.cluster} {ring.problems.length > 0 && <small class="foreign">needs attention</small>}
+                  </b>
+                </button>
+              </td>
+              {COLUMNS.map(({ title, text, tone }) => (
+                <td key={title} data-title={title} class={tone?.(ring)}>
+                  {text(ring)}
+                </td>
+              ))}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </nav>
+  );
+}
