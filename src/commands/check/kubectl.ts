@@ -2,7 +2,7 @@
  * The way to the cluster of the user's kubeconfig. kubectl knows the contexts and the credential plugins, so all requests go through `kubectl proxy`. It
  * listens on a socket that only this user can open, and refuses writes.
  */
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, type StdioOptions, spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -12,7 +12,7 @@ import { createApi, type KubernetesApi, type PageReader, settingsInPod } from '.
 import { flagsFor, type Target } from './target.ts';
 
 /** How long kubectl may take to answer or to start, in ms. A credential plugin may wait for the user to log in meanwhile. */
-const KUBECTL_MAX_MS = 120_000;
+export const KUBECTL_MAX_MS = 120_000;
 
 /** The API server as error messages name it. */
 export const PROXY_URL = 'http://localhost';
@@ -66,13 +66,24 @@ function stopChildren(): void {
   for (const child of children) child.kill();
 }
 
-/** The child ends with this process at the latest. */
+/** Starts kubectl with its standard output on a pipe. */
 export function spawnKubectl(args: readonly string[], stderr: 'inherit' | 'pipe'): ChildProcess {
-  const child = spawn('kubectl', args, { stdio: ['inherit', 'pipe', stderr] });
+  return spawnKubectlWith(args, ['inherit', 'pipe', stderr]);
+}
+
+/** The child is stopped when this process exits. */
+export function spawnKubectlWith(args: readonly string[], stdio: StdioOptions): ChildProcess {
+  const child = spawn('kubectl', args, { stdio });
   process.off('exit', stopChildren).once('exit', stopChildren);
   children.add(child);
   child.once('close', () => children.delete(child));
   return child;
+}
+
+/** The RBAC permission that an error of kubectl says is missing, such as `create on pods/exec`. */
+export function missingPermission(stderr: string): string | undefined {
+  const [, verb, resource] = /cannot ([a-z]+) resource "([a-z/]+)"/.exec(stderr) ?? [];
+  return verb === undefined ? undefined : `${verb} on ${resource}`;
 }
 
 /** kubectl writes to its standard output only when it has succeeded. */

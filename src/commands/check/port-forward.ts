@@ -9,7 +9,7 @@ import type { PageLimits } from '../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { withDeadline } from './deadline.ts';
-import { spawnKubectl } from './kubectl.ts';
+import { missingPermission, spawnKubectl } from './kubectl.ts';
 import { flagsFor, type Target } from './target.ts';
 
 const LOOPBACK = '127.0.0.1';
@@ -32,52 +32,93 @@ export interface PortForwarder {
   open(pod: Pod, port: number, deadline: AbortSignal): Promise<Tunnel>;
 }
 
-/** kubectl chooses a free local port, so that no other program's port is mistaken for the pod's. */
-export function portForwardArgs({ namespace, name }: Pod, port: number): readonly string[] {
-  return ['port-forward', '--address', LOOPBACK, '-n', namespace, `pod/${name}`, `:${port}`];
+/** A running `kubectl port-forward`. */
+export interface PortForward {
+  readonly localPort: number;
+  /** Resolves with the reason when kubectl exits. */
+  readonly closed: Promise<string>;
+  close(): void;
+}
+
+export interface PortForwardRequest {
+  readonly pod: Pod;
+  readonly port: number;
+  readonly localPort?: number | undefined;
+}
+
+/** The user's RBAC permissions do not allow a port-forward. */
+export class PortForwardForbidden extends ApiError {
+  readonly permission: string;
+  constructor(permission: string) {
+    super(`your role needs the verb ${permission}`);
+    this.permission = permission;
+  }
+}
+
+/** By default kubectl chooses a free local port, so that no other program's port is mistaken for the pod's. */
+export function portForwardArgs({ namespace, name }: Pod, port: number, localPort?: number): readonly string[] {
+  return ['port-forward', '--address', LOOPBACK, '-n', namespace, `pod/${name}`, `${localPort ?? ''}:${port}`];
 }
 
 export function kubectlForwarder(target: Target, clock: Clock): PortForwarder {
   return {
     async open(pod, port, deadline) {
-      const child = spawnKubectl([...flagsFor('kubectl', target), ...portForwardArgs(pod, port)], 'pipe');
-      const close = () => void child.kill();
-      const started = (signal: AbortSignal) =>
-        new Promise<number>((resolve, reject) => {
-          let output = '';
-          let errors = '';
-          child.stdout?.on('data', (chunk: Buffer) => {
-            output = `${output}${chunk}`.slice(0, OUTPUT_MAX_CHARS);
-            const [, localPort] = /^Forwarding from 127\.0\.0\.1:(\d+) ->/m.exec(output) ?? [];
-            if (localPort !== undefined) resolve(Number(localPort));
-          });
-          child.stderr?.on('data', (chunk: Buffer) => {
-            errors = `${errors}${chunk}`.slice(-OUTPUT_MAX_CHARS);
-          });
-          child.on('error', ({ message }) => reject(new ApiError(message)));
-          child.on('close', () => reject(new ApiError(explain(errors, pod))));
-          if (signal.aborted) reject(signal.reason);
-          signal.addEventListener('abort', () => reject(signal.reason));
-        });
-      try {
-        const localPort = await withDeadline(clock, START_MAX_MS, started, deadline);
-        return {
-          page: (path, isTls, { maxMs, maxBytes }, outer) =>
-            withDeadline(clock, maxMs, (signal) => fetchPage({ localPort, path, isTls, maxBytes, signal }), outer),
-          close,
-        };
-      } catch (error) {
-        close();
-        throw error;
-      }
+      const { localPort, close } = await startPortForward(target, { pod, port }, clock, deadline);
+      return {
+        page: (path, isTls, { maxMs, maxBytes }, outer) =>
+          withDeadline(clock, maxMs, (signal) => fetchPage({ localPort, path, isTls, maxBytes, signal }), outer),
+        close,
+      };
     },
   };
 }
 
-function explain(errors: string, pod: Pod): string {
-  if (/forbidden/i.test(errors)) return 'your role needs the verb create on pods/portforward';
+/** Resolves once kubectl listens. Rejects with an ApiError. */
+export async function startPortForward(
+  target: Target,
+  { pod, port, localPort }: PortForwardRequest,
+  clock: Clock,
+  deadline?: AbortSignal,
+): Promise<PortForward> {
+  const child = spawnKubectl([...flagsFor('kubectl', target), ...portForwardArgs(pod, port, localPort)], 'pipe');
+  const close = () => void child.kill();
+  const failure = new Promise<ApiError>((resolve) => {
+    let errors = '';
+    child.stderr?.on('data', (chunk: Buffer) => {
+      errors = `${errors}${chunk}`.slice(-OUTPUT_MAX_CHARS);
+    });
+    child.on('error', ({ message }) => resolve(new ApiError(message)));
+    child.on('close', () => resolve(explain(errors, pod)));
+  });
+  const started = (signal: AbortSignal) =>
+    new Promise<number>((resolve, reject) => {
+      let output = '';
+      child.stdout?.on('data', (chunk: Buffer) => {
+        output = `${output}${chunk}`.slice(0, OUTPUT_MAX_CHARS);
+        const [, listening] = /^Forwarding from 127\.0\.0\.1:(\d+) ->/m.exec(output) ?? [];
+        if (listening !== undefined) resolve(Number(listening));
+      });
+      void failure.then(reject);
+      if (signal.aborted) reject(signal.reason);
+      signal.addEventListener('abort', () => reject(signal.reason));
+    });
+  try {
+    return {
+      localPort: await withDeadline(clock, START_MAX_MS, started, deadline),
+      closed: failure.then(({ message }) => message),
+      close,
+    };
+  } catch (error) {
+    close();
+    throw error;
+  }
+}
+
+function explain(errors: string, pod: Pod): ApiError {
+  if (/forbidden/i.test(errors))
+    return new PortForwardForbidden(missingPermission(errors) ?? 'create on pods/portforward');
   const lastLine = errors.trim().split('\n').at(-1) || 'kubectl exited without a message';
-  return escapeText(lastLine.replaceAll('"', "'").replaceAll(pod.name, 'POD').slice(0, ERROR_MAX_CHARS));
+  return new ApiError(escapeText(lastLine.replaceAll('"', "'").replaceAll(pod.name, 'POD').slice(0, ERROR_MAX_CHARS)));
 }
 
 interface PageRequest {
