@@ -1,4 +1,4 @@
-// Bundles the command line, the engine's thread and the page into dist/. koffi stays outside: it carries a native binary.
+// Bundles the command line, the kubectl plugin, the engine's thread and the page into dist/. koffi stays outside: it carries a native binary.
 import './node-version.cjs';
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -12,7 +12,11 @@ const commit = findCommit();
 await rm(`${root}dist`, { recursive: true, force: true });
 const { metafile } = await build({
   absWorkingDir: root,
-  entryPoints: { cli: 'src/commands/cli/main.ts', 'engine-worker': 'src/proxy/transparent/thread/worker.ts' },
+  entryPoints: {
+    cli: 'src/commands/cli/main.ts',
+    plugin: 'src/commands/plugin/main.ts',
+    'engine-worker': 'src/proxy/transparent/thread/worker.ts',
+  },
   outdir: 'dist',
   bundle: true,
   format: 'cjs',
@@ -42,8 +46,10 @@ await writeFile(`${root}dist/package.json`, '{ "type": "commonjs" }\n');
 await describePackages([metafile, await buildPage()]);
 // The launcher is a file of its own, because an old Node.js cannot even parse the bundle. Its first line has no flags: BusyBox's env has no -S.
 const check = await readFile(`${root}scripts/node-version.cjs`, 'utf8');
-await writeFile(`${root}dist/ringfence.js`, `#!/usr/bin/env node\n${check}require('./cli.js');\n`);
-await chmod(`${root}dist/ringfence.js`, 0o755);
+for (const [launcher, bundle] of Object.entries({ 'ringfence.js': 'cli.js', 'kubectl-ringfence.js': 'plugin.js' })) {
+  await writeFile(`${root}dist/${launcher}`, `#!/usr/bin/env node\n${check}require('./${bundle}');\n`);
+  await chmod(`${root}dist/${launcher}`, 0o755);
+}
 
 /** Writes the page's files compressed, as src/report/admin/page.ts sends them. Gives esbuild's record of what went into them. */
 async function buildPage() {

@@ -18,7 +18,7 @@ const MODULES = [
   ...['control/adoption', 'control/probe', 'control/identity', 'control/telemetry', 'control/fence', 'control/ring'],
   ...['report/findings', 'report/metrics', 'report/admin', 'report/page'],
   ...['modes/run', 'modes/gateway', 'modes/leader', 'modes/assembly', 'modes/sidecar', 'modes/webhook'],
-  ...['commands/check', 'commands/inspect', 'commands/demo', 'commands/cli'],
+  ...['commands/check', 'commands/inspect', 'commands/demo', 'commands/cli', 'commands/plugin'],
 ];
 /** Folders without I/O and clock: `now` is an argument. All that they hold is tested by its own tests (scripts/tiers.ts). */
 const PURE = ['core/', 'commands/inspect/capture/', 'control/adoption/readiness/'];

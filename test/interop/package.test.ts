@@ -68,6 +68,8 @@ t.test('the package', { skip: requireTools(['git']) }, async (t) => {
     matches(t, readFileSync(join(packed, 'ringfence/dist/LICENSES.txt'), 'utf8'), /=== zod .*\n\nMIT License/);
     t.ok(readFileSync(join(packed, 'ringfence/dist/page/page.js.gz')).length > 0, 'with the page');
     matches(t, JSON.parse(run(top, entry, 'version', '--json')), { commit });
+    const plugin = join(packed, '.bin/kubectl-ringfence');
+    matches(t, run(top, plugin, '--help'), /^Usage: kubectl ringfence /, 'with the kubectl plugin');
     await quickStart(t, packed);
   });
 

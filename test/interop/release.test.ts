@@ -75,6 +75,7 @@ t.test('a release', { skip: requireTools(['git']) }, async (t) => {
 
   t.test('names its commit', async (t) => {
     t.strictSame(JSON.parse(run(top, join(dist, 'ringfence.js'), 'version', '--json')), { version, commit });
+    t.equal(run(top, join(dist, 'kubectl-ringfence.js'), '--version').trim(), `kubectl-ringfence ${version}`);
     const [sha256] = run(files, 'sha256sum', archive).split(' ');
     const component = { version, hashes: [{ content: sha256 }], properties: [{ value: commit }] };
     matches(t, (JSON.parse(read(files, sbomFile)) as Sbom).metadata, { timestamp: COMMITTED_AT, component });

@@ -1,0 +1,46 @@
+/** Resolves the kubeconfig context. */
+
+import { settingsInPod } from '../../inputs/kubernetes/api.ts';
+import { fieldsOf, listOf, textOf } from '../../inputs/kubernetes/pod.ts';
+import type { Target } from '../check/target.ts';
+import { KubectlError, queryKubectl } from './kubectl.ts';
+import { failure } from './messages.ts';
+
+/**
+ * Every later kubectl call names the context, so `kubectl config use-context` in another terminal cannot redirect a
+ * running command. `context` is undefined only in a pod, where kubectl uses the service account.
+ */
+export interface Cluster extends Target {
+  /** The context's default namespace. */
+  readonly defaultNamespace?: string | undefined;
+}
+
+/** Rejects with a CliError. */
+export async function resolveCluster({ kubeconfig, context: requested }: Target): Promise<Cluster> {
+  const config = fieldsOf(JSON.parse(await readKubeconfig(kubeconfig)));
+  const contexts = listOf(config['contexts']).map(fieldsOf);
+  if (contexts.length === 0) {
+    if (requested === undefined && settingsInPod(process.env) !== undefined) return { kubeconfig };
+    throw failure('no kubeconfig with a context was found. Pass one with --kubeconfig FILE, or set KUBECONFIG');
+  }
+  const context = requested ?? textOf(config['current-context']);
+  const entry = contexts.find(({ name }) => name === context);
+  if (entry === undefined) {
+    const problem = context === '' ? 'no context is selected' : `the kubeconfig has no context named ${context}`;
+    throw failure(`${problem}. Pass one of these with --context: ${contexts.map(({ name }) => name).join(', ')}`);
+  }
+  return { kubeconfig, context, defaultNamespace: textOf(fieldsOf(entry['context'])['namespace']) || undefined };
+}
+
+async function readKubeconfig(kubeconfig: string | undefined): Promise<string> {
+  try {
+    return await queryKubectl({ kubeconfig }, ['config', 'view', '--output=json']);
+  } catch (error) {
+    if (!(error instanceof KubectlError)) throw error;
+    throw failure(`cannot read the kubeconfig: ${error.message}. Check --kubeconfig and KUBECONFIG`);
+  }
+}
+
+export function describeCluster({ context }: Cluster): string {
+  return context === undefined ? "this pod's cluster" : `context ${context}`;
+}

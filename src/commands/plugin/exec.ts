@@ -1,0 +1,69 @@
+/** Runs `ringfence` in a gateway's pod with `kubectl exec`. No shell is involved on either side. */
+
+import { createInterface } from 'node:readline';
+import type { Readable } from 'node:stream';
+import { EXIT } from '../../base/process/exit.ts';
+import { styleOf } from '../../base/terminal/style.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { spawnKubectlWith } from '../check/kubectl.ts';
+import { flagsFor, type Target } from '../check/target.ts';
+import { notStarted, REMOTE_EXIT_LINE } from './kubectl.ts';
+
+/**
+ * - `plain`: the command ends by itself within seconds, and runs to its end even if the connection is lost.
+ * - `tethered`: the command can run for long, and is stopped when the plugin exits.
+ * - `terminal`: the command gets the user's terminal, including Ctrl-C.
+ */
+export type ExecMode = 'plain' | 'tethered' | 'terminal';
+
+/** The exit code of a process that was killed, as it is when its container stops. */
+const KILLED = 137;
+
+/**
+ * Kubernetes keeps an exec'd process running after its client disconnects, so an interrupted `stage --wait` would
+ * still change the stage later. Its standard input does close, and this wrapper then stops the command.
+ */
+const TETHER = `
+  const child = child_process.spawn('ringfence', process.argv.slice(1), { stdio: ['ignore', 1, 2] });
+  child.on('exit', (code) => process.exit(code ?? ${KILLED}));
+  process.stdin.on('end', () => child.kill()).resume();`;
+
+const MODES = {
+  plain: { flags: [], stdin: 'ignore', program: ['ringfence'] },
+  tethered: { flags: ['--stdin'], stdin: 'pipe', program: ['node', '-e', TETHER, '--'] },
+  terminal: { flags: ['--stdin', '--tty'], stdin: 'inherit', program: ['ringfence'] },
+} as const satisfies Record<ExecMode, unknown>;
+
+export function execArgs(pod: Pod, flags: readonly string[], command: readonly string[]): readonly string[] {
+  return ['exec', ...flags, `--namespace=${pod.namespace}`, '--container=gateway', pod.name, '--', ...command];
+}
+
+/** Has no timeout. Resolves with the command's exit code, or with `lost` if the gateway or the connection failed. */
+export function execRingfence(
+  target: Target,
+  pod: Pod,
+  args: readonly string[],
+  mode: ExecMode,
+): Promise<number | 'lost'> {
+  const { flags, stdin, program } = MODES[mode];
+  // The command cannot see the user's terminal or NO_COLOR, and one setting covers both of its outputs.
+  const hasColour = styleOf(process.stdout).hasColour && styleOf(process.stderr).hasColour;
+  const command = ['env', `FORCE_COLOR=${Number(hasColour)}`, ...program, ...args];
+  const child = spawnKubectlWith(
+    [...flagsFor('kubectl', target), ...execArgs(pod, flags, command)],
+    [stdin, 'inherit', 'pipe'],
+  );
+  let hasRemoteExitCode = false;
+  createInterface({ input: child.stderr as Readable }).on('line', (line) => {
+    if (REMOTE_EXIT_LINE.test(line)) hasRemoteExitCode = true;
+    else process.stderr.write(`${line}\n`);
+  });
+  return new Promise((resolve, reject) => {
+    child.on('error', (error) => reject(notStarted(error)));
+    child.on('close', (code, signal) => {
+      // SIGPIPE means that the reader has seen enough, as in `status | head`.
+      if (code === 0 || signal === 'SIGPIPE') resolve(EXIT.ok);
+      else resolve(hasRemoteExitCode && code !== null && code !== KILLED ? code : 'lost');
+    });
+  });
+}

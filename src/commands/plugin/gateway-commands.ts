@@ -1,0 +1,107 @@
+/** `status`, `watch`, `stage` and `rejoin`: each chooses a gateway and runs that gateway's own command once. */
+
+import { EXIT } from '../../base/process/exit.ts';
+import { styleOf } from '../../base/terminal/style.ts';
+import type { Target } from '../check/target.ts';
+import type { Choice } from '../cli/client/overview.ts';
+import { type Cluster, describeCluster, resolveCluster } from './context.ts';
+import { type ExecMode, execRingfence } from './exec.ts';
+import { describeGateway, Gateways } from './gateways.ts';
+import { type GatewayFilter, listGateways } from './installation.ts';
+import { failure, note } from './messages.ts';
+import { execProbe } from './probe.ts';
+import { onlyRing, requireOnlyRing } from './rings.ts';
+import type { Gateway } from './search.ts';
+
+export type PluginFlags = Target & GatewayFilter & Choice;
+
+/** Shows the cursor and leaves the alternate screen, which a killed `watch` cannot do itself. */
+const RESTORE_TERMINAL = '\x1b[?25h\x1b[?1049l';
+
+const RUN_AGAIN = 'Run the command again to use another gateway';
+const OUTCOME_UNKNOWN = 'The change may have been applied. Check the status before you repeat it';
+
+/** `args` are the arguments that the plugin does not interpret. */
+export async function status(flags: PluginFlags, args: readonly string[]): Promise<number> {
+  const { cluster, gateways, first } = await connect(flags, args);
+  // The text report asks all nodes, but the JSON and the report of one fence come from a single gateway.
+  const isJson = args.some((arg) => /^(--json$|--output(=|$)|-o)/.test(arg));
+  const needsRing = isJson && (flags.ring ?? flags.fence) === undefined;
+  const choice = needsRing ? { ring: requireOnlyRing(first.overview) } : flags;
+  const gateway = isJson || flags.fence !== undefined ? await gateways.findWith(choice, first) : first;
+  gateways.noteSkipped(gateway);
+  const code = await execRingfence(cluster, gateway.pod, ['status', '--fleet', ...argsOf(choice), ...args], 'plain');
+  if (code === 'lost') throw lost(gateway, RUN_AGAIN);
+  return code;
+}
+
+export async function watch(flags: PluginFlags, args: readonly string[]): Promise<number> {
+  const { cluster, gateways, first } = await connect(flags, args);
+  const ring = flags.ring ?? onlyRing(first.overview);
+  const gateway = await gateways.findWith(ring === undefined ? flags : { ...flags, ring }, first);
+  gateways.noteSkipped(gateway);
+  const mode = process.stdin.isTTY && styleOf(process.stdout).canRedraw ? 'terminal' : 'tethered';
+  const code = await execRingfence(cluster, gateway.pod, ['watch', ...argsOf(flags), ...args], mode);
+  if (code !== 'lost') return code;
+  if (mode === 'terminal') process.stdout.write(RESTORE_TERMINAL);
+  throw lost(gateway, RUN_AGAIN);
+}
+
+export async function stage(flags: PluginFlags, args: readonly string[]): Promise<number> {
+  if (hasFlag(args, '--fence')) {
+    throw failure('stage changes a whole ring. Use --ring instead of --fence', EXIT.usage);
+  }
+  return change(flags, ['stage', '--fleet'], args, hasFlag(args, '--wait') ? 'tethered' : 'plain');
+}
+
+export function rejoin(flags: PluginFlags, args: readonly string[]): Promise<number> {
+  return change(flags, ['rejoin'], args, 'plain');
+}
+
+/**
+ * Any gateway can run these commands, because it finds the ring's nodes itself. Without `--ring` it would pick the
+ * ring on its own node, so the ring is always named. The command is never retried: it may already have had its effect.
+ */
+async function change(
+  flags: PluginFlags,
+  command: readonly string[],
+  args: readonly string[],
+  mode: ExecMode,
+): Promise<number> {
+  const { cluster, gateways, first } = await connect(flags, args);
+  const ring = flags.ring ?? requireOnlyRing(first.overview);
+  note(`Using ${describeCluster(cluster)}, ring ${ring}, ${describeGateway(first.pod)}`);
+  gateways.noteSkipped(first);
+  const noteInterrupt = () => note(`kubectl ringfence: interrupted. ${OUTCOME_UNKNOWN}`);
+  process.once('exit', noteInterrupt);
+  const running = execRingfence(cluster, first.pod, [...command, ...argsOf({ ring }), ...args], mode);
+  const code = await running.finally(() => process.off('exit', noteInterrupt));
+  if (code === 'lost') throw lost(first, OUTCOME_UNKNOWN);
+  return code;
+}
+
+async function connect(
+  flags: PluginFlags,
+  args: readonly string[],
+): Promise<{ cluster: Cluster; gateways: Gateways; first: Gateway }> {
+  // For kubectl, --token is a credential for the API server, which must not end up in a pod or in the audit log.
+  const refused = ['--token', '--admin'].find((flag) => hasFlag(args, flag));
+  if (refused !== undefined) {
+    throw failure(`remove ${refused}: the plugin uses your kubeconfig, and the gateway's own write token`, EXIT.usage);
+  }
+  const cluster = await resolveCluster(flags);
+  const gateways = new Gateways(cluster, await listGateways(cluster, flags), execProbe(cluster));
+  return { cluster, gateways, first: await gateways.findAny() };
+}
+
+function hasFlag(args: readonly string[], flag: string): boolean {
+  return args.some((arg) => arg === flag || arg.startsWith(`${flag}=`));
+}
+
+function argsOf({ ring, fence }: Choice): readonly string[] {
+  return [...(ring === undefined ? [] : [`--ring=${ring}`]), ...(fence === undefined ? [] : [`--fence=${fence}`])];
+}
+
+function lost({ pod }: Gateway, advice: string): Error {
+  return failure(`lost the connection to ${describeGateway(pod)}. ${advice}`);
+}

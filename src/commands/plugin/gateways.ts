@@ -1,0 +1,98 @@
+/** Chooses the gateway that runs a command. */
+
+import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import type { Overview } from '../../report/admin/overview/model.ts';
+import { withDeadline } from '../check/deadline.ts';
+import { type Choice, chosenRings } from '../cli/client/overview.ts';
+import type { Cluster } from './context.ts';
+import { listCommand } from './installation.ts';
+import { runKubectl } from './kubectl.ts';
+import { failure, note } from './messages.ts';
+import { ringNames } from './rings.ts';
+import {
+  type Gateway,
+  PROBE_MAX_MS,
+  type Probe,
+  type SearchResult,
+  searchGateways,
+  type Unresponsive,
+} from './search.ts';
+
+export class Gateways {
+  readonly #cluster: Cluster;
+  readonly #pods: readonly Pod[];
+  readonly #probe: Probe;
+  readonly #skipped = new Map<Pod, Unresponsive>();
+
+  /** `pods` must not be empty, and is in order of preference. */
+  constructor(cluster: Cluster, pods: readonly Pod[], probe: Probe) {
+    this.#cluster = cluster;
+    this.#pods = pods;
+    this.#probe = probe;
+  }
+
+  /** The first gateway that answers. Rejects with a CliError. */
+  async findAny(): Promise<Gateway> {
+    const { found, unresponsive } = await this.#search(this.#pods, () => true);
+    if (found !== undefined) return found;
+    const first = unresponsive[0] as Unresponsive;
+    throw failure(`no gateway answers. See ${listCommand(this.#cluster, first.pod)} (${describeFailure(first)})`);
+  }
+
+  /** `first` if it has a fence in the chosen ring, or else a gateway that does. Rejects with a CliError. */
+  async findWith(choice: Choice, first: Gateway): Promise<Gateway> {
+    const hasChoice = (overview: Overview) => chosenRings(overview, choice).length > 0;
+    if ((choice.ring ?? choice.fence) === undefined || hasChoice(first.overview)) return first;
+    const likely = await this.#likelyNodes(choice);
+    const others = this.#pods
+      .filter((pod) => pod !== first.pod)
+      .toSorted((a, b) => Number(likely.includes(b.node ?? '')) - Number(likely.includes(a.node ?? '')));
+    const { found, unsuitable } = await this.#search(others, hasChoice);
+    if (found !== undefined) return found;
+    throw this.#notFound(choice, [first, ...unsuitable]);
+  }
+
+  /** Prints a line for each gateway that was passed over in favour of `chosen`. */
+  noteSkipped(chosen: Gateway): void {
+    for (const skipped of this.#skipped.values()) {
+      if (skipped.pod !== chosen.pod) note(`Skipped ${describeFailure(skipped)}`);
+    }
+  }
+
+  async #search(pods: readonly Pod[], isSuitable: (overview: Overview) => boolean): Promise<SearchResult> {
+    const result = await searchGateways(pods, this.#probe, isSuitable, SYSTEM_CLOCK);
+    for (const one of result.unresponsive) this.#skipped.set(one.pod, one);
+    return result;
+  }
+
+  /**
+   * A large cluster has too many gateways to probe them all. A ring's default name ends with its namespace, and a
+   * fence's name starts with it, so the nodes of that namespace come first. Empty if the user may not list its pods.
+   */
+  async #likelyNodes({ ring = '', fence }: Choice): Promise<readonly string[]> {
+    const namespace = fence === undefined ? ring.split('.').at(-1) : fence.split('/')[0];
+    const args = ['get', 'pods', `--namespace=${namespace}`, '--output=jsonpath={.items[*].spec.nodeName}'];
+    const list = (deadline: AbortSignal) => runKubectl(this.#cluster, args, deadline);
+    return (await withDeadline(SYSTEM_CLOCK, PROBE_MAX_MS, list).catch(() => '')).split(' ');
+  }
+
+  #notFound({ ring, fence }: Choice, answered: readonly Gateway[]): Error {
+    const rings = [...new Set(answered.flatMap(({ overview }) => ringNames(overview)))].sort();
+    if (ring !== undefined && !rings.includes(ring)) {
+      return failure(`no ring named ${ring}. Known rings: ${rings.join(', ') || 'none'}`);
+    }
+    const wanted = fence === undefined ? `a fence in ring ${ring}` : `a fence named ${fence}`;
+    return failure(
+      `no gateway that answered (${answered.length} of ${this.#pods.length}) has ${wanted}. Check the gateway on a member's node, and choose it with --node`,
+    );
+  }
+}
+
+export function describeGateway({ namespace, name, node }: Pod): string {
+  return `gateway ${namespace}/${name} on ${node}`;
+}
+
+function describeFailure({ pod, why }: Unresponsive): string {
+  return `${describeGateway(pod)}: ${why}`;
+}

@@ -1,0 +1,96 @@
+/** Finds the gateway pods of one installation. */
+
+import { groups } from '../../base/process/group-by.ts';
+import { fieldsOf, listOf, type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
+import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
+import { GATEWAY_PODS } from '../../modes/gateway/other-gateways.ts';
+import { commandFor } from '../check/target.ts';
+import { type Cluster, describeCluster } from './context.ts';
+import { KubectlError, queryKubectl } from './kubectl.ts';
+import { failure, forbidden } from './messages.ts';
+
+/** The namespace that the documentation installs into. */
+const USUAL_NAMESPACE = 'ringfence';
+
+export interface GatewayFilter {
+  readonly namespace?: string | undefined;
+  readonly release?: string | undefined;
+  readonly node?: string | undefined;
+}
+
+/** The running gateways, ready ones first. Rejects with a CliError unless they belong to exactly one installation. */
+export async function listGateways(cluster: Cluster, filter: GatewayFilter): Promise<readonly Pod[]> {
+  const { namespace, release, node } = filter;
+  const pods = namespace === undefined ? await searchCluster(cluster) : await searchNamespace(cluster, namespace);
+  const installations = groups(pods, flagsOf);
+  const matching = installations.filter(([pod]) => release === undefined || pod.labels[RELEASE_LABEL] === release);
+  const [installation] = matching;
+  if (installation === undefined || matching.length > 1) {
+    const problem = installation === undefined ? `no installation named ${release}` : 'several installations';
+    const choices = installations.map(([pod]) => flagsOf(pod)).join(', or ');
+    throw failure(`${describeCluster(cluster)} has ${problem}. Use ${choices}`);
+  }
+  const running = installation.filter((pod) => pod.running && (node === undefined || pod.node === node));
+  if (running.length === 0) {
+    const where = node === undefined ? '' : ` on node ${node}`;
+    throw failure(`no gateway is running${where}. See ${listCommand(cluster, installation[0])}`);
+  }
+  return running.toSorted((a, b) => rankOf(a) - rankOf(b));
+}
+
+/** The command that shows the state of the pods in a gateway's namespace. */
+export function listCommand(cluster: Cluster, { namespace }: Pod): string {
+  return `${commandFor('kubectl', cluster)} get pods -n ${namespace} -o wide`;
+}
+
+function flagsOf({ namespace, labels }: Pod): string {
+  return `-n ${namespace} --release ${labels[RELEASE_LABEL]}`;
+}
+
+/** A gateway that is not ready may still answer, and in an emergency it may be the only one. */
+function rankOf({ ready, leaving }: Pod): number {
+  if (leaving) return 2;
+  return ready ? 0 : 1;
+}
+
+async function searchNamespace(cluster: Cluster, namespace: string): Promise<readonly Pod[]> {
+  const pods = await listPods(cluster, `--namespace=${namespace}`);
+  if (pods === 'forbidden') throw forbidden('list on pods', namespace);
+  if (pods.length > 0) return pods;
+  throw failure(
+    `namespace ${namespace} of ${describeCluster(cluster)} has no gateways. Pass the namespace that Ringfence is installed in, or omit -n`,
+  );
+}
+
+async function searchCluster(cluster: Cluster): Promise<readonly Pod[]> {
+  const pods = await listPods(cluster, '--all-namespaces');
+  if (pods === 'forbidden') return searchLikelyNamespaces(cluster);
+  if (pods.length > 0) return pods;
+  throw failure(
+    `${describeCluster(cluster)} has no Ringfence gateways. Choose another cluster with --context, or install them: docs/install/kubernetes.md`,
+  );
+}
+
+/** For a user who may not list pods across the cluster. */
+async function searchLikelyNamespaces(cluster: Cluster): Promise<readonly Pod[]> {
+  const namespaces = [...new Set([USUAL_NAMESPACE, cluster.defaultNamespace ?? USUAL_NAMESPACE])];
+  const lists = await Promise.all(namespaces.map((namespace) => listPods(cluster, `--namespace=${namespace}`)));
+  const pods = lists.flatMap((list) => (list === 'forbidden' ? [] : list));
+  if (pods.length > 0) return pods;
+  throw failure(
+    `you lack the RBAC permission list on pods across the cluster, and no gateway is visible in namespace ${namespaces.join(' or ')}. Pass the gateways' namespace with -n`,
+  );
+}
+
+async function listPods(cluster: Cluster, scope: string): Promise<readonly Pod[] | 'forbidden'> {
+  try {
+    const json = await queryKubectl(cluster, ['get', 'pods', scope, `--selector=${GATEWAY_PODS}`, '--output=json']);
+    const pods = listOf(fieldsOf(JSON.parse(json))['items']).flatMap((item) => readPod(item) ?? []);
+    // Anyone who can create a pod can copy the labels, but not the privileges.
+    return pods.filter(({ isPrivileged }) => isPrivileged);
+  } catch (error) {
+    if (!(error instanceof KubectlError)) throw error;
+    if (error.isForbidden) return 'forbidden';
+    throw failure(`cannot list pods in ${describeCluster(cluster)}. Check --context and your login: ${error.message}`);
+  }
+}

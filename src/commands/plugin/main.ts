@@ -1,0 +1,32 @@
+/** The entry point of `kubectl-ringfence`, which kubectl runs as `kubectl ringfence`. */
+
+import { constants } from 'node:os';
+import { CommanderError } from 'commander';
+import { CliError, EXIT } from '../../base/process/exit.ts';
+import { failure } from './messages.ts';
+import { createProgram } from './program.ts';
+
+async function main(argv: readonly string[]): Promise<number> {
+  let exitCode: number = EXIT.ok;
+  const program = createProgram((code) => {
+    exitCode = code;
+  });
+  try {
+    await program.parseAsync(argv, { from: 'user' });
+    return exitCode;
+  } catch (error) {
+    if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
+    const known = error instanceof CliError ? error : failure(String((error as Error).stack ?? error));
+    process.stderr.write(`${known.message}\n`);
+    return known.exitCode;
+  }
+}
+
+// By default a signal would skip the exit handlers, which stop kubectl. The exit code is the one that a shell reports.
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
+  process.once(signal, () => process.exit(128 + constants.signals[signal]));
+}
+process.stdout.on('error', () => {});
+
+// Output that a pipe has not accepted yet must be written before the exit.
+void main(process.argv.slice(2)).then((code) => process.stderr.write('', () => process.exit(code)));

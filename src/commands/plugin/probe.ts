@@ -1,0 +1,61 @@
+/** Tests whether a gateway works by reading its overview, which also lists its rings. A probe changes nothing. */
+
+import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { DEFAULT_ADMIN } from '../../report/admin/http.ts';
+import type { Overview } from '../../report/admin/overview/model.ts';
+import { kubectlForwarder, PortForwardForbidden } from '../check/port-forward.ts';
+import { ANSWER_MAX_BYTES } from '../cli/client/admin.ts';
+import { isOverview } from '../cli/client/overview.ts';
+import type { Cluster } from './context.ts';
+import { execArgs } from './exec.ts';
+import { KubectlError, runKubectl } from './kubectl.ts';
+import { forbidden } from './messages.ts';
+import { PROBE_MAX_MS, type Probe } from './search.ts';
+
+export const ADMIN_PORT = Number(new URL(DEFAULT_ADMIN).port);
+
+const OVERVIEW_PATH = '/api/v1/overview';
+
+/**
+ * Runs in the gateway's pod, whose image has Node.js but no curl. It has its own timeout, because stopping kubectl
+ * does not stop a process in the pod.
+ */
+const PRINT_OVERVIEW = `
+  const signal = AbortSignal.timeout(${PROBE_MAX_MS});
+  http.get('${DEFAULT_ADMIN}${OVERVIEW_PATH}', { signal }, (response) => response.pipe(process.stdout))
+    .on('error', (error) => { console.error(error.message); process.exit(1); });`;
+
+/** Needs `pods/exec`, but not `pods/portforward`. */
+export function execProbe(cluster: Cluster): Probe {
+  return async (pod: Pod, deadline: AbortSignal) => {
+    try {
+      return parseOverview(await runKubectl(cluster, execArgs(pod, [], ['node', '-e', PRINT_OVERVIEW]), deadline));
+    } catch (error) {
+      const isForbidden = error instanceof KubectlError && error.permission !== undefined;
+      throw isForbidden ? forbidden(error.permission, pod.namespace) : error;
+    }
+  };
+}
+
+/** Needs `pods/portforward`, but not `pods/exec`. */
+export function portForwardProbe(cluster: Cluster): Probe {
+  const forwarder = kubectlForwarder(cluster, SYSTEM_CLOCK);
+  return async (pod: Pod, deadline: AbortSignal) => {
+    const tunnel = await forwarder.open(pod, ADMIN_PORT, deadline).catch((error: unknown) => {
+      throw error instanceof PortForwardForbidden ? forbidden(error.permission, pod.namespace) : error;
+    });
+    try {
+      const limits = { maxMs: PROBE_MAX_MS, maxBytes: ANSWER_MAX_BYTES };
+      return parseOverview(await tunnel.page(OVERVIEW_PATH, false, limits, deadline));
+    } finally {
+      tunnel.close();
+    }
+  };
+}
+
+function parseOverview(text: string): Overview {
+  const answer: unknown = JSON.parse(text);
+  if (!isOverview(answer)) throw new Error('its admin API returned no overview');
+  return answer;
+}

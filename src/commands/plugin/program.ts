@@ -1,0 +1,110 @@
+/** The commands, flags and help of `kubectl ringfence`. */
+
+import { Command, InvalidArgumentError } from 'commander';
+import { VERSION } from '../../base/process/version.ts';
+import type { Target } from '../check/target.ts';
+import { check } from './check.ts';
+import { type DashboardFlags, dashboard } from './dashboard.ts';
+import { type PluginFlags, rejoin, stage, status, watch } from './gateway-commands.ts';
+
+interface GlobalFlags extends Target {
+  readonly namespace?: readonly string[];
+}
+
+const NAMESPACE_HELP =
+  'the namespace that Ringfence is installed in (default: search for it); for check, a namespace to check (default: all; may be repeated)';
+
+const RING_HELP = 'the ring, as `kubectl get gossiprings -A` names it';
+
+const STATUS_HELP = `
+Other flags go to \`ringfence status --fleet\` in a gateway:
+  -v, --verbose   print every detail
+  -o json         print one ring as JSON
+  --exit-code     exit with a non-zero code if a ring is unhealthy
+
+Example:
+  kubectl ringfence status --ring tempo.prod`;
+
+const STAGE_HELP = `
+Other flags go to \`ringfence stage --fleet\` in a gateway:
+  --wait[=TIME]   wait until each step is safe, and take it
+  --dry-run       check the step, and change nothing
+  --force         skip the safety checks
+
+Examples:
+  kubectl ringfence stage accept --ring tempo.prod
+  kubectl ringfence stage observe --force --ring tempo.prod   # in an emergency: turn off filtering`;
+
+const CHECK_HELP = `
+Other flags go to \`ringfence check\` on this machine:
+  -A, --all-namespaces   check all namespaces
+  -c, --config <file>    a gateway's configuration, if the defaults do not find the rings
+  -o json                print JSON
+
+Example:
+  kubectl ringfence check -n tempo -n loki`;
+
+/** `finish` receives the exit code of the command that ran. */
+export function createProgram(finish: (exitCode: number) => void): Command {
+  const program = new Command('kubectl ringfence')
+    .description('Operate Ringfence, the gossip firewall, from outside the cluster.')
+    .exitOverride()
+    .configureHelp({ showGlobalOptions: true })
+    .showHelpAfterError('(see kubectl ringfence --help)')
+    .version(`kubectl-ringfence ${VERSION}`, '-V, --version')
+    .option('--context <name>', 'the kubeconfig context (default: the current one)')
+    .option('--kubeconfig <file>', "the kubeconfig (default: kubectl's)")
+    .option('-n, --namespace <name>', NAMESPACE_HELP, (name, names: readonly string[] = []) => [...names, name]);
+
+  const gatewayCommand = (name: string, description: string) =>
+    program
+      .command(name)
+      .description(description)
+      .option('--ring <name>', RING_HELP)
+      .option('--release <name>', 'the Helm release, if there are several installations')
+      .option('--node <name>', "use this node's gateway (default: any that answers)");
+  const passThrough = (command: Command, run: (flags: PluginFlags, args: readonly string[]) => Promise<number>) =>
+    command
+      .allowUnknownOption()
+      .allowExcessArguments()
+      .action(async () => finish(await run(flagsOf(command), command.args)));
+
+  passThrough(gatewayCommand('status', 'show the health and the members of each ring, across all nodes'), status)
+    .option('--fence <name>', 'show the view of one fence, named NAMESPACE/POD')
+    .addHelpText('after', STATUS_HELP);
+  passThrough(gatewayCommand('stage', 'change the stage of a whole ring'), stage)
+    .argument('<stage>', 'observe, accept, label or enforce')
+    .addHelpText('after', STAGE_HELP);
+  passThrough(gatewayCommand('watch', 'show a ring live in the terminal'), watch).option(
+    '--fence <name>',
+    'show the view of one fence, named NAMESPACE/POD',
+  );
+  gatewayCommand('dashboard', 'forward the web UI to this machine, and open it in a browser')
+    .option('--port <port>', 'the port on 127.0.0.1 (default: a free one)', parsePort)
+    .option('--no-open', 'only print the URL (or set BROWSER=none)')
+    .action((_, command: Command) => dashboard(flagsOf<DashboardFlags>(command)));
+  passThrough(gatewayCommand('rejoin', 'join the halves of a split ring'), rejoin);
+  program
+    .command('check')
+    .description('find merged, split and unprotected rings; read-only, and needs no installation')
+    .allowUnknownOption()
+    .allowExcessArguments()
+    .addHelpText('after', CHECK_HELP)
+    .action(async (_, { args }: Command) => {
+      const flags = program.opts<GlobalFlags>();
+      finish(await check(flags, flags.namespace ?? [], args));
+    });
+  return program;
+}
+
+/** As in kubectl, the last `-n` wins. */
+function flagsOf<Flags extends PluginFlags>(command: Command): Flags {
+  const { namespace } = command.optsWithGlobals<GlobalFlags>();
+  return { ...command.optsWithGlobals<Flags>(), namespace: namespace?.at(-1) };
+}
+
+function parsePort(text: string): number {
+  const port = Number(text);
+  if (/^\d+$/.test(text) && port >= 1 && port <= 65_535) return port;
+  throw new InvalidArgumentError('Use a number from 1 to 65535.');
+}

@@ -1,0 +1,24 @@
+/** What a gateway's overview says about the rings of its installation. */
+
+import { EXIT } from '../../base/process/exit.ts';
+import type { Overview } from '../../report/admin/overview/model.ts';
+import { clusterRows } from '../cli/client/cluster.ts';
+import { failure } from './messages.ts';
+
+/** The rings on the gateway's node, and those on other nodes that the leader has reported. */
+export function ringNames(overview: Overview): readonly string[] {
+  return [...new Set([...overview.rings, ...clusterRows(overview)].map(({ id }) => id))].sort();
+}
+
+/** The ring that a command without `--ring` means. Without the leader's report, other nodes may have further rings. */
+export function onlyRing(overview: Overview): string | undefined {
+  const names = ringNames(overview);
+  return names.length === 1 && overview.gateway?.cluster?.rings.total === 1 ? names[0] : undefined;
+}
+
+/** Throws a CliError unless the installation has exactly one ring. */
+export function requireOnlyRing(overview: Overview): string {
+  const ring = onlyRing(overview);
+  if (ring !== undefined) return ring;
+  throw failure(`choose a ring with --ring. Known rings: ${ringNames(overview).join(', ') || 'none'}`, EXIT.usage);
+}

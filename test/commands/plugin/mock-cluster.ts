@@ -1,0 +1,103 @@
+/** Runs the built plugin against a mock kubectl. Each mock gateway has an admin API on loopback. */
+import { once } from 'node:events';
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { createServer, type Server } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { dirname, join } from 'node:path';
+import type { Test } from 'tap';
+import { DIST, type Finished, type Running, start } from '../cli/fence-process.ts';
+import { overviewOf } from './overview.ts';
+
+export const PLUGIN = join(dirname(DIST), 'kubectl-ringfence.js');
+
+export interface MockGateway {
+  /** The pod is named `gateway-NAME`, and its node `node-NAME`. */
+  readonly name: string;
+  readonly namespace?: string;
+  readonly release?: string;
+  readonly rings?: readonly string[];
+  /** `dead` and `frozen` pods are still listed as ready. An `impostor` has the labels, but no privileges. */
+  readonly state?: 'dead' | 'frozen' | 'not ready' | 'pending' | 'impostor';
+}
+
+export interface MockSettings {
+  /** The first is the current one. */
+  readonly contexts?: readonly string[];
+  /** Resources such as `pods/exec`, `pods in all` or `pods in NAMESPACE`. */
+  readonly forbidden?: readonly string[];
+  /** The error of every `kubectl get`. */
+  readonly failure?: string;
+  /** Whether the gateways lack the leader's report. */
+  readonly hasNoLeader?: boolean;
+}
+
+export interface MockCluster {
+  start(args: readonly string[], env?: Record<string, string>): Running;
+  run(...args: readonly string[]): Promise<Finished>;
+  /** The arguments of each kubectl call so far. */
+  calls(): readonly (readonly string[])[];
+  stopGateways(): void;
+}
+
+export async function mockCluster(
+  t: Test,
+  gateways: readonly MockGateway[],
+  { contexts = ['prod', 'staging'], forbidden = [], failure, hasNoLeader }: MockSettings = {},
+): Promise<MockCluster> {
+  const directory = t.testdir({ calls: '' });
+  const reported = hasNoLeader ? [] : [...new Set(gateways.flatMap(({ rings = [] }) => rings))];
+  const servers = await Promise.all(gateways.map((gateway) => serveAdmin(gateway, reported)));
+  const stopGateways = () => {
+    for (const server of servers) server.close().closeAllConnections();
+  };
+  t.teardown(stopGateways);
+
+  const pods = gateways.map((gateway, index) => podOf(gateway, servers[index] as Server));
+  const callsFile = join(directory, 'calls');
+  const clusterFile = join(directory, 'cluster.json');
+  writeFileSync(clusterFile, JSON.stringify({ contexts, pods, forbidden, callsFile, failure }));
+  const env = { PATH: installPrograms(directory), MOCK_CLUSTER: clusterFile, KUBERNETES_SERVICE_HOST: '' };
+  return {
+    start: (args, more) => start(args, { ...env, ...more }, PLUGIN),
+    run: (...args) => start(args, env, PLUGIN).finished,
+    calls: () =>
+      readFileSync(callsFile, 'utf8')
+        .split('\n')
+        .flatMap((line) => (line === '' ? [] : [JSON.parse(line) as string[]])),
+    stopGateways,
+  };
+}
+
+/** Returns a directory that is the whole PATH, so that no real kubectl can run. */
+function installPrograms(directory: string): string {
+  const bin = join(directory, 'bin');
+  mkdirSync(bin);
+  symlinkSync(process.execPath, join(bin, 'node'));
+  symlinkSync('/usr/bin/env', join(bin, 'env'));
+  for (const name of ['kubectl', 'ringfence']) {
+    const script = join(import.meta.dirname, `mock-${name}.mjs`);
+    writeFileSync(join(bin, name), `#!/bin/sh\nexec node '${script}' "$@"\n`, { mode: 0o755 });
+  }
+  return bin;
+}
+
+async function serveAdmin({ rings = [], state }: MockGateway, reported: readonly string[]): Promise<Server> {
+  const server = createServer((_, response) => {
+    if (state !== 'frozen') response.end(JSON.stringify(overviewOf(rings, reported)));
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  return server;
+}
+
+function podOf({ name, namespace = 'ringfence', release = 'ringfence', state }: MockGateway, admin: Server): object {
+  const securityContext = state === 'impostor' ? {} : { capabilities: { add: ['SYS_ADMIN'] } };
+  return {
+    metadata: { uid: name, name: `gateway-${name}`, namespace, labels: { 'app.kubernetes.io/instance': release } },
+    spec: { nodeName: `node-${name}`, containers: [{ name: 'gateway', securityContext }] },
+    status: {
+      phase: state === 'pending' ? 'Pending' : 'Running',
+      conditions: [{ type: 'Ready', status: state === 'not ready' ? 'False' : 'True' }],
+    },
+    adminPort: state === 'dead' ? undefined : (admin.address() as AddressInfo).port,
+  };
+}
