@@ -21,6 +21,7 @@ export async function resolveCluster({ kubeconfig, context: requested }: Target)
   const contexts = listOf(config['contexts']).map(fieldsOf);
   if (contexts.length === 0) {
     if (requested === undefined && settingsInPod(process.env) !== undefined) return { kubeconfig };
+    if (kubeconfig !== undefined) throw failure(`${kubeconfig} is missing or has no context. Check --kubeconfig`);
     throw failure('no kubeconfig with a context was found. Pass one with --kubeconfig FILE, or set KUBECONFIG');
   }
   const context = requested ?? textOf(config['current-context']);

@@ -201,6 +201,7 @@ t.test('bad input gets one line with the fix', async (t) => {
   await t.test('no kubeconfig', async (t) => {
     const cluster = await mockCluster(t, [A], { contexts: [] });
     failsWith(t, await cluster.run('status'), /Pass one with --kubeconfig FILE/);
+    failsWith(t, await cluster.run('status', '--kubeconfig', 'typo'), /typo is missing or has no context/);
   });
   await t.test('no API server', async (t) => {
     const cluster = await mockCluster(t, [A], { failure: 'The connection to the server was refused' });
