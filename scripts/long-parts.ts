@@ -19,7 +19,7 @@ export const LONG_PARTS: readonly LongPart[] = [
   { name: 'nodes-away', minutes: 22, prefixes: ['nodes-goal', 'nodes-gone', 'nodes-hold'] },
   { name: 'nodes-idle', minutes: 10, prefixes: ['nodes-idle'] },
   { name: 'nodes-pilot', minutes: 11, prefixes: ['nodes-pilot', 'nodes-kind'] },
-  { name: 'nodes-other', minutes: 17, prefixes: ['nodes-'] },
+  { name: 'nodes-other', minutes: 20, prefixes: ['nodes-'] },
   { name: 'load', minutes: 8, prefixes: ['flood', 'memberlist', 'starved'] },
   { name: 'adoption', minutes: 20, prefixes: ['adoption-', 'encryption'] },
   { name: 'timers', minutes: 25, prefixes: ['default-timers', 'consul-', 'ring-life', 'recycled'] },

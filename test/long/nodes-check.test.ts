@@ -1,7 +1,6 @@
 /** `ringfence check` with the real kubectl and API server: beside real rings on real nodes, and beside 500 pods whose pages are played. */
-import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
-import t, { type Test } from 'tap';
+import t from 'tap';
 import type { CheckReport } from '../../src/commands/check/check.ts';
 import { encodeLabelHeader } from '../../src/core/protocol/label.ts';
 import { encodePushPull } from '../../src/core/protocol/messages.ts';
@@ -20,6 +19,7 @@ import {
   untilPods,
   viewOf,
 } from '../kubernetes/rig/nodes/rings.ts';
+import { installPackage } from '../lab/package.ts';
 import { requireNodes } from '../lab/tools.ts';
 import { matches } from '../matches.ts';
 
@@ -180,7 +180,7 @@ t.test('ringfence check', { skip }, async (t) => {
   await t.test('its command installs the gateways, and a ring that they guard needs no label', async (t) => {
     const { image } = await gateways.loadVersion(t, cluster);
     const [repository, tag] = image.split(':');
-    const printed = await cluster.run('sh', '-c', '"$0" check --json || true', installPackage(t));
+    const printed = await cluster.run('sh', '-c', '"$0" check --json || true', join(installPackage(t), 'ringfence'));
     const command = `${(JSON.parse(printed) as CheckReport).gateway.install} --set image.tag=${tag}`;
     await cluster.run('env', '-C', '/', `IMAGE=${repository}`, 'sh', '-c', command);
     await waitFor(cluster, BARE, 'jsonpath={.status.fenced}=2');
@@ -209,14 +209,6 @@ t.test('ringfence check', { skip }, async (t) => {
     ]);
   });
 });
-
-/** Packs the checkout and installs it elsewhere, as a user gets it. Returns its command. */
-function installPackage(t: Test): string {
-  const cwd = join(t.testdir({ 'my tools': { 'package.json': '{}' } }), 'my tools');
-  const npm = (...args: string[]) => execFileSync('npm', ['--silent', ...args], { cwd, encoding: 'utf8' }).trim();
-  npm('install', '--omit=optional', '--no-audit', `./${npm('pack', join(DIST, '../..'))}`);
-  return join(cwd, 'node_modules/.bin/ringfence');
-}
 
 /** Sends its second argument to the gossip port at its first, and prints the answer. Both are in hex. */
 const EXCHANGE = `const socket = net.connect(7946, process.argv[1]);
