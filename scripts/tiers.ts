@@ -126,6 +126,7 @@ const OWN_PROCESS = [
   'test/proxy/tls/alertmanager.',
   // These exit early on a machine that cannot run them.
   'test/commands/cli/stage/stage.',
+  'test/commands/cli/stage/wait.',
   'test/proxy/transparent/syscalls.',
   'test/proxy/transparent/tcp/',
   'test/report/admin/overview/real-rings.',
