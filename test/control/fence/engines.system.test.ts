@@ -128,7 +128,7 @@ t.test('many fences need no threads of their own', { skip }, async (t) => {
       `${fences} fences: ${/VmRSS:\s+(.*)/.exec(readFileSync(`/proc/${fence.child.pid}/status`, 'utf8'))?.[1]}`,
     );
     fence.child.kill('SIGTERM');
-    await eventually('it has heard', async () => fence.output().includes('SIGTERM: forwarding'));
+    await eventually('it has heard', async () => fence.output().includes('"signal":"SIGTERM"'));
     fence.child.kill('SIGTERM');
     const { code, stdout } = await fence.finished;
     t.equal(code, 0);
