@@ -94,7 +94,8 @@ function clustersOf(knockers: readonly Knocker[]): Cluster[] {
 function answerOf(ring: RingReading, outside: readonly Cluster[], members: readonly Knocker[]): Knocks {
   const { rejected, letIn } = totalOf([...outside, ...members]);
   if (rejected + letIn === 0) return nobody(ring);
-  const isLetIn = letIn > 0 && (rejected === 0 || ring.lowest.stage === 'observe');
+  const isObserving = ring.lowest.stage === 'observe';
+  const isLetIn = letIn > 0 && (rejected === 0 || isObserving);
   const outcome = isLetIn ? 'let in' : 'turned away';
   const inRing = members.length === 0 ? [] : [`${some(members.length, 'member')} of this ring`];
   const labels = outside.map(({ label }) => label).filter((label) => label !== '');
@@ -109,7 +110,7 @@ function answerOf(ring: RingReading, outside: readonly Cluster[], members: reado
     text: sentences(
       `${who} knocked ${atLeast}${times} ${periodOf(ring)}.`,
       letIn > 0 &&
-        `${some(letIn, 'frame')} passed${isLetIn ? ', because observe rejects nobody' : ' while the ring was at observe'}.`,
+        `${some(letIn, 'frame')} passed${isObserving ? ', because observe rejects nobody' : ' while the ring was at observe'}.`,
     ),
     short: `${name}, ${outcome}`,
   };

@@ -118,6 +118,7 @@ t.test('at observe nobody is said to be turned away', async (t) => {
 t.test('above observe, the frames that were let in are said to be past', async (t) => {
   const fence = fedFence({ stage: 'enforce' });
   fence.knock({ wouldRejectAt: 'accept' });
+  matches(t, (await ringOf(fence)).knocks.text, /1 frame passed while the ring was at observe\.$/);
   fence.knock({});
   const text = /2 times .* 1 frame passed while the ring was at observe\.$/;
   matches(t, (await ringOf(fence)).knocks, { kind: 'rejected', text });
