@@ -8,7 +8,8 @@ import type { Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 import { matches } from '../matches.ts';
 import { buildDskitPod } from './build.ts';
-import { HEALTHY, headline, stand } from './health-kit.ts';
+import { BOUND_MS, HEALTHY, headline, stand } from './health-kit.ts';
+import { eventually } from './peers.ts';
 import { allAlive, startAgent } from './serf-agents.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap', 'serf', 'go']);
@@ -95,7 +96,11 @@ t.test('hosts advertise the address of docker0, which each of them has', { skip 
   await startAgent(lab, hosts[0], 'ipv4', { advertise: '172.17.0.1' });
   await startAgent(lab, hosts[1], 'ipv4', { advertise: '172.17.0.1', retry_join: [hosts[0].ipv4] });
   for (const fence of fences) {
-    matches(t, await headline(t, fence, 'wrong_address'), /pod-0 \(172\.17\.0\.1\) and pod-1 \(172\.17\.0\.1\)/);
+    // The two member tables of the join are read one after the other.
+    await eventually('both members are named', BOUND_MS, async () => {
+      const said = await headline(t, fence, 'wrong_address');
+      return said.includes('pod-0 (172.17.0.1) and pod-1 (172.17.0.1)') ? undefined : said;
+    });
     t.strictSame(await headlineCodes(fence), ['wrong_address']);
   }
 });

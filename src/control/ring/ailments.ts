@@ -102,7 +102,8 @@ function ownWrongAddress(
   // If another host advertises the app's address too, the app is to blame as well only if the address is not allowed.
   const isShared =
     ofOthers.some((other) => other.advertised === advertised) && gossip?.member(name)?.outside === 'address';
-  return isWrong || isShared ? [{ name, advertised, sendsFrom: [] }] : [];
+  if (isShared) return [{ name: gossip?.wrongAddresses.appName() ?? name, advertised, sendsFrom: [] }];
+  return isWrong ? [{ name, advertised, sendsFrom: [] }] : [];
 }
 
 /** What the app sends to its peers' gossip port in place of gossip, if no gossip was ever heard. Only its own connections count, because anybody can knock. */

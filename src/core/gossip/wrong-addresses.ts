@@ -56,9 +56,9 @@ export class WrongAddresses {
     else if (names.length === 1) this.#joiningName = names[0];
   }
 
-  /** Until the app has pinged, the member table takes any member at a local address for it. */
-  #isApp(name: string): boolean {
-    return name === (this.#joiningName ?? this.#members.app.name);
+  /** Until the app has pinged, the member table takes any member at a local address for it. This name is more reliable then. */
+  appName(): string | undefined {
+    return this.#joiningName ?? this.#members.app.name;
   }
 
   #tableOfPeer({ peer, atMs }: FrameSource, names: readonly string[]): void {
@@ -74,7 +74,7 @@ export class WrongAddresses {
       const { name, address } = member;
       // An app can also join itself, directly or through a load balancer.
       const isFromHere = peer.address === address || this.#isLocal(peer.address, member.port);
-      if (isFromHere || this.#isApp(name) || !isLiving(member)) continue;
+      if (isFromHere || name === this.appName() || !isLiving(member)) continue;
       const senders = new Set([peer.address, ...(this.#atOwnAddress.get(name)?.sendsFrom ?? [])]);
       const sendsFrom = [...senders].slice(0, SENDERS_MAX);
       this.#atOwnAddress.put(name, { name, advertised: address, sendsFrom, atMs }, false);
@@ -124,7 +124,7 @@ export class WrongAddresses {
     this.#atOwnAddress.prune(({ name, advertised, sendsFrom, atMs }) => {
       const hasMoved = (this.#members.get(name)?.address ?? advertised) !== advertised;
       const isFixed = hasMoved || sendsFrom.some((address) => reached.has(address));
-      return isFixed || this.#isApp(name) || nowMs - atMs > SILENT_MS;
+      return isFixed || name === this.appName() || nowMs - atMs > SILENT_MS;
     });
     return this.#atOwnAddress.values();
   }
