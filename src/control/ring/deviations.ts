@@ -39,7 +39,7 @@ export interface OddInstance extends Pick<KvInstance, 'key' | 'id' | 'address' |
    * - `foreign`: it has the name and address of another ring's member.
    * - `wrong_address`: it is running, but the other members cannot reach it at its address.
    * - `outside`: it breaks the admission rules.
-   * - `no_member`: it was ours and died, or no living member has its name or its address.
+   * - `no_member`: it was ours and died, or no live member has its name or its address.
    * - `unused_key`: no component uses its hash ring any more.
    */
   readonly kind: 'foreign' | 'wrong_address' | 'outside' | 'no_member' | 'unused_key';

@@ -25,6 +25,7 @@ import {
 import type { GatewayAt } from '../client/other-gateways.ts';
 import { type CheckedStep, isStarting } from './checked-step.ts';
 import { type Fleet, type FleetFlags, fleetOf, LIST_MS, lastOrderIn, type Member, nameOf } from './fleet-members.ts';
+import { listReasons } from './reasons.ts';
 import { remark, restartWarnings } from './remark.ts';
 import { namedMembers } from './ring.ts';
 
@@ -39,9 +40,6 @@ const STEP_MS = 10_000;
 
 /** The delay before asking a fence again that was in the middle of a stage change, in ms. */
 const AGAIN_MS = 200;
-
-/** Refusals of a check that are listed; the rest is counted. */
-const REFUSALS_MAX = 20;
 
 const THERE = toned('command', 'ringfence stage observe --force   # or accept, if the fence cannot run at observe');
 
@@ -159,12 +157,10 @@ export async function checkFleet(stage: string, flags: FleetFlags, timeMs: numbe
 function refusalOf(stage: string, results: readonly Said[], there: Text): Refusal | undefined {
   const refusals = linesOf(results, false);
   if (refusals.length === 0) return undefined;
-  const more = refusals.length - REFUSALS_MAX;
   const haveAllAnswered = results.every(({ isOk, isRefusedStep }) => isOk || isRefusedStep);
   return new Refusal([
     toned('bad', `ringfence: no fence went to ${stage}, because the ring takes the step as a whole`),
-    ...refusals.slice(0, REFUSALS_MAX).map((line) => paragraph('  ', line, 4)),
-    ...(more > 0 ? [`  and ${more} more`] : []),
+    ...listReasons(refusals),
     ...(haveAllAnswered ? [] : [['Where a member has no fence that answers, run this at each fence instead: ', there]]),
   ]);
 }
