@@ -88,15 +88,12 @@ export function demoCommandLine(): string {
   return script === 'start' ? 'npm start --' : `${script === 'npx' ? 'npx ' : ''}ringfence demo`;
 }
 
-/**
- * The command that forces a ring of the demo at `url` to enforce. After `npm start`, `ringfence` is not on the PATH.
- * The demo has no write token and refuses any, so the empty `--token` overrides a RINGFENCE_TOKEN in the user's shell.
- */
+/** The command that forces a ring of the demo at `url` to enforce. After `npm start`, `ringfence` is not on the PATH. */
 export function enforceCommandLine(url: string, ring: string): string {
   const { npm_lifecycle_event: script } = process.env;
   const program = script === 'start' ? 'dist/ringfence.js' : `${script === 'npx' ? 'npx ' : ''}ringfence`;
   const admin = url === DEFAULT_ADMIN ? '' : ` --admin ${url}`;
-  return `${program} stage enforce --ring ${ring} --force --token ''${admin}`;
+  return `${program} stage enforce --ring ${ring} --force${admin}`;
 }
 
 function commandFor({ fenced, merges, net, gossipPort, adminPort }: Place): string {

@@ -9,6 +9,9 @@ export type WriteToken = string | { valid(): readonly string[] };
 /** Earlier releases neither send nor read the code, and go by these exact words. */
 const WRONG_TOKEN = { error: 'wrong token', code: 'wrong_token' } as const;
 
+/** Clients of this release recognise the refusal by these words, because fences of 0.1.0 send no code with it. */
+export const NO_TOKEN_CONFIGURED = 'no write token is configured';
+
 /** Istio's sidecar passes on the connections of other pods from this address. Its ::6 for IPv6 is no loopback address. */
 const MESH_SOURCE = /^(::ffff:)?127\.0\.0\.6$/i;
 
@@ -46,7 +49,7 @@ export function denyWrite(request: AdminRequest, writeToken: WriteToken): AdminR
   if (type !== 'application/json') return failure(415, 'content-type must be application/json');
   const authorization = headers.authorization;
   if (authorization !== undefined) {
-    if (!hasToken(writeToken)) return failure(403, 'no write token is configured');
+    if (!hasToken(writeToken)) return failure(403, NO_TOKEN_CONFIGURED);
     if (tokenUsedBy(request, writeToken) === undefined) return json(403, WRONG_TOKEN);
     const fault = ageFault(authorization, request.wallMs);
     return fault === undefined ? undefined : failure(403, fault);

@@ -120,12 +120,14 @@ t.test(
     const overview = async (): Promise<Overview> => JSON.parse(await get(`${url}/api/v1/overview`));
     const runCommandFor = async (ring: string) => {
       const [, command = ''] = await show.line(new RegExp(`ringfence (stage .*${ring}.*)`));
-      const words = command.split(' ').map((word) => (word === "''" ? '' : word));
+      const words = command.split(' ');
       const { code, stderr } = await start(words, { RINGFENCE_TOKEN: 'token-of-a-real-cluster' }).finished;
       t.strictSame({ code, stderr }, { code: 0, stderr: '' }, command);
     };
     await show.line(/tempo-blue HAS FOREIGN MEMBERS/);
     lacks(t, show.text, '--ring tempo-green', 'one command at a time');
+    const withExplicitToken = ['stage', 'accept', '--ring', 'tempo-blue', '--token', 'typed', '--admin', `${url}`];
+    matches(t, await start(withExplicitToken).finished, { code: 1, stderr: /no write token is configured/ });
     await runCommandFor('tempo-blue');
     await show.line(/FOREIGN.*summary +tempo-blue 3 members · tempo-green 3 members/s);
 

@@ -3,7 +3,14 @@
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import { inLanes } from '../../../base/process/lanes.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
-import { isWrongToken, signBody, validTokens, type WriteToken } from '../../../report/admin/auth.ts';
+import {
+  isLoopback,
+  isWrongToken,
+  NO_TOKEN_CONFIGURED,
+  signBody,
+  validTokens,
+  type WriteToken,
+} from '../../../report/admin/auth.ts';
 import { DEFAULT_ADMIN } from '../../../report/admin/http.ts';
 
 /** The API answers from memory. */
@@ -49,7 +56,23 @@ export async function callAdmin(call: AdminCall): Promise<unknown> {
       if (!(error instanceof AdminRefusal && isWrongToken(error.answer))) throw error;
     }
   }
-  return callOnce(call, tokens.at(-1) ?? '', signal);
+  try {
+    return await callOnce(call, tokens.at(-1) ?? '', signal);
+  } catch (error) {
+    if (!isUnneededToken(call, error)) throw error;
+    return callOnce(call, '', signal);
+  }
+}
+
+/**
+ * A token from the environment may be meant for another fence. A fence without a token accepts changes from loopback,
+ * so the request can be repeated without one. A token that the user passed with `--token` is never dropped.
+ */
+function isUnneededToken(call: AdminCall, error: unknown): boolean {
+  const isFromEnvironment = typeof call.token === 'object';
+  const isLocal = isLoopback(targetOf(call).hostname.replace(/^\[|\]$/g, ''));
+  const isRefused = error instanceof AdminRefusal && fieldsOf(error.answer)['error'] === NO_TOKEN_CONFIGURED;
+  return isRefused && isFromEnvironment && isLocal && call.signs !== true;
 }
 
 async function callOnce(call: AdminCall, token: string, signal: AbortSignal): Promise<unknown> {
