@@ -71,21 +71,22 @@ t.test('without --fleet it moves only this process, and a timeout names the obst
   t.strictSame(stages(), ['observe', 'accept']);
 });
 
-for (const [from, said] of [
-  ['accept', /stopped waiting, because the stage was lowered from accept to observe\n$/],
-  ['observe', /stopped waiting, because another command has set the stage to observe\n$/],
+for (const [from, flags, said] of [
+  ['accept', ['--fleet'], /stopped waiting, because the stage was lowered from accept to observe\n$/],
+  ['observe', ['--fleet'], /stopped waiting, because another command has set the stage to observe\n$/],
+  ['observe', [], /stopped waiting, because another command has set the stage to observe\n$/],
 ] as const) {
-  t.test(`the emergency command stops a wait at ${from}`, async (t) => {
+  t.test(`the emergency command stops a wait at ${from} ${flags}`, async (t) => {
     let isOpened = false;
     let onRefusal = () => {};
     const refused = new Promise<void>((resolve) => {
       onRefusal = resolve;
     });
-    const { stage, stages } = await ring(t, from, (to) => {
+    const { at, stage, stages } = await ring(t, from, (to) => {
       if (to !== 'observe' && to !== 'enforce') onRefusal();
       return to !== 'observe' && !isOpened;
     });
-    const waiting = stage('enforce', '--fleet', '--wait');
+    const waiting = flags.length > 0 ? stage('enforce', ...flags, '--wait') : at(2, 'enforce', '--wait');
     await refused;
     t.equal((await stage('observe', '--fleet', '--force')).code, 0);
     isOpened = true;
