@@ -18,11 +18,7 @@ export function reachabilityFindings(reading: RingReading, explained: ReadonlySe
   const foreign = reading.members.flatMap(({ member, standing }) => (standing.is === 'foreign' ? member.name : []));
   const skipped = new Set([...explained, ...foreign]);
   const fences = reading.fences.filter(({ isAppUp }) => isAppUp !== false);
-  const unreachable = fences
-    .flatMap(({ ailments, app, config }) =>
-      ailments.unreachable.map((member) => ({ ...member, from: app ?? config.name })),
-    )
-    .filter(({ name }) => !skipped.has(name));
+  const unreachable = unreachableMembers(reading).filter(({ name }) => !skipped.has(name));
   // A member that receives nothing misses the answers to its own pings, so it suspects healthy members too.
   const causes = new Set([...explained, ...unreachable.map(({ name }) => name)]);
   const reported = fences.flatMap(({ ailments }) => ailments.flapping);
@@ -55,6 +51,15 @@ function withoutFenceCause({ fences, members }: RingReading, reports: readonly F
 }
 
 type Unreachable = RingReading['lowest']['ailments']['unreachable'][number] & { readonly from: string };
+
+/** One entry for each member that a running app cannot connect to, and for each such app. */
+export function unreachableMembers({ fences }: RingReading): Unreachable[] {
+  return fences
+    .filter(({ isAppUp }) => isAppUp !== false)
+    .flatMap(({ ailments, app, config }) =>
+      ailments.unreachable.map((member) => ({ ...member, from: app ?? config.name })),
+    );
+}
 
 function unreachableFinding(reading: RingReading, members: readonly Unreachable[]): Finding {
   const who = [...new Set(members.map((one) => `${escapeText(one.name)} (${formatEndpoint(one)})`))].sort();

@@ -23,27 +23,31 @@ const COLUMNS: readonly Column[] = [
     tone: ({ knocks }) => (knocks.kind === 'none' ? 'quiet' : 'foreign'),
   },
   { title: 'Stage', text: ({ ladder }) => ladder.stage },
-  {
-    title: 'Next action',
-    text: (ring) => nextActionOf(ring).text,
-    tone: (ring) => (nextActionOf(ring).kind === 'none' ? 'quiet' : undefined),
-  },
 ];
+
+const NEXT_ACTION: Column = {
+  title: 'Next action',
+  text: (ring) => nextActionOf(ring).text,
+  tone: (ring) => (nextActionOf(ring).kind === 'none' ? 'quiet' : undefined),
+};
 
 interface RingTableProps {
   readonly rings: readonly RingOverview[];
   readonly shown: RingOverview;
+  /** The demo's own command is then the only next action. */
+  readonly hasDemoCommand: boolean;
   onChoose(id: string): void;
 }
 
-export function RingTable({ rings, shown, onChoose }: RingTableProps): VNode {
+export function RingTable({ rings, shown, hasDemoCommand, onChoose }: RingTableProps): VNode {
+  const columns = hasDemoCommand ? COLUMNS : [...COLUMNS, NEXT_ACTION];
   return (
     <nav class="rings table wrap" aria-label="Rings">
       <table>
         <thead>
           <tr>
             <th scope="col">Ring</th>
-            {COLUMNS.map(({ title }) => (
+            {columns.map(({ title }) => (
               <th key={title} scope="col">
                 {title}
               </th>
@@ -62,7 +66,7 @@ export function RingTable({ rings, shown, onChoose }: RingTableProps): VNode {
                   </b>
                 </button>
               </td>
-              {COLUMNS.map(({ title, text, tone }) => (
+              {columns.map(({ title, text, tone }) => (
                 <td key={title} data-title={title} class={tone?.(ring)}>
                   {text(ring)}
                 </td>

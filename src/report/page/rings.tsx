@@ -21,9 +21,10 @@ export function Rings({ overview, isLive }: { readonly overview: Overview; reado
   const isInBanner = isLive && isOverallVerdict;
   // Verdicts repeat the summary of foreign traffic. It is shown once: in the banner, or else in its own section.
   const trafficSummary = shown.knocks.text;
+  const hasDemoCommand = story?.ended === false && story.steps.at(-1)?.command !== undefined;
   return (
     <>
-      {rings.length > 1 && <RingTable rings={rings} shown={shown} onChoose={choose} />}
+      {rings.length > 1 && <RingTable rings={rings} shown={shown} hasDemoCommand={hasDemoCommand} onChoose={choose} />}
       {(rings.length > 1 || !isOverallVerdict) && (
         <div class="ring-head wrap" id="ring">
           <h2>{isInBanner ? shown.cluster : shown.verdict.head}</h2>
@@ -37,7 +38,7 @@ export function Rings({ overview, isLive }: { readonly overview: Overview; reado
           takesToken={takesToken}
           isLive={isLive}
           isTrafficInBanner={isLive && overview.verdict.text.includes(trafficSummary)}
-          hasDemoCommand={story?.steps.at(-1)?.command !== undefined}
+          hasDemoCommand={hasDemoCommand}
         />
       </div>
     </>

@@ -67,6 +67,7 @@ t.test('the demo tells its story, and a merge shows as it happens', { skip }, as
   await page.click('.rings td:text("observe")');
   await sees('.ring-head h2', /tempo-green is healthy/);
   matches(t, await commands(), [/stage enforce --ring tempo-green/]);
+  t.equal(await page.getByText('Next action').count(), 0, 'the table does not compete with that command');
   // Blue's fences check on the members that they lost. Unlike an app's pings, theirs name no sender.
   await page
     .locator('#knocks .excerpt', { hasText: /^ping\s*$/ })
@@ -127,6 +128,8 @@ t.test('a finding comes before the next stage', { skip }, async (t) => {
     await sees('.banner', banner);
     t.strictSame(await commands(), [], `${name}: no command competes with the banner`);
     t.equal(await occurrences('Safe to advance'), 0);
+    const marks = [await occurrences('alive, unreachable'), await occurrences('1 unreachable')];
+    t.strictSame(marks, kind === 'unreachable' ? [1, 1] : [0, 0], `${name}: marks in the table and the drawing`);
     await audit(name);
   }
 });

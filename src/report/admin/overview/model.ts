@@ -166,6 +166,8 @@ export interface MemberRow {
   readonly cluster: string | null;
   /** A merge warning or another cluster's gossip names it, or another cluster's fence answers at its address. False for a foreigner. */
   readonly doubtful: boolean;
+  /** Present if it is running, but TCP connections to its gossip port fail. */
+  readonly unreachable?: true;
   /** It blocks the next stage: the step would cut it off, or that is not known. A fence names 200 at most. */
   readonly inTheWay: 'cut' | 'unknown' | null;
   /** The stage of its fence. `none`: no fence answers there. `foreign`: it guards another cluster. `unknown` also covers an outdated answer. */

@@ -14,6 +14,7 @@ import type { PeerRecord } from '../../../core/gossip/peers.ts';
 import { REASON_SENTENCES } from '../../../core/policy/reason.ts';
 import { escapeBytes, escapeText } from '../../../core/protocol/codec/text.ts';
 import { decodeNodeMeta } from '../../../core/protocol/dskit.ts';
+import { unreachableMembers } from '../../findings/of-reachability.ts';
 import type { RingReading } from '../../findings/reading.ts';
 import { bounded, compareText, naturalKey, sum } from '../../findings/words.ts';
 import { time } from '../http.ts';
@@ -46,6 +47,7 @@ export function tablesOf(
 }
 
 interface MarkedMember extends Pick<MemberRow, 'doubtful' | 'inTheWay'> {
+  readonly isUnreachable: boolean;
   readonly judged: JudgedMember;
   readonly order: string;
 }
@@ -55,25 +57,28 @@ function membersOf(ring: RingReading, against: readonly Objection[], rowsMax: nu
   const warned = new Set(ring.warnings.filter(({ kind }) => kind === 'member').map(keyOf));
   const cut = new Set(against.filter(({ cuts }) => cuts).map(keyOf));
   const objected = new Set(against.map(keyOf));
+  const unreachable = new Set(unreachableMembers(ring).map(keyOf));
   const marked = ring.members.map((judged): MarkedMember => {
     const key = keyOf(judged.member);
     const doubtful = warned.has(key) || ring.disputed.has(judged) || isBehindOtherFence(judged);
     const inTheWay = cut.has(key) ? 'cut' : objected.has(key) ? 'unknown' : null;
-    return { judged, order: naturalKey(key), doubtful: doubtful && judged.belongs !== 'foreign', inTheWay };
+    const isForeign = judged.belongs === 'foreign';
+    const isUnreachable = unreachable.has(key) && !isForeign;
+    return { judged, order: naturalKey(key), doubtful: doubtful && !isForeign, inTheWay, isUnreachable };
   });
   marked.sort((a, b) => rankOf(a) - rankOf(b) || compareText(a.order, b.order));
   return bounded(marked, rowsMax, (row) => showMember(row, ring));
 }
 
-function rankOf({ judged, doubtful, inTheWay }: MarkedMember): number {
+function rankOf({ judged, doubtful, inTheWay, isUnreachable }: MarkedMember): number {
   if (!isLiving(judged.member)) return 5;
   if (judged.belongs === 'foreign') return 0;
-  if (doubtful) return 1;
+  if (doubtful || isUnreachable) return 1;
   return inTheWay === 'cut' ? 2 : inTheWay === 'unknown' ? 3 : 4;
 }
 
 function showMember(
-  { judged, doubtful, inTheWay }: MarkedMember,
+  { judged, doubtful, inTheWay, isUnreachable }: MarkedMember,
   { fences, zones, clock, nowMs }: RingReading,
 ): MemberRow {
   const { member, belongs, evidence } = judged;
@@ -92,6 +97,7 @@ function showMember(
     evidence,
     cluster: foreignLabel === undefined ? null : escapeBytes(foreignLabel),
     doubtful,
+    ...(isUnreachable && { unreachable: true }),
     inTheWay,
     fence: local?.stage ?? fenceOf(judged),
     fenceHeard: local === undefined ? lastTime(judged.shown?.fence?.atMs ?? 0, nowMs, clock) : 'lately',

@@ -8,6 +8,19 @@ export const OUTLINES = {
   diamond: (x: number, y: number, r: number) =>
     `M${x} ${y - 1.2 * r}L${x + 1.2 * r} ${y} ${x} ${y + 1.2 * r} ${x - 1.2 * r} ${y}Z`,
   square: (x: number, y: number, r: number) => `M${x - r} ${y - r}H${x + r}V${y + r}H${x - r}Z`,
+  cross: (x: number, y: number, r: number) => {
+    const arm = 0.55 * r;
+    const corners = [
+      [1, -1],
+      [1, 1],
+      [-1, 1],
+      [-1, -1],
+    ] as const;
+    const arms = corners.map(
+      ([dx, dy]) => `l${dx * arm} ${dy * arm} ${-dy * arm} ${dx * arm} ${-dx * arm} ${-dy * arm}`,
+    );
+    return `M${x} ${y - arm}${arms.join('')}Z`;
+  },
   triangle: (x: number, y: number, r: number) => `M${x} ${y - r}L${x + r} ${y + r}H${x - r}Z`,
 } as const;
 
@@ -18,6 +31,7 @@ const SHAPES = {
   diamond: OUTLINES.diamond(12, 12, 7),
   square: OUTLINES.square(12, 12, 7.5),
   triangle: OUTLINES.triangle(12, 12, 8),
+  cross: OUTLINES.cross(12, 12, 8),
   merged: OUTLINES.circle(8.4, 12, 6.6) + OUTLINES.circle(15.6, 12, 6.6),
   split: 'M9.5 3.5a8.5 8.5 0 0 0 0 17M14.5 3.5a8.5 8.5 0 0 1 0 17',
   question: `${CIRCLE}M9.5 10a2.5 2.5 0 1 1 3.5 2.2q-1 .5-1 1.6M12 15.2v2.2`,

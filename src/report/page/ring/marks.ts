@@ -11,14 +11,16 @@ export interface Mark extends IconProps {
 export const MARKS = {
   foreign: { shape: 'diamond', tone: 'foreign', meaning: 'of another cluster, inside' },
   doubtful: { shape: 'triangle', tone: 'foreign', meaning: 'in doubt' },
+  unreachable: { shape: 'cross', tone: 'foreign', meaning: 'unreachable' },
   inTheWay: { shape: 'square', meaning: 'blocking the next stage' },
   unknown: { shape: 'circle', tone: 'soft', meaning: 'not known to be yours' },
   own: { shape: 'circle', tone: 'own', meaning: 'known to be yours' },
 } as const satisfies Readonly<Record<string, Mark>>;
 
-export function markOf({ belongs, doubtful, inTheWay }: MemberRow): Mark {
+export function markOf({ belongs, doubtful, unreachable, inTheWay }: MemberRow): Mark {
   if (belongs === 'foreign') return MARKS.foreign;
   if (doubtful) return MARKS.doubtful;
+  if (unreachable) return MARKS.unreachable;
   return inTheWay === 'cut' ? MARKS.inTheWay : MARKS[belongs];
 }
 

@@ -49,7 +49,7 @@ const MEMBER_COLUMNS: readonly Column<MemberRow>[] = [
     isName: true,
   },
   { title: 'Zone', text: ({ zone }) => zone ?? '', isName: true },
-  { title: 'State', text: ({ state }) => state },
+  { title: 'State', text: ({ state, unreachable }) => (unreachable ? `${state}, unreachable` : state) },
   { title: 'Label', text: ({ labelState }) => labelState ?? '' },
   { title: 'Fence', text: ({ fence }) => (fence === 'unknown' ? '' : fence), cell: fenceCell },
   heardColumn(({ heard }) => heard),
