@@ -7,7 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/name: ringfence
     app.kubernetes.io/instance: ringfence
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
 description: Ringfence's gateways get free room before other pods, and never take it from a running pod.
 # The highest value that Kubernetes allows. Only pods of the system- classes can preempt a gateway.
 value: 1000000000
@@ -21,7 +21,7 @@ metadata:
   labels:
     app.kubernetes.io/name: ringfence
     app.kubernetes.io/instance: ringfence
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
 ---
 # Made by `npm run docs`.
 apiVersion: apiextensions.k8s.io/v1
@@ -554,7 +554,7 @@ metadata:
   labels:
     app.kubernetes.io/name: ringfence
     app.kubernetes.io/instance: ringfence
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
 rules:
   - apiGroups: [ "" ]
     resources: [ pods, namespaces, services ]
@@ -581,7 +581,7 @@ metadata:
   labels:
     app.kubernetes.io/name: ringfence
     app.kubernetes.io/instance: ringfence
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
   annotations:
     # This object outlives a deleted namespace. `ringfence check` then needs these to print the removal of the kernel rules.
     ringfence.dev/netns-dir: "/run/netns"
@@ -603,7 +603,7 @@ metadata:
   labels:
     app.kubernetes.io/name: ringfence
     app.kubernetes.io/instance: ringfence
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
 rules:
   - apiGroups: [ coordination.k8s.io ]
     resources: [ leases ]
@@ -623,7 +623,7 @@ metadata:
   labels:
     app.kubernetes.io/name: ringfence
     app.kubernetes.io/instance: ringfence
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
 rules:
   - apiGroups: [ "" ]
     resources: [ secrets ]
@@ -638,7 +638,7 @@ metadata:
   labels:
     app.kubernetes.io/name: ringfence
     app.kubernetes.io/instance: ringfence
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -656,7 +656,7 @@ metadata:
   labels:
     app.kubernetes.io/name: ringfence
     app.kubernetes.io/instance: ringfence
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -674,7 +674,7 @@ metadata:
   labels:
     app.kubernetes.io/name: ringfence
     app.kubernetes.io/instance: ringfence
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
   annotations:
     # Argo CD prunes without the pre-delete hook, and before version 3.3 also deletes without it. The kernel rules would stay in the pods, so it must ask first.
     argocd.argoproj.io/sync-options: Prune=confirm,Delete=confirm
@@ -692,7 +692,7 @@ spec:
       labels:
         app.kubernetes.io/name: ringfence
         app.kubernetes.io/instance: ringfence
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.2.0"
         # The gateways tell an upgrade or a rollback by pods that lack these labels, or have a lower number.
         ringfence.dev/finds-members: "true"
         ringfence.dev/known-apps: "2"
@@ -730,7 +730,7 @@ spec:
       initContainers:
         # The kubelet makes the folder, for root.
         - name: state
-          image: "ringfence:0.1.0"
+          image: "ringfence:0.2.0"
           imagePullPolicy: IfNotPresent
           command: [ chown, "7946:7946", /var/lib/ringfence ]
           securityContext:
@@ -744,7 +744,7 @@ spec:
             - { name: state, mountPath: /var/lib/ringfence }
       containers:
         - name: gateway
-          image: "ringfence:0.1.0"
+          image: "ringfence:0.2.0"
           imagePullPolicy: IfNotPresent
           args: [ gateway, -c, /etc/ringfence/ringfence.yaml ]
           env:
@@ -820,4 +820,4 @@ metadata:
   labels:
     app.kubernetes.io/name: ringfence
     app.kubernetes.io/instance: ringfence
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
