@@ -1,4 +1,7 @@
-/** The schema of one fence: name, default, bounds and documentation of every setting. Checks across settings are in rules.ts. */
+/**
+ * The schema of one fence: the name, default, limits and documentation of every setting. Checks that involve several
+ * settings are in rules.ts.
+ */
 
 import * as z from 'zod';
 import { PEER_PORTS_MAX } from '../../core/gossip/other-ports.ts';
@@ -18,7 +21,7 @@ import {
 
 const DURATION_WORDS = 'a duration is a number with ms, s, m or h, such as 500ms, 1.5s or 1m30s';
 
-/** A duration such as `10s`, which becomes milliseconds. */
+/** The schema of a duration such as `10s`, which is parsed into milliseconds. */
 function duration(fallback: string, minMs: number, maxMs: number, what: string) {
   const range = `${formatDuration(minMs)} to ${formatDuration(maxMs)}`;
   return z
@@ -37,7 +40,7 @@ function duration(fallback: string, minMs: number, maxMs: number, what: string) 
 const port = (what: string) => z.int().min(1).max(65_535).describe(what);
 const count = (fallback: number, max: number, what: string) => z.int().min(1).max(max).default(fallback).describe(what);
 
-/** An IP address and a port. It stays text here, and resolve.ts reads it. */
+/** The schema of an IP address and a port. The value stays a string here, and resolve.ts parses it. */
 export const endpoint = (minPort: number) =>
   z.string().refine((text) => (parseEndpoint(text)?.port ?? -1) >= minPort, {
     error: `must be an IP address and a port from ${minPort} to 65535, such as 10.0.0.1:7946 or [fd00::1]:7946`,
@@ -47,7 +50,7 @@ const cidr = z.string().refine((text) => parseCidr(text) !== undefined, {
   error: 'is neither a network such as 10.0.0.0/8 or fd00::/8 nor an IP address',
 });
 
-/** A DNS name, plain or in dskit's spelling. The JSON Schema has the pattern alone. */
+/** A DNS name, either plain or in dskit's notation. The JSON Schema contains only the pattern, not the refinement. */
 const dnsName = z
   .string()
   .max(253)
@@ -56,7 +59,7 @@ const dnsName = z
 
 const namePattern = z.string().min(1).max(NAME_PATTERN_MAX_CHARS);
 
-/** memberlist counts the label in bytes (label.go LabelMaxSize). */
+/** memberlist limits the label's length in bytes, not characters (label.go LabelMaxSize). */
 const cluster = z
   .string()
   .refine((text) => Buffer.byteLength(text) >= 1 && Buffer.byteLength(text) <= LABEL_MAX_BYTES, {
@@ -119,7 +122,7 @@ const tls = z
 
 const HOUR_MS = 3_600_000;
 
-/** Several times what a busy member of a large ring gossips (test/bench/forward). */
+/** Several times the gossip rate of a busy member in a large ring (test/bench/forward). */
 const INSPECT_BYTES_PER_SECOND = 8 * 1024 * 1024;
 
 const limits = z

@@ -1,4 +1,7 @@
-/** The schema of `gateway`: which pods are members of which ring, and the settings of a fence for all of them, for a ring, or for a pod. */
+/**
+ * The schema of `gateway`. It defines which pods belong to which ring, and the fence settings for all pods, one ring,
+ * or one pod.
+ */
 import * as z from 'zod';
 import { NAME_PATTERN_MAX_CHARS } from '../../core/policy/admission.ts';
 import type { FenceShape } from './fence-schema.ts';
@@ -6,7 +9,7 @@ import { api, LABEL_KEY, namespaces, selectors } from './pods-schema.ts';
 
 const TEMPLATE = new RegExp(`^([^{}]|\\{${LABEL_KEY}\\})+$`);
 
-/** The name of a ring, made of a pod's labels. */
+/** A template that builds a ring's name from a pod's Kubernetes labels. */
 export const clusterTemplate = z.string().max(1_024).regex(TEMPLATE, {
   error: 'must be text with the names of pod labels in braces, such as {app.kubernetes.io/instance}.{namespace}',
 });
@@ -14,7 +17,7 @@ export const clusterTemplate = z.string().max(1_024).regex(TEMPLATE, {
 const portNumber = z.int().min(1).max(65_535);
 const PORT_WORDS = 'must be a port from 1 to 65535, or the name of a container port (* and ?)';
 
-/** The label that Grafana's charts set, where they set one. */
+/** The cluster label used by those Grafana charts that set one. */
 export const DEFAULT_CLUSTER = '{app.kubernetes.io/instance}.{namespace}';
 
 /** The port names in the charts of Tempo, Loki, Mimir, Alertmanager and Consul, and memberlist's default port. */
@@ -26,14 +29,14 @@ const gossipPort = z.union(
     z
       .string()
       .regex(/^[a-z0-9*?-]{1,15}$/)
-      // A variable gives a number as text; the name of a port has a letter.
+      // A number from a variable arrives as a string. It cannot be a port name, which must contain a letter.
       .transform((text) => (/^\d+$/.test(text) ? Number(text) : text))
       .refine((one) => typeof one === 'string' || portNumber.safeParse(one).success, { error: PORT_WORDS }),
   ],
   { error: PORT_WORDS },
 );
 
-/** A deep Partial of T. Lists stay whole. */
+/** A deep Partial of T. Arrays are left as they are. */
 export type Parts<T> = T extends readonly unknown[]
   ? T
   : T extends object
@@ -44,7 +47,7 @@ type OpenShape<Shape extends z.ZodRawShape> = {
   [Key in keyof Shape]: z.ZodOptional<z.ZodType<Parts<z.output<Shape[Key]>>, Parts<z.input<Shape[Key]>>>>;
 };
 
-/** The same settings without defaults, so that an unset one does not override a value from another place. */
+/** Makes all settings optional and removes their defaults, so that an unset value does not override another level. */
 function open<Shape extends z.ZodRawShape>(shape: Shape): OpenShape<Shape> {
   const parts = Object.entries(shape).map(([key, field]) => [key, openField(field as z.ZodType)]);
   return Object.fromEntries(parts) as OpenShape<Shape>;
@@ -57,7 +60,9 @@ function openField(field: z.ZodType): z.ZodType {
   return bare.optional().describe(field.description ?? '');
 }
 
-/** The settings of a fence that can be the same for many pods. The gateway finds a free proxy port in each. */
+/**
+ * The fence settings that many pods can share. `proxyPort` is omitted because the gateway finds a free one in each pod.
+ */
 function manyPods(fence: FenceShape) {
   const { name, cluster, listen, engine, local, transparent, app, ...same } = fence;
   return {
@@ -75,7 +80,9 @@ function manyPods(fence: FenceShape) {
   };
 }
 
-/** What may be set for one ring, and by annotations for one pod. The process has one user id for all. */
+/**
+ * The settings allowed for one ring, or in one pod's annotations. `uid` is omitted because all fences share a process.
+ */
 export function ringSettings(fence: FenceShape) {
   const { transparent, ...same } = manyPods(fence);
   return open({ ...same, transparent: transparent.omit({ uid: true }).describe(transparent.description ?? '') });
@@ -127,5 +134,5 @@ export function gatewaySchema(fence: FenceShape) {
 }
 
 export type GatewayFile = z.output<ReturnType<typeof gatewaySchema>>;
-/** The settings that an entry of `gateway.rings`, or a pod's annotations, give its fence. */
+/** The fence settings from an entry of `gateway.rings`, or from a pod's annotations. */
 export type RingSettings = z.output<z.ZodObject<ReturnType<typeof ringSettings>>>;

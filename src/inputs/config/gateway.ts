@@ -1,4 +1,7 @@
-/** Derives the settings of one fence from those of a gateway. Where several places set the same thing, the one closest to the pod wins. */
+/**
+ * Derives one fence's settings from a gateway's. If a setting is configured at several levels, the level closest to the
+ * pod takes precedence.
+ */
 import { matchesName } from '../../core/policy/admission.ts';
 import { fenceSchema } from './fence-schema.ts';
 import type { GatewayFile, Parts, RingSettings } from './gateway-schema.ts';
@@ -16,19 +19,20 @@ export interface OwnSettings {
   readonly port: number;
 }
 
-/** Whether an entry of `gateway.rings` is about the ring of this name. */
+/** Whether an entry of `gateway.rings` applies to the ring with this name. */
 export function isAbout({ ring: pattern }: GatewayFile['rings'][number], ring: string): boolean {
   return matchesName(pattern, ring);
 }
 
-/** Whether an entry of `gateway.rings` may be about several rings. */
+/** Whether an entry of `gateway.rings` has wildcards, and so may apply to several rings. */
 export function isPattern({ ring }: GatewayFile['rings'][number]): boolean {
   return /[*?]/.test(ring);
 }
 
 /**
- * The settings of a pod's fence, as a file would have them; findFenceProblems checks that they fit together. `rings`: the matching entries of
- * `gateway.rings`. `closer`: the settings from annotations and from the ring's object, of which the later ones win.
+ * Returns the settings of a pod's fence in the format of a configuration file. Validate them with findFenceProblems.
+ * `rings` holds the matching entries of `gateway.rings`. `closer` holds the settings from annotations and from the
+ * GossipRing, with later entries taking precedence.
  */
 export function fenceFileOf(
   gateway: GatewayFile,
@@ -43,14 +47,14 @@ export function fenceFileOf(
   return places.reduce<FenceFile>(replaceParts, FENCE);
 }
 
-/** The fence of a pod without annotations. */
+/** Returns the fence settings of a sample pod that has no annotations. */
 export function sampleFence(gateway: GatewayFile, rings: GatewayFile['rings']): FenceFile {
   return fenceFileOf(gateway, rings, [], SAMPLE);
 }
 
 /**
- * Checks a gateway's settings without a pod: runs `find` on a sample fence, and then on one for each entry of `rings`, keeping only new findings. Paths
- * begin at `gateway`.
+ * Checks a gateway's settings without a real pod. Runs `find` on a sample fence, and then on a sample fence for each
+ * entry of `rings`, keeping only new results. The returned paths are relative to `gateway`.
  */
 export function ofSamples<Found extends Problem>(
   gateway: GatewayFile,
@@ -67,7 +71,7 @@ export function ofSamples<Found extends Problem>(
   return [...general, ...ofRings];
 }
 
-/** `whole`, overridden by the values in `parts`. A list is replaced as a whole. */
+/** Returns `whole`, overridden by the values in `parts`. Arrays are replaced, not merged. */
 function replaceParts<T>(whole: T, parts: unknown): T {
   if (!isRecord(whole) || !isRecord(parts)) return parts as T;
   const changed = Object.entries(parts)

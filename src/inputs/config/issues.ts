@@ -2,7 +2,7 @@
 import type * as z from 'zod';
 import type { Path, Problem } from './problem.ts';
 
-/** `fences[0].app.sends`; the empty path is the file itself. */
+/** Formats a path such as `fences[0].app.sends`. The empty path refers to the whole file. */
 export function formatPath(path: Path): string {
   return path.reduce<string>((text, part) => {
     if (typeof part === 'number') return `${text}[${part}]`;
@@ -23,7 +23,7 @@ const TYPE_WORDS: Readonly<Record<string, string>> = {
 /** Secret settings, whose values never appear in a message. */
 const SECRETS: ReadonlySet<string> = new Set(['writeToken']);
 
-/** An issue of zod as a clear sentence; several unknown keys are a problem each. */
+/** Converts a zod issue to readable problems. Each unknown key becomes a separate problem. */
 export function describeIssue(issue: z.core.$ZodIssue): Problem[] {
   const path = pathOf(issue);
   if (issue.code === 'unrecognized_keys') {
@@ -41,9 +41,9 @@ function sentence(issue: z.core.$ZodIssue, path: Path): string {
   switch (issue.code) {
     case 'invalid_type': {
       if (issue.input === undefined) return 'is missing';
-      // The schema has a message of its own for this setting.
+      // The schema defines a custom message for this setting.
       if (!issue.message.startsWith('Invalid input')) return `${issue.message}${given}`;
-      // The value is left out: YAML has turned 1.10 into 1.1, and a user who copied that would get another label.
+      // Omit the value: YAML parses 1.10 as 1.1, and a user who copied 1.1 would get a different cluster label.
       if (issue.expected === 'string' && ['number', 'boolean'].includes(typeof issue.input))
         return `must be text, but YAML reads it as a ${typeof issue.input} (put it in quotes)`;
       return `must be ${TYPE_WORDS[issue.expected] ?? issue.expected}${given}`;
@@ -65,7 +65,7 @@ function sentence(issue: z.core.$ZodIssue, path: Path): string {
 
 const SHOWN_CHARACTERS = 60;
 
-/** A value as an error line shows it: JSON in printable ASCII, cut short. */
+/** Formats a value for an error message, as truncated JSON in printable ASCII. */
 export function show(value: unknown, maxCharacters: number = SHOWN_CHARACTERS): string {
   if (value === undefined) return 'nothing';
   if (value !== null && typeof value === 'object') return Array.isArray(value) ? 'a list' : 'a mapping';

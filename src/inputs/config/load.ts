@@ -1,4 +1,7 @@
-/** Reads a configuration file: YAML, its variables, the schema, the rules. Each thing that is wrong with it becomes one line. */
+/**
+ * Loads a configuration file: parses the YAML, expands variables, and validates the result against the schema and
+ * rules.ts. Each problem is reported as one line.
+ */
 import { readFileSync, statSync } from 'node:fs';
 import { checkValues } from './file/check.ts';
 import { firstLine } from './file/syntax-errors.ts';
@@ -15,10 +18,10 @@ import { findProblems } from './rules.ts';
 import type { ConfigFile } from './schema.ts';
 import { parseEndpoint } from './units.ts';
 
-/** A file of 64 fences with all their rules is far smaller. */
+/** The size limit of a file. Even 64 fences with all their rules take far less. */
 export const CONFIG_MAX_BYTES = 1024 * 1024;
 
-/** Problems that are spelled out; the rest is counted. */
+/** The maximum number of problems to list. The rest are only counted. */
 const PROBLEMS_SHOWN_MAX = 20;
 
 /** The file is invalid. `lines` has one line for each problem: `FILE:LINE: path: what is wrong`. */
@@ -36,11 +39,11 @@ export function loadConfig(file: string, env: Env): Config {
   return parseConfig(readConfigText(file), file, env);
 }
 
-/** The text of `file`. Throws a ConfigError. */
+/** Returns the text of `file`. Throws a ConfigError. */
 export function readConfigText(file: string): string {
   try {
     const stat = statSync(file);
-    // A pipe or a device may never end.
+    // Reading a pipe or a device might never finish.
     if (!stat.isFile() && !stat.isDirectory()) throw new Error('it is not a regular file');
     const { size } = stat;
     if (size > CONFIG_MAX_BYTES)
@@ -51,12 +54,12 @@ export function readConfigText(file: string): string {
   }
 }
 
-/** Checks `text` as `file` would be. Throws a ConfigError. */
+/** Parses and validates `text` as the content of `file`. Throws a ConfigError. */
 export function parseConfig(text: string, file: string, env: Env): Config {
   try {
     return parseExactly(text, file, env);
   } catch (error) {
-    // Spaces are normalised only in a text that was refused, so that the values of a valid text keep their bytes.
+    // Normalise spaces only after parsing has failed, so that the values of a valid file never change.
     const plain = withPlainSpaces(text);
     if (plain === text) throw error;
     return parseExactly(plain, file, env);
@@ -85,7 +88,7 @@ function parseExactly(text: string, file: string, env: Env): Config {
   return resolveConfig(checked, value, { file, yaml, env });
 }
 
-/** `values`: the file before defaults. */
+/** `values` holds the file's values before defaults were applied. */
 function resolveConfig(
   checked: ConfigFile,
   values: unknown,

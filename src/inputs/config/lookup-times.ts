@@ -1,21 +1,21 @@
 /**
- * When the look-up of an unknown peer takes its steps. The peer's frames wait for the result for `limits.strangerWait`,
- * so a shorter wait moves the steps forward. It never gives a peer or a server less time to answer: a late answer still
- * counts for later frames, and a slow member must not be taken for a missing one.
+ * The schedule for looking up an unknown peer. The peer's frames wait up to `limits.strangerWait` for the result, so a
+ * shorter wait makes each step start earlier. It never shortens the timeout for a peer or a server: a late response
+ * still applies to later frames, and a slow member must not be mistaken for a missing one.
  */
 
-/** The default of `limits.strangerWait`, ms. A longer wait does not delay the steps. */
+/** The default of `limits.strangerWait`. A longer wait does not delay the look-up steps. */
 export const STRANGER_WAIT_MS = 2_000;
 
-/** All in ms. */
+/** All times are in milliseconds. */
 export interface LookupTimes {
-  /** When an unanswered DNS query is repeated, from the first query. Two may be lost. */
+  /** When to retry an unanswered DNS query, measured from the first query. This tolerates two lost queries. */
   readonly dnsRetriesMs: readonly number[];
   /** How long a look-up waits for a pod of the ring that has no address yet. */
   readonly podAddressMs: number;
-  /** How long each of the identity probe's three checks runs before the next one starts beside it. */
+  /** How long each of the identity probe's three checks runs before the next one starts concurrently. */
   readonly nextCheckMs: number;
-  /** If the probe could not ask a member, how long it waits for its other checks before it reports that. */
+  /** If the probe could not query a member, how long it waits for its other checks before it reports the failure. */
   readonly unableMs: number;
 }
 

@@ -1,4 +1,4 @@
-/** Warnings and notes about a valid file. `check-config` and `run` print them, and they stop nothing. */
+/** Warnings and notes about a valid file. `check-config` and `run` print them, but they are never fatal. */
 import { parseCidr, unmapCidr } from '../../core/policy/admission.ts';
 import { valueAt } from './file/fields.ts';
 import { ofSamples } from './gateway.ts';
@@ -12,7 +12,7 @@ export interface Note extends Problem {
 
 type Say = (level: Note['level'], message: string, ...path: Path) => void;
 
-/** A shorter token can be guessed over the network. */
+/** A shorter token could be brute-forced over the network. */
 const TOKEN_MIN_CHARACTERS = 16;
 
 /** `raw` is `file` before defaults were applied, and `fences` are its resolved fences. */
@@ -64,10 +64,10 @@ function noteAnywhere(fence: FenceFile, stage: string, note: Say): void {
   }
 }
 
-/** The widest private network, fc00::/7, has this prefix. */
+/** The prefix length of the largest private network, fc00::/7. */
 const PREFIX_MIN_BITS = 7;
 
-/** Warns at observe too, because a command can change the stage without touching the file. */
+/** Also warns at `observe`, because a command can change the stage without changing the file. */
 function noteWideNetworks({ admit }: FenceFile, note: Say): void {
   for (const [i, text] of admit.cidrs.entries()) {
     const cidr = parseCidr(text);
@@ -81,7 +81,7 @@ function noteWideNetworks({ admit }: FenceFile, note: Say): void {
   }
 }
 
-/** Where a fence without an explicit stage starts. */
+/** Explains at which stage a fence starts if none is configured. */
 function noteStart({ stage }: FenceFile, stateFile: string, floor: string, note: Say): void {
   const first = `${stateFile === '' ? '' : 'the state file, then '}the fences of the first peers`;
   const last = floor === 'accept' ? 'accept, because the app and the wire have different label modes' : 'observe';
@@ -89,7 +89,7 @@ function noteStart({ stage }: FenceFile, stateFile: string, floor: string, note:
   note('info', `${what}: ${first} say where it starts; without an answer at ${last}`);
 }
 
-/** `has`: whether the file itself sets a value, even the default one. */
+/** `has` returns whether the file sets a value explicitly, even if it equals the default. */
 function noteTls({ app, tls }: FenceFile, has: (...path: Path) => boolean, note: Say): void {
   if (!app.transport.endsWith('-tls')) {
     for (const key of ['clientAuth', 'verifyServer'] as const) {
@@ -107,12 +107,12 @@ function noteTls({ app, tls }: FenceFile, has: (...path: Path) => boolean, note:
   }
 }
 
-/** Whether the file itself sets the value at `path`; `raw`: the file before defaults. */
+/** Whether the file explicitly sets the value at `path`. `raw` is the file before defaults were applied. */
 export function isSet(raw: unknown, path: Path): boolean {
   return valueAt(raw, path) !== undefined;
 }
 
-/** What inspection and quarantine can and cannot do with this fence's rules. */
+/** Notes the limitations of inspection and quarantine under this fence's settings. */
 function noteInspection({ admit, limits, quarantine }: FenceFile, stage: string, note: Say): void {
   if (limits.inspectBytesPerSecond === 0) {
     if (admit.names.length > 0) {
@@ -144,7 +144,7 @@ function noteReseal({ listen }: FenceFile, stage: string, note: Say): void {
   }
 }
 
-/** Whom the admission rules let in without a label. */
+/** Notes which peers the allowlist allows without a cluster label. */
 function noteAdmission({ admit, stage: written }: FenceFile, stage: string, note: Say): void {
   const { cidrs, dns, pods, names } = admit;
   const byAddress = cidrs.length + dns.length > 0 || pods !== undefined;

@@ -1,4 +1,4 @@
-/** Settings that select pods of Kubernetes, for a gateway and for `admit.pods`. */
+/** The settings that select Kubernetes pods, shared by `gateway` and `admit.pods`. */
 import * as z from 'zod';
 
 export const LABEL_KEY = '([a-z0-9.-]{1,253}/)?[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?';
@@ -11,7 +11,7 @@ const selector = z
   .max(4_096)
   .refine((text) => SELECTOR.test(text), { error: SELECTOR_WORDS });
 
-/** One selector or several; it becomes a list. */
+/** One selector or a list of selectors. The parsed value is always a list. */
 export const selectors = z
   .union([selector, z.array(selector).min(1).max(16)], { error: SELECTOR_WORDS })
   .transform((one) => (typeof one === 'string' ? [one] : one));
@@ -23,7 +23,7 @@ export const namespaces = z
 
 const file = (what: string) => z.string().min(1).optional().describe(what);
 
-/** Where the API server is, and how to speak to it. */
+/** The API server's URL and the credentials for it. */
 export const api = z
   .strictObject({
     server: z
@@ -41,7 +41,7 @@ export const api = z
   .optional()
   .describe('The Kubernetes API server, for a process that runs outside a pod. In a pod, the service account is used.');
 
-/** A token must not leave the machine unencrypted. */
+/** Allows plain HTTP only on loopback, because a token must not leave the machine unencrypted. */
 function isServer(text: string): boolean {
   if (!URL.canParse(text)) return false;
   const { protocol, hostname, search, hash, username, password } = new URL(text);

@@ -1,4 +1,4 @@
-/** A problem with a configuration, and its place in the file. */
+/** A problem with a configuration, and its location in the file. */
 
 /** Keys and indices from the root of the file to a value. */
 export type Path = readonly (string | number)[];

@@ -1,9 +1,9 @@
-/** The default of `transparent.proxyPort`, which depends on the other fences of a network namespace. */
+/** Chooses the default of `transparent.proxyPort`, which depends on the other fences in the network namespace. */
 import type { FenceFile } from './schema.ts';
 
 /**
- * Gives a proxy port to each transparent fence whose index is in `open`: the schema's default, or the next port that is neither used by another fence
- * nor in `others`.
+ * Assigns a proxy port to each transparent fence whose index is in `open`. It gets the schema's default, or the next
+ * port that is neither used by another fence nor listed in `others`.
  */
 export function chooseProxyPorts(
   fences: readonly FenceFile[],

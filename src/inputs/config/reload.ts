@@ -1,23 +1,29 @@
-/** Reloads the configuration while the fences run. A new one applies as a whole or not at all; until then the old one stays in force. */
+/**
+ * Reloads the configuration while the fences run. A new configuration is applied completely or not at all. Until it is
+ * applied, the old one stays in effect.
+ */
 import { type Clock, wallTime } from '../../base/process/clock.ts';
 import type { Config } from './resolve.ts';
 import type { FenceFile } from './schema.ts';
 
-/** The retry interval for a configuration whose stage cannot be entered yet, in ms. */
+/** The retry interval for a configuration whose stage cannot be entered yet. */
 export const TRY_AGAIN_MS = 5_000;
 
-/** The shortest interval between two reports of why an unchanged file waits, in ms. The figures in that text change all the time. */
+/**
+ * The minimum interval between reports of why an unchanged file is still pending. The reason contains figures that
+ * change constantly, so comparing it is not enough to suppress repeats.
+ */
 export const WAIT_SAID_MS = 60_000;
 
 interface ReloadOptions {
   readonly clock: Clock;
-  /** The configuration in force. */
+  /** The configuration in effect. */
   readonly running: Config;
   /** The text that `running` came from. */
   readonly text: string;
-  /** Throws an Error whose message has a line for each thing that is wrong. */
+  /** Throws an Error whose message has one line per problem. */
   parse(text: string): Config;
-  /** Puts `next` in force in place of `before`, or says in one line why that cannot be yet. Never rejects. */
+  /** Replaces `before` with `next`, or resolves with a one-line reason why that is not possible yet. Never rejects. */
   take(next: Config, before: Config): Promise<string | undefined>;
   /** Called when the outcome changes. */
   onResult(result: ReloadResult): void;
@@ -27,20 +33,23 @@ export type ReloadResult =
   | { readonly outcome: 'in_force' }
   /** The file is unreadable or invalid, or changes a setting that needs a restart. */
   | { readonly outcome: 'rejected'; readonly why: readonly string[] }
-  /** Its stage cannot be entered yet. */
+  /** The configured stage cannot be entered yet. */
   | { readonly outcome: 'waits'; readonly why: string };
 
 export interface LastReload {
-  /** Whether the file's last content is in force. */
+  /** Whether the file's latest content is in effect. */
   readonly successful: boolean;
-  /** When a configuration was last put in force, by the wall clock. */
+  /** The wall-clock time at which a configuration was last applied. */
   readonly successMs: number;
-  /** Why the last content is not in force, in one line. */
+  /** A one-line reason why the latest content is not in effect. */
   readonly problem: string | undefined;
 }
 
 export interface Reload {
-  /** Takes the new content of the file. Resolves when it is in force, rejected or waiting. A later text replaces one that is under way. */
+  /**
+   * Applies the file's new content. Resolves once it is in effect, rejected or pending. Newer content supersedes any
+   * that is still being applied.
+   */
   take(text: string): Promise<void>;
   /** Whether `text` is the latest text passed to `take`, whatever the outcome. */
   has(text: string): boolean;
@@ -53,18 +62,18 @@ export interface Reload {
 export function createReload(options: ReloadOptions): Reload {
   const { clock } = options;
   let running = options.running;
-  /** The file's last content; undefined while it cannot be read. */
+  /** The file's latest content, or undefined while the file is unreadable. */
   let latest: string | undefined = options.text;
   let result: ReloadResult = { outcome: 'in_force' };
   let successMs = clock.now();
   let working: Promise<void> | undefined;
-  /** A new text arrived while another was being applied. */
+  /** Set when new content arrives while earlier content is being applied. */
   let again = false;
   let stopped = false;
   let cancel = () => {};
-  /** A waiting configuration is in force in part: its admission rules. */
+  /** Set while a pending configuration is partly in effect, because its allowlist applies immediately. */
   let partlyTaken = false;
-  /** The last report. */
+  /** The file content and the time of the last `onResult` call. */
   let told: { readonly text: string | undefined; readonly atMs: number } | undefined;
 
   const settle = (found: ReloadResult) => {
@@ -141,7 +150,7 @@ export function createReload(options: ReloadOptions): Reload {
   };
 }
 
-/** Settings that a rejection names; the rest is counted. */
+/** The maximum number of settings that a rejection lists. The rest are only counted. */
 const NAMED_MAX = 10;
 
 /** Settings that may change while a fence runs; `*` stands for the name of a fence. */
@@ -160,19 +169,19 @@ export const RELOADABLE: readonly string[] = [
   'log.level',
 ];
 
-/** The settings in which two files differ and which only a restart can change. Fences are compared by name. */
+/** Returns the settings that differ between two files and need a restart. Fences are matched by name. */
 export function fixedChanges(before: Config['file'], after: Config['file']): readonly string[] {
   const found: string[] = [];
   compare(fixedPartOf(before), fixedPartOf(after), [], found);
   return found;
 }
 
-/** The settings of a fence that only a restart can change, as text to compare. */
+/** Serialises the fence settings that need a restart, for comparison. */
 export function fixedSettingsOf(fence: FenceFile): string {
   return JSON.stringify(withoutLive(fence, 'fences.*'));
 }
 
-/** Leaves out what RELOADABLE names, and the groups that have nothing else. */
+/** Omits the settings in RELOADABLE, and any group that is empty as a result. */
 function withoutLive(settings: object, path: string): Record<string, unknown> {
   const entries = Object.entries(settings).flatMap(([key, value]) => {
     const here = path === '' ? key : `${path}.${key}`;
@@ -183,7 +192,10 @@ function withoutLive(settings: object, path: string): Record<string, unknown> {
   return Object.fromEntries(entries);
 }
 
-/** A gateway's settings are live where those of a fence are. The chart's checksum of the file follows the same rule. */
+/**
+ * Returns the settings that need a restart. A gateway setting is reloadable if the same fence setting is. The chart's
+ * checksum of the file follows the same rule.
+ */
 function fixedPartOf({ fences, gateway, ...rest }: Config['file']): unknown {
   const ofFence = (settings: object) => withoutLive(settings, 'fences.*');
   const hasSettings = (entry: object) => Object.keys(entry).some((key) => key !== 'ring');

@@ -1,4 +1,4 @@
-/** The configuration as the values that fences are composed of, and how a checked file becomes them. */
+/** Converts a validated configuration file to the values that fences are built from. */
 
 import type { PeerTableOptions } from '../../core/gossip/peers.ts';
 import { type Cidr, parseCidr } from '../../core/policy/admission.ts';
@@ -15,19 +15,19 @@ import { LISTEN_CEILING_WHY, labelModesOf } from './rules.ts';
 import type { ConfigFile, FenceFile } from './schema.ts';
 import { parseEndpoint } from './units.ts';
 
-/** A checked configuration: its fences as values, and the file that it came from. */
+/** A validated configuration: the resolved fences, and the file that they came from. */
 export interface Config {
-  /** None where the file is a gateway's. */
+  /** Empty in a gateway's configuration. */
   readonly fences: readonly FenceConfig[];
   readonly gateway: GatewayFile | undefined;
-  /** `writeToken` is empty where only loopback may change a stage. */
+  /** If `writeToken` is empty, only loopback clients may change a stage. */
   readonly admin: { readonly address: Endpoint; readonly writeToken: string };
-  /** Where stages are kept; undefined: nowhere. */
+  /** The file that persists the stages. If undefined, they are not persisted. */
   readonly stateFile: string | undefined;
   readonly log: ConfigFile['log'];
-  /** What an operator should know and what stops nothing; one line each: `FILE:LINE: path: what`. */
+  /** Non-fatal notes and warnings, each formatted as `FILE:LINE: path: message`. */
   readonly notes: readonly { readonly level: 'info' | 'warn'; readonly text: string }[];
-  /** Every value of the file, with defaults: a reload compares two of them. */
+  /** All values of the file, including defaults. A reload compares the old values with the new ones. */
   readonly file: ConfigFile;
 }
 
@@ -35,70 +35,98 @@ export interface FenceConfig {
   readonly name: string;
   /** The ring's name. */
   readonly cluster: string;
-  /** The ring's label, 1..255 bytes: `cluster` as UTF-8, unless gateways or sidecars have taken the label of the ring's apps. */
+  /**
+   * The cluster label, 1 to 255 bytes. It is `cluster` as UTF-8, unless gateways or sidecars have adopted the label
+   * that the ring's apps use.
+   */
   readonly label: Uint8Array;
-  /** While the ring changes its label: the coming or the former one. It counts as the ring's on inbound frames. */
+  /** The next or the previous label while the ring changes its label. Inbound frames may carry either label. */
   readonly secondLabel?: Uint8Array | undefined;
-  /** Whether another ring may have the label too. It then proves no membership, and only the admission rules do. */
+  /**
+   * Whether another ring may use the same label. If so, the label does not prove membership, and only the allowlist
+   * does.
+   */
   readonly isLabelShared?: boolean | undefined;
-  /** Whether the label admits only listed addresses, while the sources are current (leader/outside-members.ts). */
+  /**
+   * Whether a peer with the cluster label must also be on the allowlist. This applies only while the sources are up to
+   * date (modes/leader/outside-members.ts).
+   */
   readonly needsListing?: boolean | undefined;
-  /** Set with `needsListing`. It tells the fences of this cluster's gateways from those of a ring with the same name elsewhere. */
+  /**
+   * Identifies this installation of the gateways, to distinguish its fences from those of a ring with the same name in
+   * another cluster. Set together with `needsListing`.
+   */
   readonly installation?: string | undefined;
-  /** Whether nobody has named the ring of this sidecar, so that the label of its apps may become the ring's (run/ring-label.ts). */
+  /**
+   * Whether this sidecar's ring has no explicit name, and so may adopt the label of its apps (modes/run/ring-label.ts).
+   */
   readonly takesAppLabel?: boolean | undefined;
-  /** Whether all of that sidecar's peers once had its label. Above `observe` it then keeps the label. */
+  /**
+   * Whether all peers of this sidecar have at some point had its label. If so, the sidecar keeps the label at stages
+   * above `observe`.
+   */
   readonly isLabelConfirmed?: boolean | undefined;
   /** Why the label looks like a mistake, and how to correct it. */
   readonly labelWarning?: string;
-  /** Undefined where the state file, the fences of the first peers, or `floor` say where the fence starts. */
+  /**
+   * The configured stage. If undefined, the initial stage comes from the state file, the fences of the first peers, or
+   * `floor`.
+   */
   readonly stage: Stage | undefined;
-  /** Whether the fence climbs by itself. */
+  /** Whether the fence advances through the stages automatically. */
   readonly auto: boolean;
-  /** At a gateway: the stage that is written for the whole ring. The elected gateway takes the fence there, and without one it goes by safe steps of its own. */
+  /**
+   * Gateways only: the target stage configured for the whole ring. The leader moves the fence to it. Without a leader,
+   * the fence advances by itself whenever the next step is safe.
+   */
   readonly goal?: Stage;
-  /** At a gateway: the stage that is written for this fence alone. The steps of its ring do not take it past that stage. */
+  /**
+   * Gateways only: the stage configured for this fence alone. Ring-wide stage changes do not move the fence past it.
+   */
   readonly ownStage?: Stage;
-  /** At a gateway: where the fence starts if its ring is new. */
+  /** Gateways only: the fence's initial stage if its ring is new. */
   readonly birthStage?: Stage;
-  /** The lowest stage that the fence can be at: `accept` where app and wire speak different label modes. */
+  /** The lowest possible stage. It is `accept` if the app and the wire use different label modes. */
   readonly floor: 'observe' | 'accept';
-  /** The highest stage that the mode can carry out, and why it ends there. */
+  /** The highest stage that the fence's mode supports, and the reason for the limit. */
   readonly ceiling: { readonly stage: Stage; readonly why: string } | undefined;
-  /** As they are written, and `none` where they are not. The fence's own `labelModes` are those in force. */
+  /** The configured label modes, which default to `none`. The running fence's `labelModes` holds the effective ones. */
   readonly labelModes: LabelModes;
-  /** Those of them that the fence learns from its app. */
+  /** The label modes that the fence learns from its app. */
   readonly learnedModes: readonly (keyof LabelModes)[];
-  /** What the fence that this one replaces had learned. */
+  /** What the previous fence had learned, if this fence replaces one. */
   readonly learned?: LearnedLabel | undefined;
   readonly mode: ListenMode | TransparentMode;
-  /** As written; the mode alone decides what carries the traffic. */
+  /** The configured value. The engine that is actually used depends only on `mode`. */
   readonly engine: FenceFile['engine'];
-  /** Networks whose addresses are admitted. */
+  /** The allowed networks. */
   readonly cidrs: readonly Cidr[];
-  /** The addresses that these list are admitted. */
+  /** The DNS names and pod selections whose addresses are allowed. */
   readonly sources: readonly Source[];
-  /** The pods that the fence watches by itself. */
+  /** The pods that the fence watches directly (`admit.pods`). */
   readonly pods?: PodSelection | undefined;
-  /** Patterns of the names that members have; empty: any. */
+  /** Patterns that member names must match. If empty, any name is allowed. */
   readonly names: readonly string[];
-  /** How long an address stays admitted after it left DNS, and how long a member may be outside the rules before it is warned of, ms. */
+  /**
+   * How long an address stays allowed after it disappears from DNS. Also how long a member may be outside the allowlist
+   * before it causes a warning.
+   */
   readonly graceMs: number;
   readonly unterminatedTls: 'pass' | 'reject';
   readonly shield: boolean;
   /** Whether foreign members are stripped from passing gossip. */
   readonly quarantine: boolean;
-  /** Whether those are stripped that a gateway knows as pods of other rings. */
+  /** Whether to strip the members that a gateway knows to be pods of other rings. */
   readonly stripsOtherRings: boolean;
-  /** How long after a start every member that the own gossip lists counts as own, ms. */
+  /** For this long after startup, every member listed in the ring's own gossip counts as belonging to the ring. */
   readonly warmUpMs: number;
-  /** Bytes of frames that are read below their label each second; 0: inspection is off. */
+  /** The budget for inspecting frame contents beyond the label header. 0 turns inspection off. */
   readonly inspectBytesPerSecond: number;
-  /** Rejected packets a second from which the kernel drops such packets; 0: it never does. */
+  /** The rate of rejected packets at which the kernel starts to drop them. 0 turns this off. */
   readonly floodPacketsPerSecond: number;
   readonly encryption: {
     readonly keyFiles: readonly string[];
-    /** Whether outbound frames are sealed as a native member would seal them. */
+    /** Whether outbound frames are re-encrypted in the way that a native member encrypts them. */
     readonly reseal: boolean;
   };
   /** Undefined without a TLS transport. */
@@ -108,11 +136,11 @@ export interface FenceConfig {
   readonly drainGraceMs: number;
   readonly adoption: {
     readonly dnsRefreshMs: number;
-    /** How long a frame waits for what is asked about its peer, ms. */
+    /** How long a frame waits while its peer is looked up. */
     readonly strangerWaitMs: number;
     readonly strangerWaitBytes: number;
     readonly probeIntervalMs: number;
-    /** How long a step must have been safe before auto takes it, ms. */
+    /** How long a step must have been safe before `auto` takes it. */
     readonly settleMs: number;
   };
 }
@@ -121,19 +149,22 @@ export interface ListenMode {
   readonly kind: 'listen';
   readonly listen: Endpoint;
   readonly app: Endpoint;
-  /** The app runs in this process and sends through the fence too: the demo's members. A file cannot say so. */
+  /**
+   * Whether the app runs in this process and also sends through the fence. Only the demo's members do, and a
+   * configuration file cannot set it.
+   */
   readonly appInside?: boolean;
 }
 
 export type TransparentMode = { readonly kind: 'transparent' } & Readonly<NonNullable<FenceFile['transparent']>>;
 
 /**
- * The environment variable that turns `takesAppLabel` on for all fences of `ringfence run`. It is no setting, because the injector may be newer than the
- * sidecar's image, which refuses a setting that it does not know.
+ * The environment variable that enables `takesAppLabel` for all fences of `ringfence run`. It is not a setting, because
+ * the injector may be newer than the sidecar's image, and an older image rejects unknown settings.
  */
 export const TAKE_APP_LABEL_VARIABLE = 'RINGFENCE_TAKE_APP_LABEL';
 
-/** What connections speak, inside TLS where there is any. */
+/** The protocol that connections use for each `app.transport`, after any TLS has been terminated. */
 const TRANSPORT_INSIDE = {
   auto: 'auto',
   native: 'native',
@@ -142,17 +173,20 @@ const TRANSPORT_INSIDE = {
   'alertmanager-tls': 'alertmanager',
 } as const satisfies Record<FenceFile['app']['transport'], TransportSetting>;
 
-/** The ring's name as people and the admin API see it, escaped. */
+/** Returns the ring's escaped name, as shown to users and in the admin API. */
 export function ringIdOf({ cluster }: Pick<FenceConfig, 'cluster'>): string {
   return escapeText(cluster, Buffer.byteLength(cluster));
 }
 
-/** What a request for a stage calls the ring: its name in hex. Its label may be another ring's too, or be changing. */
+/**
+ * Returns the key that identifies the ring in a stage request: its name in hex. The cluster label would not work,
+ * because it may be shared with another ring or be changing.
+ */
 export function ringKeyOf({ cluster }: Pick<FenceConfig, 'cluster'>): string {
   return hexOf(cluster);
 }
 
-/** Called on fences in which findProblems found nothing. */
+/** `fence` must have passed findProblems. */
 export function resolveFence(fence: FenceFile): FenceConfig {
   const { app, limits } = fence;
   const { pods } = fence.admit;
@@ -223,7 +257,11 @@ export function resolveFence(fence: FenceFile): FenceConfig {
   };
 }
 
-/** A written `sends` has always meant `none` for the other two. A listen fence does not see what its app sends, and neither does one without inspection. */
+/**
+ * Returns the label modes that the fence learns from its app. It learns none if `sends` is configured, because in all
+ * releases that implies `none` for the other two modes. It also learns none in listen mode or without inspection,
+ * because it cannot see what the app sends.
+ */
 export function learnedModesOf({ app, wire, transparent, limits }: FenceFile): FenceConfig['learnedModes'] {
   if (app.sends !== undefined || transparent === undefined || limits.inspectBytesPerSecond === 0) return [];
   const written = { sends: app.sends, takes: app.takes, wire };

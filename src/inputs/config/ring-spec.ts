@@ -1,4 +1,7 @@
-/** The `spec` of a GossipRing object: the settings that a team may change for its own ring. None of them names a file of the gateway. */
+/**
+ * The `spec` of a GossipRing: the settings that a team may change for its own ring. None of them refers to a file on
+ * the gateway.
+ */
 import * as z from 'zod';
 import { fenceSchema } from './fence-schema.ts';
 import { ringSettings } from './gateway-schema.ts';
@@ -6,7 +9,7 @@ import { describeIssue, formatPath } from './issues.ts';
 
 const { stage, quarantine, shield, wire, app, transparent, admit, tls } = ringSettings(fenceSchema.shape);
 
-/** Keeps some settings of a group. */
+/** Returns the schema of a group, reduced to the settings in `names`. */
 function only<Group extends z.ZodOptional>(group: Group, ...names: readonly string[]): Group {
   const { shape } = group.unwrap() as z.ZodObject;
   const kept = z.strictObject(Object.fromEntries(names.map((name) => [name, shape[name]])));
@@ -28,7 +31,7 @@ export const ringSpecSchema = z.strictObject({
 
 export type RingSpec = z.output<typeof ringSpecSchema>;
 
-/** The settings, or what is wrong with them in one line. */
+/** Returns the settings, or a one-line description of what is wrong with them. */
 export function readRingSpec(spec: unknown): { readonly settings: RingSpec } | { readonly why: string } {
   const read = ringSpecSchema.safeParse(spec ?? {}, { reportInput: true });
   if (read.success) return { settings: read.data };

@@ -1,4 +1,4 @@
-/** Checks across settings: finds what makes a file invalid although each of its fields fits the schema. */
+/** Checks that involve several settings. A file can be invalid even though each field matches the schema. */
 import { type LabelModes, whyNotObserve } from '../../core/policy/stage.ts';
 import { findClash } from '../../proxy/transparent/kernel/rules.ts';
 import { ofSamples } from './gateway.ts';
@@ -8,10 +8,10 @@ import { parseEndpoint } from './units.ts';
 
 type Report = (message: string, ...path: Path) => void;
 
-/** Istio's sidecar runs under this user id, and its rules let that user's traffic past everything. */
+/** Istio's sidecar runs under this user ID, and Istio's rules let this user's traffic bypass all interception. */
 const ISTIO_UID = 1337;
 
-/** Everything that is wrong with a file that fits the schema. */
+/** Returns all problems of a file that matches the schema. */
 export function findProblems(file: ConfigFile): Problem[] {
   const problems: Problem[] = [];
   const report: Report = (message, ...path) => problems.push({ path, message });
@@ -31,7 +31,7 @@ export function findProblems(file: ConfigFile): Problem[] {
   return problems;
 }
 
-/** Everything that is wrong with one fence by itself; paths begin at the fence. */
+/** Returns the problems of a single fence. The paths are relative to the fence. */
 export function findFenceProblems(fence: FenceFile): Problem[] {
   const problems: Problem[] = [];
   const report: Report = (message, ...path) => problems.push({ path, message });
@@ -48,7 +48,7 @@ export function findFenceProblems(fence: FenceFile): Problem[] {
   return problems;
 }
 
-/** A setting that has no effect must not seem to have one. */
+/** `local` is rejected rather than ignored, so that nobody assumes that it works. */
 const LOCAL_WHY = 'has no effect: a gateway is configured under gateway, in place of fences';
 
 function checkMode({ transparent, listen, app, engine }: FenceFile, report: Report): void {
@@ -111,7 +111,7 @@ function checkEncryption({ encryption: { keyFiles, reseal } }: FenceFile, report
   });
 }
 
-/** Without a TLS transport certificates would have no effect, and with one it needs them all. */
+/** A TLS transport requires all certificate settings. With any other transport they would have no effect. */
 function checkTls({ app: { transport }, tls }: FenceFile, report: Report): void {
   if (!transport.endsWith('-tls')) {
     for (const key of ['certFile', 'keyFile', 'caFile', 'serverName'] as const) {
@@ -140,7 +140,10 @@ function checkAgainstEarlier(fence: FenceFile, earlier: readonly FenceFile[], i:
   for (const { path, message } of findNamespaceProblems(fence, earlier)) report(message, 'fences', i, ...path);
 }
 
-/** Finds what keeps a transparent fence from sharing a network namespace, one process and one rule table with `others`. Paths begin at the fence. */
+/**
+ * Returns the problems that prevent a transparent fence from sharing a network namespace, a process and a rule table
+ * with `others`. The paths are relative to the fence.
+ */
 export function findNamespaceProblems({ transparent: own }: FenceFile, others: readonly FenceFile[]): Problem[] {
   const taken = others.flatMap(({ name, transparent }) => (transparent ? [{ ...transparent, fence: name }] : []));
   const [first] = taken;
@@ -161,7 +164,10 @@ export function findNamespaceProblems({ transparent: own }: FenceFile, others: r
   return problems;
 }
 
-/** On a port that gossip uses, the admin API would take it from the fence, or be intercepted and never reached. */
+/**
+ * Rejects an admin port that gossip also uses. The admin API would either take the port from the fence, or be
+ * intercepted and unreachable.
+ */
 function checkAdminPort({ fences, admin }: ConfigFile, report: Report): void {
   const own = parseEndpoint(admin.address);
   if (own === undefined || own.port === 0) return;
@@ -176,7 +182,7 @@ function checkAdminPort({ fences, admin }: ConfigFile, report: Report): void {
   if (clash !== undefined) report(`port ${own.port} is a port of the fence ${clash.name} already`, 'admin', 'address');
 }
 
-/** The label modes before anything is learned. */
+/** Returns the configured label modes, which apply until the fence learns others from its app. */
 export function labelModesOf({ app: { sends = 'none', takes = 'none' }, wire = 'none' }: FenceFile): LabelModes {
   return { sends, takes, wire };
 }

@@ -1,9 +1,12 @@
-/** The schema of a whole configuration file, from which the JSON Schema is made. Checks across settings are in rules.ts. */
+/**
+ * The schema of a whole configuration file, from which the JSON Schema is generated. Checks that involve several
+ * settings are in rules.ts.
+ */
 import * as z from 'zod';
 import { endpoint, fenceSchema } from './fence-schema.ts';
 import { gatewaySchema } from './gateway-schema.ts';
 
-/** The most fences in one process. Each has its own sockets, peer table and metric series. */
+/** The maximum number of fences in one process. Each has its own sockets, peer table and metric series. */
 const FENCES_MAX = 128;
 
 export const configSchema = z
@@ -55,14 +58,14 @@ export const configSchema = z
   })
   .describe('Configuration of ringfence.');
 
-/** A file that fits the schema, with defaults, and durations in ms. */
+/** A file that matches the schema, with defaults applied and durations in milliseconds. */
 export type ConfigFile = z.output<typeof configSchema>;
 export type FenceFile = ConfigFile['fences'][number];
 
-/** Keys at the top of a file that are ignored: they hold YAML anchors, or are for editors. */
+/** Matches the top-level keys that are ignored, because they hold YAML anchors or are meant for editors. */
 export const EXTENSION_KEY = /^(x-|\$schema$)/;
 
-/** The JSON Schema of the file as people write it. */
+/** Returns the JSON Schema of the file's input format, before defaults and conversions. */
 export function configJsonSchema(): object {
   return {
     ...z.toJSONSchema(configSchema, { io: 'input' }),

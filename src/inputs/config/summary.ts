@@ -1,4 +1,4 @@
-/** What a configuration will run, as `check-config` prints it: variables are filled in, and values are as they were understood. */
+/** Builds the summary that `check-config` prints. It shows the values as they were parsed, with variables expanded. */
 
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -15,11 +15,11 @@ import { labelModesOf } from './rules.ts';
 import type { FenceFile } from './schema.ts';
 import { DURATION_PATTERN, formatDuration } from './units.ts';
 
-/** Entries of a list that are shown; the rest is counted. */
+/** The maximum number of list entries to show. The rest are only counted. */
 const ENTRIES_MAX = 8;
 const TEXT_MAX_BYTES = 1_024;
 
-/** Settings that have their place in the first lines of a fence. */
+/** The settings that the first lines of a fence's summary already show. */
 const SHOWN_ABOVE =
   /^(name|cluster|stage|wire|listen|transparent\.port|app\.(address|sends|takes)|admit\.(cidrs|dns|pods|names))$/;
 
@@ -69,7 +69,7 @@ function stageText({ stage }: FenceFile): string {
   return `stage ${stage ?? 'found out at the start'}`;
 }
 
-/** `implied`: who is admitted without a rule. */
+/** `implied` describes the peers that are allowed without an explicit rule. */
 function detailLines(fence: FenceFile, implied: readonly string[]): string[] {
   const { admit } = fence;
   const admitted = [
@@ -88,7 +88,7 @@ function detailLines(fence: FenceFile, implied: readonly string[]): string[] {
   ].map((line) => `    ${line}`);
 }
 
-/** The other settings at and below `path` that differ from their defaults. */
+/** Lists the settings at or below `path` that differ from their defaults, except those in SHOWN_ABOVE. */
 function changedSettings(fence: FenceFile, defaults: FenceFile, path: Path): string[] {
   const [name, value] = [formatPath(path), valueAt(fence, path)];
   if (value === undefined || SHOWN_ABOVE.test(name)) return [];

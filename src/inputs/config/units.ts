@@ -8,7 +8,10 @@ const DURATION_PART = `(\\d{1,15}(?:\\.\\d{1,9})?|\\.\\d{1,9})(${Object.keys(UNI
 
 export const DURATION_PATTERN = new RegExp(`^(?:${DURATION_PART}){1,7}$`);
 
-/** Reads a duration of Go or Prometheus (`500ms`, `1m30s`, `1.5h`, `1d`) as whole milliseconds; undefined for anything else. */
+/**
+ * Parses a Go or Prometheus duration (`500ms`, `1m30s`, `1.5h`, `1d`) into whole milliseconds. Returns undefined if it
+ * is invalid.
+ */
 export function parseDuration(text: string): number | undefined {
   if (!DURATION_PATTERN.test(text)) return undefined;
   const parts = [...text.matchAll(new RegExp(DURATION_PART, 'g'))];
@@ -17,14 +20,17 @@ export function parseDuration(text: string): number | undefined {
   );
 }
 
-/** Writes a duration in the largest unit that needs no fraction: 90000 is `90s`. */
+/** Formats a duration in the largest unit that needs no fraction. For example, 90000 becomes `90s`. */
 export function formatDuration(ms: number): string {
   for (const unit of ['h', 'm', 's'] as const)
     if (ms > 0 && ms % UNIT_MS[unit] === 0) return `${ms / UNIT_MS[unit]}${unit}`;
   return `${ms}ms`;
 }
 
-/** Reads `10.0.0.1:7946` or `[fd00::1]:7946`; undefined when the address is no IP literal or the port is over 65535. */
+/**
+ * Parses `10.0.0.1:7946` or `[fd00::1]:7946`. Returns undefined if the address is not an IP literal or the port exceeds
+ * 65535.
+ */
 export function parseEndpoint(text: string): Endpoint | undefined {
   const match = /^(?:\[([^\]]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(text);
   const address = match?.[1] ?? match?.[2] ?? '';
@@ -33,24 +39,28 @@ export function parseEndpoint(text: string): Endpoint | undefined {
   return fits && port >= 0 && port <= 65_535 ? { address, port } : undefined;
 }
 
-/** What dskit puts before a name in `memberlist.join_members`, to say what is looked up. */
+/** The prefixes with which dskit selects the type of DNS look-up in `memberlist.join_members`. */
 const PREFIXES: readonly string[] = ['dns', 'dnssrv', 'dnssrvnoa'];
 const LABEL = '[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9])?';
 const EXAMPLE = 'gossip-ring.traces.svc.cluster.local';
 
-/** A name of `admit.dns`: plain, or copied from dskit with a prefix and a port. Labels of SRV names start with an underscore. */
+/**
+ * An `admit.dns` entry: a plain name, or dskit's notation with a prefix and a port. DNS labels may start with an
+ * underscore, as in SRV names.
+ */
 export const DNS_NAME_PATTERN = new RegExp(`^((${PREFIXES.join('|')})\\+)?${LABEL}(\\.${LABEL})*\\.?(:\\d{1,5})?$`);
 
 /**
- * Reads a name of `admit.dns` that has no fault. `isService`: SRV records name its hosts. dskit's dnssrvnoa does not look the hosts up; a fence
- * does, to know their addresses. A port says nothing of who a peer is, and is left out.
+ * Parses a valid `admit.dns` entry. `isService` means that the hosts come from SRV records. dskit's dnssrvnoa does not
+ * resolve those hosts, but a fence does, because it needs their addresses. The port is dropped, because it does not
+ * identify a peer.
  */
 export function parseDnsName(text: string): { readonly name: string; readonly isService: boolean } {
   const [, prefix, name = ''] = /^(?:(\w+)\+)?([^:]*)/.exec(text) ?? [];
   return { name, isService: prefix === undefined ? name.startsWith('_') : prefix !== 'dns' };
 }
 
-/** What is wrong with a name of `admit.dns`; undefined when nothing is. */
+/** Returns what is wrong with an `admit.dns` entry, or undefined if it is valid. */
 export function dnsNameFault(text: string): string | undefined {
   const [, prefix, rest = ''] = /^(?:(.*?)\+)?(.*)$/s.exec(text) ?? [];
   if (prefix !== undefined && !PREFIXES.includes(prefix)) {

@@ -1,4 +1,7 @@
-/** The admission rules of one fence, kept current while it runs. They come from its CIDRs, from its sources, and from what gossip says about addresses. */
+/**
+ * Maintains one fence's allowlist while it runs. The allowlist combines the configured CIDRs, the sources (DNS names
+ * and pods), and what gossip reveals about addresses.
+ */
 
 import { isDeepStrictEqual } from 'node:util';
 import { type Clock, every } from '../../base/process/clock.ts';
@@ -21,29 +24,29 @@ import type { PodSelection } from '../kubernetes/pod-selection.ts';
 import type { Discovery, Subscription } from './discovery.ts';
 import { merged, SourceResolver, type SourceStatus } from './resolver.ts';
 
-/** How often the gossip view's facts about addresses are read, ms. */
+/** How often address information is read from the gossip view. */
 const GOSSIP_INTERVAL_MS = 1_000;
 
-/** Changes of pods within this time are applied together, ms, because each costs time in proportion to the ring's size. */
+/** Pod changes within this interval are batched, because the cost of each update grows with the size of the ring. */
 const PODS_GAP_MS = 50;
 
-/** IdentityRules.listedBy. */
+/** The value of IdentityRules.listedBy for each combination of sources. */
 const LISTED_BY = {
   dns: {},
   pods: { listedBy: "the ring's pods" },
   both: { listedBy: "admit.dns and the ring's pods" },
 };
 
-/** The CIDRs that stand for having no rules. */
+/** The CIDRs that are equivalent to an empty allowlist, which allows every address. */
 const EVERYONE: readonly Cidr[] = [
   { address: '0.0.0.0', prefix: 0, family: 'ipv4' },
   { address: '::', prefix: 0, family: 'ipv6' },
 ];
 
-/** The most CIDRs in force at once. Those of several configurations add up when reload follows reload while a source does not answer. */
+/** The maximum number of CIDRs in effect. CIDRs accumulate over repeated reloads while a source is not responding. */
 const CIDRS_MAX = 10_000;
 
-/** The admission part of a fence's configuration (config/resolve.ts). */
+/** The allowlist settings of a fence (config/resolve.ts). */
 export interface AdmissionConfig {
   readonly cidrs: readonly Cidr[];
   readonly sources: readonly Source[];
@@ -57,9 +60,9 @@ export interface AdmissionConfig {
 interface FenceAdmissionOptions {
   readonly config: AdmissionConfig;
   readonly refreshMs: number;
-  /** Whether members are asked by name whether they still live at their addresses. */
+  /** Whether the fence pings members by name to check that they still own their addresses. */
   readonly asksMembers: boolean;
-  /** Undefined while inspection is off: then no names are known. */
+  /** Undefined while inspection is off, in which case no member names are known. */
   readonly gossip: Pick<GossipView, 'addressRules' | 'setIdentity'> | undefined;
   readonly discovery: Discovery;
   readonly clock: Clock;
@@ -68,11 +71,11 @@ interface FenceAdmissionOptions {
   onFault(fault: Fault): void;
 }
 
-/** Addresses of which the fence knows more than the configuration, DNS and gossip say. */
+/** What the fence knows about addresses, in addition to the configuration, DNS and gossip. */
 interface AddressFacts {
-  /** Addresses at which the members that gossip names no longer answer. */
+  /** Addresses where the members listed in gossip no longer respond. */
   readonly changed: readonly string[];
-  /** Addresses that are admitted temporarily, although no source lists them (identity/temporary-admission.ts). */
+  /** Addresses that are temporarily allowed although no source lists them (control/identity/temporary-admission.ts). */
   readonly temporary: readonly string[];
   /** Addresses that several members shared before the restart. */
   readonly shared: readonly string[];
@@ -82,9 +85,12 @@ export class FenceAdmission {
   readonly #options: FenceAdmissionOptions;
   readonly #resolver;
   #config: AdmissionConfig;
-  /** The configured CIDRs. After a reload the earlier ones stay until all sources have answered, so that a failing source cuts nobody off. */
+  /**
+   * The CIDRs in effect. After a reload, the previous CIDRs remain until all sources have responded, so that a failing
+   * source does not cut off any member.
+   */
   #cidrs: readonly Cidr[];
-  /** Admits by the configured CIDRs alone. */
+  /** An allowlist with only the configured CIDRs. */
   #byCidr: Admission;
   #gossip: AddressRules = NO_ADDRESS_RULES;
   #facts: AddressFacts = { changed: [], temporary: [], shared: [] };
@@ -92,7 +98,10 @@ export class FenceAdmission {
   #rules = NO_ADMISSION_RULES;
   #identity: IdentityRules | undefined;
   #answeredMs: number | undefined;
-  /** Called after each answer of a source, for the open questions. proxy/pending-frames.ts bounds their number. */
+  /**
+   * Callbacks of pending `ask` calls, run after each response from a source. proxy/pending-frames.ts limits their
+   * number.
+   */
   readonly #waiting = new Set<() => void>();
   #onChange: (rules: AdmissionRules) => void = () => {};
   #cancel: (() => void) | undefined;
@@ -100,7 +109,7 @@ export class FenceAdmission {
   /** Undefined until the fence starts. */
   #subscription: Subscription | undefined;
 
-  /** The caller puts the rules in force. */
+  /** The caller is responsible for applying the initial `rules()`. */
   constructor(options: FenceAdmissionOptions) {
     const { config, refreshMs, clock, onFault } = options;
     this.#options = options;
@@ -110,14 +119,14 @@ export class FenceAdmission {
     const times = lookupTimesFor(config.adoption?.strangerWaitMs ?? STRANGER_WAIT_MS);
     this.#resolver = new SourceResolver({
       sources: config.sources,
-      // The resolver runs only after `start`.
+      // The subscription exists by now, because the resolver runs only after `start`.
       lookup: (...question) => (this.#subscription as Subscription).lookup(...question, times),
       clock,
       refreshMs,
       graceMs: config.graceMs,
       onChange: (newlyListed) => this.#takeAnswer(newlyListed),
       onProblem: ({ kind, name }, why) => {
-        // The watch of the pods reports its own problems.
+        // The pod watch reports its own problems.
         if (kind === 'dns') onFault(dnsFault(name, why, this.sources()));
         this.#updateRules();
       },
@@ -126,7 +135,7 @@ export class FenceAdmission {
     this.#updateIdentity();
   }
 
-  /** The present rules; the same object until they change. */
+  /** Returns the current rules. The object stays the same until they change. */
   rules(): AdmissionRules {
     return this.#rules;
   }
@@ -136,7 +145,10 @@ export class FenceAdmission {
     this.#updateRules();
   }
 
-  /** Reads the gossip view's facts now, and not within a second, because a peer was just rejected for its address. */
+  /**
+   * Reads address information from the gossip view. Call this when a peer was just rejected for its address, to avoid
+   * waiting for the next poll.
+   */
   readGossip(): void {
     const { gossip, clock } = this.#options;
     const latest = gossip?.addressRules(clock.now()) ?? NO_ADDRESS_RULES;
@@ -146,12 +158,12 @@ export class FenceAdmission {
   }
 
   /**
-   * Asks the sources about a peer, at most once a second. Resolves once an answer lists the peer and the rules admit it, or all sources were asked. Resolves
-   * at once if asking cannot help. Never rejects.
+   * Queries the sources for a peer, at most once per second. Resolves once a source lists the peer and the rules allow
+   * it, or once all sources have been queried. Resolves immediately if a query cannot help. Never rejects.
    */
   async ask({ address }: UnclearPeer): Promise<void> {
     this.readGossip();
-    // A peer that is listed already is rejected for another reason.
+    // If the peer is already listed, it was rejected for another reason.
     if (this.#listed.has(address)) return;
     const roundOver = this.#resolver.ask();
     let check = () => {};
@@ -165,17 +177,17 @@ export class FenceAdmission {
     this.#waiting.delete(check);
   }
 
-  /** The addresses in the last good answers of the sources. */
+  /** Returns the addresses from each source's last successful response. */
   listed(): readonly string[] {
     return this.#resolver.listed();
   }
 
-  /** Those of them that DNS lists. The same array until they change. */
+  /** Returns the listed addresses that come from DNS. The array stays the same until they change. */
   listedByDns(): readonly string[] {
     return this.#resolver.listedByDns();
   }
 
-  /** The listed addresses that may have no member (SourceAnswer.optional). */
+  /** Returns the listed addresses that are not required to have a member (SourceAnswer.optional). */
   optional(): ReadonlySet<string> {
     return this.#resolver.optional();
   }
@@ -186,23 +198,26 @@ export class FenceAdmission {
     return optional.size === 0 ? this.listed() : this.listed().filter((address) => !optional.has(address));
   }
 
-  /** Addresses of one host each (SourceAnswer.hosts). */
+  /** Returns the addresses of each host that has several (SourceAnswer.hosts). */
   hosts(): readonly (readonly string[])[] {
     return this.#resolver.hosts();
   }
 
-  /** Whether `address` is admitted only for the grace period: there are sources, none lists it, and no configured CIDR holds it. */
+  /**
+   * Whether only the grace period can still allow `address`: sources are configured, none lists it, and no configured
+   * CIDR contains it.
+   */
   isLeaving(address: string): boolean {
     return this.#config.sources.length > 0 && !this.#listed.has(address) && !this.#byCidr.admits(address);
   }
 
-  /** Which rule names `address` now, without any grace. */
+  /** Returns which kind of rule currently matches `address`, ignoring the grace period. */
   namedBy(address: string): 'cidr' | 'listing' | undefined {
     if (this.#byCidr.admits(address)) return 'cidr';
     return this.#listed.has(address) ? 'listing' : undefined;
   }
 
-  /** Whether nothing is admitted by CIDR or DNS, and the list of the ring's pods is current. */
+  /** Whether the allowlist has no CIDRs or DNS names, and the list of the ring's pods is up to date. */
   admitsOnlyPods(): boolean {
     const sources = this.sources();
     const arePods = sources.length > 0 && sources.every(({ kind }) => kind === 'pods');
@@ -218,7 +233,7 @@ export class FenceAdmission {
     return this.#resolver.answered();
   }
 
-  /** Since when `answered` is true. Undefined if it never was. */
+  /** Returns when `answered` first became true, or undefined if it never did. */
   answeredMs(): number | undefined {
     return this.#answeredMs;
   }
@@ -227,7 +242,7 @@ export class FenceAdmission {
     return this.#resolver.sources();
   }
 
-  /** Takes another configuration. `rules()` are new when it returns. */
+  /** Applies a new configuration. `rules()` reflects it as soon as this returns. */
   change(config: AdmissionConfig): void {
     const { cidrs, byListing } = this.#rules;
     const before = byListing || cidrs.length > 0 ? cidrs : EVERYONE;
@@ -243,7 +258,7 @@ export class FenceAdmission {
     this.#updateRules();
   }
 
-  /** Keeps the rules current from now on. `onChange` is called with every change of them, by `change` as well. */
+  /** Starts updating the rules. `onChange` is called whenever they change, including through `change`. */
   start(onChange: (rules: AdmissionRules) => void): void {
     this.#onChange = onChange;
     this.#subscribe();
@@ -277,13 +292,16 @@ export class FenceAdmission {
     if (this.answered()) this.#answeredMs ??= this.#options.clock.now();
     this.#updateIdentity();
     this.#updateRules();
-    // After the rules, so that an address is admitted by the time that its evidence ends.
+    // This follows the rule update, so that an address is already allowed when its foreign evidence is cleared.
     for (const address of newlyListed) this.#options.absolve(address);
-    // One source may answer long before another, and no frame should wait for the rest of the round.
+    // One source may respond long before another, and a frame should not wait for the remaining sources.
     for (const check of this.#waiting) check();
   }
 
-  /** Tells the gossip view which rules members must match. Until every source has answered, no address counts against a member. */
+  /**
+   * Tells the gossip view which rules members must match. Member addresses are not checked until every source has
+   * responded.
+   */
   #updateIdentity(): void {
     const { cidrs, sources, names } = this.#config;
     const byListing = sources.length === 0 ? {} : { dns: this.#resolver.addresses(), ...LISTED_BY[listingOf(sources)] };
@@ -325,7 +343,9 @@ function byCidrAlone({ cidrs }: AdmissionConfig): Admission {
   return createAdmission({ ...NO_ADMISSION_RULES, cidrs, byListing: true });
 }
 
-/** Whether two sets of rules are the same. Their lists are replaced when they change, so they are compared by identity. */
+/**
+ * Whether two sets of rules are the same. Their lists are replaced when they change, so they are compared by identity.
+ */
 function isSame<Rules extends object>(a: Rules, b: Rules): boolean {
   const keys = new Set([...Object.keys(a), ...Object.keys(b)]) as Set<keyof Rules>;
   return [...keys].every((key) => a[key] === b[key] || (isEmpty(a[key]) && isEmpty(b[key])));
@@ -335,7 +355,7 @@ function isEmpty(list: unknown): boolean {
   return Array.isArray(list) && list.length === 0;
 }
 
-/** What the log says when a name begins to fail, lists nobody any more, or (without `why`) is well again. */
+/** Builds the log entry for a DNS name that starts failing, becomes empty, or recovers (`why` is undefined). */
 function dnsFault(name: string, why: string | undefined, sources: readonly SourceStatus[]): Fault {
   const about = escapeText(name);
   if (why === undefined) return { code: 'dns_answers', about, message: `DNS answers for ${about} again` };

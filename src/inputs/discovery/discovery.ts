@@ -1,6 +1,7 @@
 /**
- * Who should be a member of one ring, according to DNS and the Kubernetes API server. Each fence looks the sources up on a schedule of its own
- * (resolver.ts), so that a foreigner who keeps one fence busy does not shorten the time that a new member's frames may wait at another.
+ * Finds the expected members of one ring through DNS and the Kubernetes API server. Each fence queries these sources on
+ * its own schedule (resolver.ts). Otherwise a foreign member that keeps triggering look-ups at one fence would delay
+ * them at another, where a new member's frames can wait only for a limited time.
  */
 
 import type { Source } from '../../core/policy/source.ts';
@@ -13,7 +14,10 @@ import { type SelectedPodsOptions, watchSelectedPods } from './selected-pods.ts'
 
 /** One fence's access to the sources. */
 export interface Subscription {
-  /** Rejects with an Error that says why there is no answer. Ends with `signal`. With `atOnce` it does not wait for a pod's address. */
+  /**
+   * Looks up a source, and rejects with an Error that explains any failure. `signal` aborts it. With `atOnce`, it does
+   * not wait for pods that have no address yet.
+   */
   lookup(source: Source, signal: AbortSignal, atOnce: boolean, times?: LookupTimes): Promise<SourceAnswer>;
   stop(): void;
 }
@@ -22,13 +26,16 @@ export class Discovery {
   readonly #dns: DnsLookup;
   readonly #pods: PodList | undefined;
 
-  /** `pods` are the ring's pods as a gateway knows them. */
+  /** `pods` is a gateway's list of the ring's pods. */
   constructor(dns: DnsLookup, pods?: PodList) {
     this.#dns = dns;
     this.#pods = pods;
   }
 
-  /** Calls `onChange` whenever the pods change. `selection` is the fence's `admit.pods`, which is watched until the subscription stops. */
+  /**
+   * Calls `onChange` whenever the pods change. `selection` is the fence's `admit.pods`, which is watched until the
+   * subscription stops.
+   */
   subscribe(selection: PodSelection | undefined, listener: SelectedPodsOptions): Subscription {
     const pods =
       selection === undefined ? this.#pods?.watch(listener.onChange) : watchSelectedPods(selection, listener);

@@ -1,9 +1,9 @@
 /**
- * Looks up a name of `admit.dns`: A and AAAA together, or SRV and then its targets. c-ares (node:dns) asks the servers of the system, and takes
- * long answers by TCP; `/etc/hosts` and caches are not used.
+ * Resolves a name from `admit.dns`: either A and AAAA concurrently, or SRV and then its targets. c-ares (node:dns)
+ * queries the system's name servers, and uses TCP for long responses. It uses neither `/etc/hosts` nor a cache.
  *
- * A part that fails cuts nobody: where one address family or one target fails and others answer, the answer keeps what that part last gave,
- * and says the failure.
+ * A partial failure must not cut off any member. If one address family or one SRV target fails while others succeed,
+ * the result keeps the previous addresses of the failed part and reports the failure.
  */
 import { Resolver } from 'node:dns/promises';
 import { isIP } from 'node:net';
@@ -14,12 +14,12 @@ import { readSmallFile } from '../config/secrets/watched-files.ts';
 import { parseDnsName } from '../config/units.ts';
 import type { SourceAnswer } from './resolver.ts';
 
-/** Targets of an SRV name: one message of 64 KiB holds fewer. Each costs two questions. */
+/** The maximum number of targets of an SRV name. A 64 KiB DNS message holds fewer. Each target costs two queries. */
 const TARGETS_MAX = 2_000;
-/** Targets that are looked up at once. */
+/** How many targets are resolved concurrently. */
 const TARGETS_AT_ONCE = 32;
 
-/** What c-ares reports, in words. */
+/** Descriptions of the c-ares error codes. */
 const WORDS: Readonly<Record<string, string>> = {
   ESERVFAIL: 'the server failed (SERVFAIL)',
   EREFUSED: 'the server refused (REFUSED)',
@@ -32,42 +32,42 @@ const WORDS: Readonly<Record<string, string>> = {
 };
 
 interface LookupOptions {
-  /** Servers as address or address:port instead of the system's. */
+  /** Overrides the system's name servers. Each entry is `address` or `address:port`. */
   readonly servers?: readonly string[];
-  /** Instead of reading /etc/resolv.conf. */
+  /** Overrides reading /etc/resolv.conf. */
   readonly resolvConf?: () => Promise<ResolvConf>;
   readonly clock: Clock;
 }
 
-/** Looks up one name; rejects with an Error that says why it cannot. Ends with `signal`. */
+/** Resolves one name, and rejects with an Error that explains any failure. `signal` aborts it. */
 export type DnsLookup = (name: string, signal: AbortSignal, times?: LookupTimes) => Promise<SourceAnswer>;
 
 type Family = 'A' | 'AAAA';
 
-/** What a question gave: a value, nothing under a name that exists, no such name, or no answer. */
+/** The result of a query: records, a name that exists but has no such records, NXDOMAIN, or a failure. */
 type Outcome<T> =
   | { readonly is: 'found'; readonly value: T; readonly problem?: string | undefined }
   | { readonly is: 'empty' }
   | { readonly is: 'absent' }
   | { readonly is: 'failed'; readonly why: string };
 
-/** The last addresses of each host, by family. */
+/** The last known addresses of each host, by address family. */
 type Memory = Map<string, Readonly<Partial<Record<Family, readonly string[]>>>>;
 
-/** The last answer of a name. */
+/** The last successful result for a name. */
 interface Known {
-  /** The name that answered, of those that the search list makes. */
+  /** The search-list candidate that resolved. */
   readonly candidate: string;
   readonly hosts: Memory;
 }
 
-/** Makes a look-up that remembers the last answer of each name. Callers bound the names. */
+/** Creates a look-up function that remembers the last result for each name. Callers must limit the number of names. */
 export function createDnsLookup({ servers, resolvConf = readResolvConf, clock }: LookupOptions): DnsLookup {
   const known = new Map<string, Known>();
   return async (text, signal, times = DEFAULT_LOOKUP_TIMES) => {
     const { name, isService } = parseDnsName(text);
     const candidates = candidatesOf(name, await resolvConf());
-    // Made for each look-up, so that a change of the system's servers is seen.
+    // Created for each look-up, to pick up changes to the system's name servers.
     const questions = createQuestions(clock, servers, [...times.dnsRetriesMs, LAST_RETRY_MS]);
     signal.addEventListener('abort', questions.end);
     try {
@@ -85,8 +85,8 @@ export function createDnsLookup({ servers, resolvConf = readResolvConf, clock }:
 }
 
 /**
- * The answer of the first candidate that has one. A candidate that answered before is the name: if it fails or is empty, what another domain says
- * does not count; only if it is absent.
+ * Returns the result of the first candidate that resolves. The candidate that resolved last time is authoritative: if
+ * it fails or is empty, later search domains are ignored. They are tried only if it returns NXDOMAIN.
  */
 async function firstAnswer(
   candidates: readonly string[],
@@ -98,9 +98,10 @@ async function firstAnswer(
     const isKnown = candidate === before?.candidate;
     return { candidate, hosts, isKnown, outcome: lookUp(candidate, isKnown ? before.hosts : new Map(), hosts) };
   };
-  // All candidates up to the one that answered last are asked in any case. They are asked together, so that a slow server delays once.
+  // All candidates up to the one that resolved last time must be queried anyway. Query them concurrently, so that a
+  // slow server causes only one delay.
   const early = candidates.slice(0, candidates.indexOf(before?.candidate ?? '') + 1).map(begin);
-  // Once that one has answered, nobody waits for a silent domain before it.
+  // Once that candidate resolves again, stop waiting for unresponsive domains earlier in the search list.
   const overtaken = new Promise<Outcome<never>>((resolve) => {
     void early.at(-1)?.outcome.then(({ is }) => is === 'found' && resolve({ is: 'absent' }));
   });
@@ -117,7 +118,7 @@ async function firstAnswer(
     if (isKnown && found.is !== 'absent') break;
     if (isKnown) isGone = true;
   }
-  // If the known name itself is gone, the failure of another domain does not matter.
+  // If the previously resolved name no longer exists, a failure in another search domain is irrelevant.
   if (failure !== undefined && !isGone) throw new Error(failure);
   const problem = isEmpty ? 'no addresses' : 'no such name (NXDOMAIN)';
   return { answer: { addresses: [], isAbsent: !isEmpty, problem } };
@@ -126,7 +127,7 @@ async function firstAnswer(
 async function service(questions: Questions, name: string, before: Memory, after: Memory): Promise<Outcome<string[]>> {
   const listed = await ask(`SRV of ${escapeText(name)}`, questions, (resolver) => resolver.resolveSrv(name));
   if (listed.is !== 'found') return listed;
-  // The root as target says that there is no such service (RFC 2782).
+  // A target of "." means that the service is not available (RFC 2782).
   const targets = [...new Set(listed.value.map((row) => row.name))].filter((target) => target !== '' && target !== '.');
   if (targets.length > TARGETS_MAX) return { is: 'failed', why: `more than ${TARGETS_MAX} targets` };
   const addresses: string[] = [];
@@ -150,7 +151,7 @@ async function service(questions: Questions, name: string, before: Memory, after
 }
 
 async function host(questions: Questions, name: string, before: Memory, after: Memory): Promise<Outcome<string[]>> {
-  // Some servers name addresses as targets of a service, for which dskit has dnssrvnoa+.
+  // Some servers return IP addresses as SRV targets. dskit's dnssrvnoa+ exists for this case.
   if (isIP(name) !== 0) return { is: 'found', value: [name] };
   const [a, aaaa] = await Promise.all([
     ask(`A of ${escapeText(name)}`, questions, (resolver) => resolver.resolve4(name)),
@@ -159,7 +160,7 @@ async function host(questions: Questions, name: string, before: Memory, after: M
   const having = (is: Outcome<unknown>['is']) => [a, aaaa].find((outcome) => outcome.is === is);
   const failed = having('failed');
   if (a.is !== 'found' && aaaa.is !== 'found') {
-    // NXDOMAIN holds for the name, so for both families.
+    // NXDOMAIN applies to the whole name, and therefore to both address families.
     if (having('absent') !== undefined) return { is: having('empty') === undefined ? 'absent' : 'empty' };
     return failed ?? { is: 'empty' };
   }
@@ -174,7 +175,7 @@ function foundIn(outcome: Outcome<string[]>): string[] {
   return outcome.is === 'found' ? outcome.value : [];
 }
 
-/** Asks one question. `what` names it in a failure, escaped. */
+/** Runs one query. `what` describes the query in error messages, and must already be escaped. */
 async function ask<T>(
   what: string,
   questions: Questions,
@@ -191,25 +192,31 @@ async function ask<T>(
   }
 }
 
-/** When a question is repeated for the last time, ms after the first. The earlier retries are in LookupTimes. */
+/** The time of a query's last retry, measured from the first attempt. The earlier retries are in LookupTimes. */
 export const LAST_RETRY_MS = 3_000;
-/** How long an answer may take, ms. */
+/** The timeout of a query, including its retries. */
 export const ANSWER_WAIT_MS = 5_000;
-/** c-ares itself never times out before ANSWER_WAIT_MS. Its second try is for servers that fail at once. */
+/**
+ * The c-ares timeout is longer than ANSWER_WAIT_MS, so that ours applies. The second try covers servers that fail
+ * immediately.
+ */
 const ARES = { timeout: 60_000, tries: 2 } as const;
 
 /**
- * Questions to the name servers. c-ares drops a question when it repeats it, and would never hear a server that is slower than its time-out. So
- * each repetition is a question of its own, the earlier ones stay open, and the first answer counts.
+ * Sends DNS queries with retries. c-ares abandons a query when it retries, so it would never receive a response from a
+ * server that is slower than its timeout. Each retry here is therefore a separate query. Earlier attempts stay open,
+ * and the first response wins.
  */
 interface Questions {
-  /** The first answer to `question`. Rejects as the resolver does, with the code ETIMEOUT when no answer comes in time. */
+  /**
+   * Resolves with the first response to `question`. Rejects with the resolver's error, or with ETIMEOUT on a timeout.
+   */
   ask<T>(question: (resolver: Resolver) => Promise<T>): Promise<T>;
-  /** Ends all questions, now and later, which reject with the code ECANCELLED. */
+  /** Cancels all current and future queries. They reject with ECANCELLED. */
   end(): void;
 }
 
-/** Asks `servers` (address or address:port), or the system's as they are now. */
+/** Queries `servers` (`address` or `address:port`), or by default the system's current name servers. */
 function createQuestions(
   clock: Clock,
   servers: readonly string[] | undefined,
@@ -217,7 +224,7 @@ function createQuestions(
 ): Questions {
   const resolvers: Resolver[] = [];
   let ended = false;
-  /** Each repetition begins with another server, where there are several. */
+  /** If there are several servers, each retry starts with a different one. */
   const resolverOf = (repetition: number): Resolver => {
     if (ended) throw failure('ECANCELLED');
     const known = resolvers[repetition];
@@ -236,7 +243,7 @@ function createQuestions(
           try {
             resolve(await question(resolverOf(repetition)));
           } catch (error) {
-            // c-ares may time out earlier than it was told, after servers that were fast.
+            // After fast responses, c-ares may time out earlier than configured. Keep waiting for the retries.
             if (codeOf(error) === 'ETIMEOUT') return;
             reject(error);
           }
@@ -263,31 +270,31 @@ function codeOf(error: unknown): string {
   return String((error as NodeJS.ErrnoException).code);
 }
 
-/** c-ares reads its servers there, but applies no search list for us. */
+/** c-ares reads its name servers from this file, but does not apply the search list to our queries. */
 const RESOLV_CONF = '/etc/resolv.conf';
 const RESOLV_CONF_MAX_BYTES = 64 * 1024;
-/** Kubernetes allows 32. */
+/** Kubernetes allows 32 search domains. */
 const SEARCH_MAX = 32;
 /** resolv.h RES_MAXNDOTS. */
 const NDOTS_MAX = 15;
-/** Of a name in DNS, without the final dot (RFC 1035). */
+/** The maximum length of a DNS name, without the final dot (RFC 1035). */
 const NAME_MAX_CHARS = 253;
 
 /** The search list as glibc reads it (resolv.conf(5)). */
 export interface ResolvConf {
   /** Domains to try, in order, without a final dot. */
   readonly search: readonly string[];
-  /** A name with this many dots is tried as it is first. */
+  /** A name with at least this many dots is first tried as an absolute name. */
   readonly ndots: number;
 }
 
-/** Reads /etc/resolv.conf. Without one, or when it cannot be read, there is no search list. */
+/** Reads /etc/resolv.conf. If it is missing or unreadable, the search list is empty. */
 export async function readResolvConf(): Promise<ResolvConf> {
   const bytes = await readSmallFile(RESOLV_CONF, RESOLV_CONF_MAX_BYTES).catch(() => new Uint8Array(0));
   return parseResolvConf(Buffer.from(bytes).toString('latin1'));
 }
 
-/** The last `search` or `domain` line counts. What is not understood is left out. */
+/** The last `search` or `domain` line takes precedence. Anything unrecognised is ignored. */
 export function parseResolvConf(text: string): ResolvConf {
   let search: string[] = [];
   let ndots = 1;
@@ -304,7 +311,10 @@ export function parseResolvConf(text: string): ResolvConf {
   return { search: search.slice(0, SEARCH_MAX).map((domain) => domain.replace(/\.$/, '')), ndots };
 }
 
-/** The names to ask for, in order: a final dot, or enough dots, make a name absolute first. */
+/**
+ * Returns the names to query, in order. A name with a final dot is absolute. A name with at least `ndots` dots is tried
+ * as absolute first.
+ */
 export function candidatesOf(name: string, { search, ndots }: ResolvConf): string[] {
   if (name.endsWith('.')) return [name.slice(0, -1)];
   const inDomains = search.map((domain) => (domain === '' ? name : `${name}.${domain}`));

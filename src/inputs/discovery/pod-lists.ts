@@ -8,10 +8,13 @@ import { DEFAULT_LOOKUP_TIMES, type LookupTimes } from '../config/lookup-times.t
 import type { Pod } from '../kubernetes/pod.ts';
 import type { SourceAnswer } from './resolver.ts';
 
-/** How long a look-up waits for the first list of pods before it fails, ms. */
+/** How long a look-up waits for the initial pod list before it fails. */
 const FIRST_LIST_MS = 1_500;
 
-/** How long a sibling on a node is expected to get an address, ms. Most siblings never gossip, and one may stay pending for good. */
+/**
+ * How long a scheduled sibling is expected to get an address. The time is limited because most siblings never gossip,
+ * and a pod may stay pending forever.
+ */
 export const SIBLING_EXPECTED_MS = 60_000;
 
 export interface RingMember {
@@ -21,12 +24,15 @@ export interface RingMember {
 }
 
 export interface PodLists {
-  /** Replaces all pods, and the Services of each ring. Tells the watchers of the rings whose addresses or Services changed. A list that was given before has not changed. */
+  /**
+   * Replaces the pods and Services of all rings, and notifies the watchers of rings whose addresses or Services
+   * changed. Member arrays are cached by identity, so they must not be mutated.
+   */
   take(
     byRing: ReadonlyMap<string, readonly RingMember[]>,
     services?: ReadonlyMap<string, readonly RingService[]>,
   ): void;
-  /** Sets why the API server cannot be watched, in one line. Undefined means that it can. */
+  /** Sets a one-line reason why the API server cannot be watched. Undefined clears it. */
   setProblem(why: string | undefined): void;
   of(ring: string): PodList;
 }
@@ -37,7 +43,10 @@ export interface PodList {
 }
 
 export interface WatchedPods {
-  /** Rejects until the API server has listed the pods once. With `atOnce` it does not wait for a pod that has no address yet. */
+  /**
+   * Rejects until the API server has listed the pods once. With `atOnce` it does not wait for a pod that has no address
+   * yet.
+   */
   lookup(signal: AbortSignal, atOnce: boolean, times?: LookupTimes): Promise<SourceAnswer>;
   stop(): void;
 }
@@ -46,11 +55,11 @@ interface RingPods {
   readonly addresses: readonly string[];
   /** The addresses of each pod that has several. */
   readonly hosts: readonly (readonly string[])[];
-  /** As in SourceAnswer. */
+  /** The addresses that are allowed but not required to have a member, because they belong to siblings. */
   readonly optional?: readonly string[];
-  /** Until when a pod that has no address yet is expected to get one, ms. */
+  /** The deadline until which a pod without an address is expected to get one. */
   readonly expectsUntilMs: number;
-  /** The same array until the Services change. */
+  /** The array stays the same until the Services change. */
   readonly services?: readonly RingService[] | undefined;
 }
 
@@ -60,9 +69,9 @@ export function createPodLists(clock: Clock): PodLists {
   /** Undefined until the first `take`. */
   let rings: ReadonlyMap<string, RingPods> | undefined;
   let failure: { readonly problem: string; readonly asOfMs: number } | undefined;
-  /** Until when each sibling without an address is expected, by uid. */
+  /** The deadline for each sibling that has no address yet, by pod UID. */
   let expected: ReadonlyMap<string | undefined, number> = new Map();
-  /** Called after each change, for the look-ups that wait. */
+  /** Callbacks of pending look-ups, run after each change. */
   const waiting = new Set<() => void>();
   const watchers = new Set<{ readonly ring: string; onChange(): void }>();
   const podsOf = (ring: string, all = rings) => all?.get(ring) ?? NO_PODS;
@@ -151,7 +160,7 @@ const listOf = memoize((members: readonly RingMember[]) => {
   };
 });
 
-/** Resolves once `isDone`, after `waitMs`, or with `signal`. */
+/** Resolves when `isDone` returns true, `waitMs` has elapsed, or `signal` is aborted. */
 function waitUntil(
   isDone: () => boolean,
   waitMs: number,

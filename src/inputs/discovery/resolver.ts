@@ -1,6 +1,7 @@
 /**
- * Looks up the sources of a fence: at a fixed interval, and at once for an unknown peer. A source that cannot be looked up keeps its last good
- * answer, and an address that left the answers stays for the grace. An answer without addresses admits nobody, and never everyone.
+ * Looks up a fence's sources at a fixed interval, and immediately when an unknown peer appears. If a look-up fails, the
+ * source keeps its last successful answer. An address that disappears from the answers stays allowed for the grace
+ * period. An empty answer allows no address, never all addresses.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -8,70 +9,84 @@ import { canonicalAddress } from '../../core/policy/admission.ts';
 import type { RingService } from '../../core/policy/ring-services.ts';
 import { type Source, sourceText } from '../../core/policy/source.ts';
 
-/** The least time between the starts of two rounds, ms. A sender of frames must not be able to choose how often DNS is asked. */
+/** The minimum interval between the starts of two look-up rounds, so that a peer cannot control the DNS query rate. */
 export const ROUND_GAP_MS = 1_000;
 
-/** How long one look-up may take, ms. DNS look-ups end earlier by themselves; this limit is for one that hangs. */
+/**
+ * The timeout of one look-up. DNS look-ups have a shorter timeout of their own, so this only catches one that hangs.
+ */
 export const LOOKUP_TIMEOUT_MS = 10_000;
 
-/** The most addresses in one answer. A DNS message of 64 KiB holds about 6,000, so a longer answer is not genuine. */
+/**
+ * The maximum number of addresses in one answer. A 64 KiB DNS message holds about 6,000, so a longer answer is not
+ * genuine.
+ */
 export const ADDRESSES_MAX = 10_000;
 
-/** Sources that are no longer configured while their addresses stay; beyond this the earliest to go are forgotten. */
+/** The maximum number of removed sources whose addresses are still allowed. Beyond it, the oldest are dropped. */
 export const GONE_MAX = 64;
 
-/** Addresses of one source that left its answers and are within the grace; beyond this the earliest to leave are forgotten. */
+/** The maximum number of addresses in the grace period, per source. Beyond it, the oldest are dropped. */
 export const LEFT_MAX = 10_000;
 
-/** What one look-up gave. */
+/** The result of one look-up. */
 export interface SourceAnswer {
-  /** IP addresses as text, in any order and notation. Where a part of the look-up failed, they include what that part gave before. */
+  /**
+   * IP addresses in any order and notation. If part of the look-up failed, this includes that part's previous
+   * addresses.
+   */
   readonly addresses: readonly string[];
-  /** What is wrong although there is an answer; one line. */
+  /** A one-line description of a problem that did not prevent an answer. */
   readonly problem?: string | undefined;
-  /** There is no such name. */
+  /** Whether the name does not exist. */
   readonly isAbsent?: boolean;
-  /** The answer is authoritative: no cache is on the way, and no server can have lost an address. So a missing address gets no grace period. */
+  /**
+   * Whether the answer is authoritative: it passed through no cache, and no server can have lost an address. If so, a
+   * missing address gets no grace period.
+   */
   readonly isExact?: boolean;
-  /** When the answer was last known to be up to date, ms. Without it the answer is fresh. */
+  /** When the answer was last known to be up to date. If unset, the answer is current. */
   readonly asOfMs?: number;
-  /** The addresses of each host that has several. A member is seen at one of them. */
+  /** The addresses of each host that has several. A member appears at only one of them. */
   readonly hosts?: readonly (readonly string[])[];
-  /** Those of `addresses` that may have no member. They are admitted, and nobody is missed there. */
+  /** The subset of `addresses` that need not have a member. They are allowed, but never reported as missing members. */
   readonly optional?: readonly string[];
-  /** The Services that lead to these addresses. The same array until they change. */
+  /** The Services that route to these addresses. The array stays the same until they change. */
   readonly services?: readonly RingService[];
 }
 
 /** The health of one source. */
 export interface SourceStatus extends Source {
-  /** When it last answered, ms; 0: never. */
+  /** The time of the last successful look-up, or 0 if there was none. */
   readonly lastSuccessMs: number;
-  /** Why it cannot be looked up now, or only in part; one line. */
+  /** A one-line reason why the look-up currently fails, completely or partly. */
   readonly problem: string | undefined;
-  /** How many its last good answer has. */
+  /** The number of addresses in the last successful answer. */
   readonly addresses: number;
 }
 
 interface ResolverOptions {
   readonly sources: readonly Source[];
-  /** Looks one source up. Rejects with an Error whose message says why in a few words. Should end soon after `signal`. `atOnce` is as in `Subscription`. */
+  /**
+   * Looks up one source, and rejects with an Error that gives a short reason. It should settle soon after `signal` is
+   * aborted. With `atOnce`, it does not wait for pods that have no address yet.
+   */
   lookup(source: Source, signal: AbortSignal, atOnce: boolean): Promise<SourceAnswer>;
   readonly clock: Clock;
-  /** Time between the starts of two rounds, ms. */
+  /** The interval between the starts of two rounds. */
   readonly refreshMs: number;
-  /** How long an address stays after it left the answers, ms. */
+  /** How long an address stays allowed after it disappears from the answers. */
   readonly graceMs: number;
   /**
-   * `addresses()`, `listed()`, `services()` or `answered()` changed. `newlyListed`: addresses that no answer had before. Those of a source's first answer are left
-   * out.
+   * Called when `addresses()`, `listed()`, `services()` or `answered()` changes. `newlyListed` holds the addresses that
+   * no source listed before. It is empty for a source's first answer.
    */
   onChange(newlyListed: readonly string[]): void;
-  /** A source began to fail, or its answer became empty; or, without `why`, all is well with it again. */
+  /** Called when a source starts failing or its answer becomes empty, and without `why` when it recovers. */
   onProblem(source: Source, why: string | undefined): void;
 }
 
-/** All sources are looked up together, in rounds. This one waits for its time, or is under way. */
+/** A scheduled or running round. Each round looks up all sources concurrently. */
 interface Round {
   readonly over: Promise<void>;
   readonly end: () => void;
@@ -83,16 +98,16 @@ export class SourceResolver {
   readonly #options: ResolverOptions;
   #graceMs: number;
   #states: SourceState[];
-  /** Sources that are no longer configured, while their addresses stay. */
+  /** Sources that were removed from the configuration, but whose addresses are still allowed. */
   #gone: SourceState[] = [];
   #addresses: readonly string[] = [];
   #listed: readonly string[] = [];
   #listedByDns: readonly string[] = [];
   #isRunning = false;
-  /** There is one whenever the resolver runs and has sources. */
+  /** Always set while the resolver is running and has sources. */
   #round: Round | undefined;
   #isUnderWay = false;
-  /** Sources came while a round was under way, so the next round begins as soon as it may. */
+  /** Set if the sources changed during a round, so that the next round starts as early as possible. */
   #hasNewSources = false;
   #roundStartedMs = Number.NEGATIVE_INFINITY;
   #cancelExpiry = () => {};
@@ -103,17 +118,23 @@ export class SourceResolver {
     this.#states = options.sources.map((source) => new SourceState(source));
   }
 
-  /** The admitted addresses: the last good answers, and what left them within the grace. Sorted; the same array until it changes. */
+  /**
+   * Returns the allowed addresses: the last successful answers, plus addresses in the grace period. The array is
+   * sorted, and stays the same until its content changes.
+   */
   addresses(): readonly string[] {
     return this.#addresses;
   }
 
-  /** The last good answers. Sorted; the same array until it changes. */
+  /**
+   * Returns the addresses in the last successful answers. The array is sorted, and stays the same until its content
+   * changes.
+   */
   listed(): readonly string[] {
     return this.#listed;
   }
 
-  /** The same of the DNS names alone. */
+  /** Like `listed`, but only for DNS sources. */
   listedByDns(): readonly string[] {
     return this.#listedByDns;
   }
@@ -128,7 +149,7 @@ export class SourceResolver {
     return new Set(this.#states.flatMap(({ optional }) => optional));
   }
 
-  /** SourceAnswer.services of the one source that has any. The same array until they change. */
+  /** SourceAnswer.services of the only source that has any. The array stays the same until they change. */
   services(): readonly RingService[] | undefined {
     return this.#states.find(({ services }) => services !== undefined)?.services;
   }
@@ -138,26 +159,29 @@ export class SourceResolver {
     return this.#states.every(({ lastSuccessMs }) => lastSuccessMs > 0);
   }
 
-  /** In the order of the configuration. */
+  /** Returns the status of each source, in configuration order. */
   sources(): readonly SourceStatus[] {
     return this.#states.map((state) => state.view());
   }
 
   /**
-   * Looks all sources up now, or once ROUND_GAP_MS passed since the last round; joins a round that is under way. Resolves when that round is over, or
-   * at once when the resolver is stopped. Never rejects.
+   * Starts a round as soon as ROUND_GAP_MS allows, or joins the running round. Resolves when that round ends, or
+   * immediately if the resolver is stopped. Never rejects.
    */
   ask(): Promise<void> {
     return this.#nextRound()?.over ?? Promise.resolve();
   }
 
-  /** Looks the pods up now, outside of the rounds, so that a slow DNS server does not delay a change of them. */
+  /** Looks up the pods immediately, outside any round, so that a slow DNS server does not delay pod changes. */
   renewPods(): void {
     const state = this.#states.find(({ source }) => source.kind === 'pods');
     if (state !== undefined && this.#isRunning) this.#lookUp(state, true, () => this.#isRunning);
   }
 
-  /** Takes other sources, and looks them up soon. Addresses of a source that is gone stay for the grace, and until every other source has answered. */
+  /**
+   * Replaces the sources and schedules a round. The addresses of a removed source stay allowed until the grace period
+   * has ended and all other sources have answered.
+   */
   change({ sources, graceMs }: Pick<ResolverOptions, 'sources' | 'graceMs'>): void {
     const nowMs = this.#options.clock.now();
     const known = new Map([...this.#gone, ...this.#states].map((state) => [state.key, state]));
@@ -173,7 +197,7 @@ export class SourceResolver {
     this.#publish([], true);
   }
 
-  /** Looks everything up at once, then on the refresh. */
+  /** Looks up all sources immediately, and then every `refreshMs`. */
   start(): void {
     if (this.#isRunning) return;
     this.#isRunning = true;
@@ -181,7 +205,7 @@ export class SourceResolver {
     this.#nextRound();
   }
 
-  /** Drops the round under way, whatever it would bring. What is known stays. */
+  /** Cancels the running round and discards its results. Known addresses are kept. */
   stop(): void {
     this.#isRunning = false;
     this.#cancelExpiry();
@@ -195,7 +219,10 @@ export class SourceResolver {
     this.#isUnderWay = false;
   }
 
-  /** The round under way, or the next one, as early as the gap allows. Undefined while stopped, and without sources. */
+  /**
+   * Returns the running round, or schedules the next one as early as ROUND_GAP_MS allows. Returns undefined if the
+   * resolver is stopped or has no sources.
+   */
   #nextRound(): Round | undefined {
     if (!this.#isRunning || this.#states.length === 0) return undefined;
     if (this.#isUnderWay) return this.#round;
@@ -208,7 +235,7 @@ export class SourceResolver {
     const { clock } = this.#options;
     const waitMs = atMs - clock.now();
     this.#round?.cancel();
-    // Callers that wait for a rescheduled round go on waiting for this one.
+    // Reuse the promise of a rescheduled round, because callers may already be waiting for it.
     const round = { ...(this.#round ?? createCompletion()), atMs, cancel: () => {} };
     this.#round = round;
     if (waitMs <= 0) this.#startRound(round);
@@ -219,7 +246,7 @@ export class SourceResolver {
     this.#isUnderWay = true;
     this.#hasNewSources = false;
     this.#roundStartedMs = this.#options.clock.now();
-    // All frames wait for a source's first answer.
+    // All frames wait for a source's first answer, so that look-up must not wait for pods without an address.
     const lookUps = this.#states.map((state) =>
       this.#lookUp(state, state.lastSuccessMs === 0, () => this.#round === round),
     );
@@ -234,13 +261,13 @@ export class SourceResolver {
   #endRound(round: Round): void {
     this.#isUnderWay = false;
     this.#round = undefined;
-    // Nothing expired during the round, because an address may move from one source to another.
+    // Expiry was suspended during the round, because an address may move from one source to another.
     this.#expire();
     this.#planRound(this.#roundStartedMs + (this.#hasNewSources ? ROUND_GAP_MS : this.#options.refreshMs));
     round.end();
   }
 
-  /** `done` never rejects; after `abort` the answer is dropped. */
+  /** `done` never rejects. After `abort`, the answer is discarded. */
   #lookUp(
     state: SourceState,
     atOnce: boolean,
@@ -261,7 +288,7 @@ export class SourceResolver {
         .finally(cancelTimeout)
         .then(resolve, reject);
     });
-    // The resolver may have been stopped, or have lost the source meanwhile.
+    // In the meantime, the resolver may have been stopped or the source removed.
     const isWanted = () => isCurrent() && this.#states.includes(state);
     const done = settled.then(
       (answer) => {
@@ -288,7 +315,7 @@ export class SourceResolver {
     }: SourceAnswer,
   ): void {
     const isFirst = state.lastSuccessMs === 0;
-    // A name that has never existed may be mistyped. That does not count as an answer, so that it cuts nobody off.
+    // A name that has never existed may be a typo. Do not count this as an answer, so that it cuts off no member.
     if (isAbsent && isFirst) {
       this.#setProblem(state, problem);
       return;
@@ -313,26 +340,27 @@ export class SourceResolver {
     if (state.setProblem(why)) this.#options.onProblem(state.source, why);
   }
 
-  /** Forgets the addresses whose grace is over, but not during a round; plans the next time. */
+  /** Drops addresses whose grace period has ended, and schedules the next expiry. Does nothing during a round. */
   #expire(): void {
     if (this.#isUnderWay) return;
     this.#cancelExpiry();
     const { clock } = this.#options;
     const nowMs = clock.now();
     let nextMs = Number.POSITIVE_INFINITY;
-    // A source that is gone, or was gone and has not answered again, keeps its addresses until all sources have answered: one of them may list them.
+    // A removed source keeps its addresses until all sources have answered, because one of them may list those
+    // addresses. The same applies to a re-added source that has not answered yet.
     for (const state of [...this.#states, ...this.#gone].filter((at) => this.answered() || at.lastSuccessMs > 0)) {
       nextMs = Math.min(nextMs, state.expire(nowMs - this.#graceMs) + this.#graceMs);
     }
     this.#gone = this.#gone.filter((state) => !state.isEmpty());
-    // A millisecond later: what left exactly a grace ago is still within it.
+    // Add a millisecond, because the grace period includes its last instant.
     if (this.#isRunning && nextMs < Number.POSITIVE_INFINITY) {
       this.#cancelExpiry = clock.after(nextMs - nowMs + 1, () => this.#expire());
     }
     this.#publish([], false);
   }
 
-  /** `isChanged` says that something other than the addresses has changed, which `onChange` must report too. */
+  /** Set `isChanged` to call `onChange` even if the allowed addresses are unchanged. */
   #publish(newlyListed: readonly string[], isChanged: boolean): void {
     const before = this.#addresses;
     this.#addresses = merged(
@@ -359,7 +387,7 @@ function createCompletion(): Pick<Round, 'over' | 'end'> {
   return { over, end };
 }
 
-/** The lists as one, sorted; `before` itself when it is the same. */
+/** Returns the sorted union of the lists, or `before` itself if the content is the same. */
 export function merged(lists: readonly Iterable<string>[], before: readonly string[]): readonly string[] {
   const addresses = [...new Set(lists.flatMap((list) => [...list]))].sort();
   const isSame = addresses.length === before.length && addresses.every((address, i) => address === before[i]);
@@ -368,26 +396,26 @@ export function merged(lists: readonly Iterable<string>[], before: readonly stri
 
 const OVERFLOW_PROBLEM = `more than ${LEFT_MAX} addresses left the answers within admit.grace: the earliest are no longer admitted`;
 
-/** One source: its last good answer, and the addresses that left its answers within the grace. */
+/** The state of one source: its last successful answer, and its addresses in the grace period. */
 class SourceState {
   readonly source: Source;
   readonly key: string;
-  /** The last good answer. */
+  /** The addresses in the last successful answer. */
   listed: ReadonlySet<string> = new Set();
-  /** SourceAnswer.hosts of the last good answer. */
+  /** SourceAnswer.hosts of the last successful answer. */
   hosts: readonly (readonly string[])[] = [];
-  /** SourceAnswer.optional of the last good answer. */
+  /** SourceAnswer.optional of the last successful answer. */
   optional: readonly string[] = [];
-  /** SourceAnswer.services of the last good answer. */
+  /** SourceAnswer.services of the last successful answer. */
   services: readonly RingService[] | undefined;
-  /** 0: it has not answered yet. */
+  /** 0 until the source has answered. */
   lastSuccessMs = 0;
-  /** More than LEFT_MAX addresses left with the last change. */
+  /** Whether more than LEFT_MAX addresses were in the grace period after the last change. */
   hasOverflow = false;
-  /** When each address left the answers, the earliest first. */
+  /** When each address disappeared from the answers, oldest first. */
   readonly #left = new Map<string, number>();
   #problem: string | undefined;
-  /** The last answer is empty, and the one before it was not. */
+  /** Whether the last answer is empty although the previous one was not. */
   #isNewlyEmpty = false;
 
   constructor(source: Source) {
@@ -404,7 +432,9 @@ class SourceState {
     };
   }
 
-  /** Whether that is worth a log line: a problem began or ended, or it comes with an answer that is newly empty. */
+  /**
+   * Records the problem, and returns whether to log it: a problem started or ended, or the answer just became empty.
+   */
   setProblem(why: string | undefined): boolean {
     const isChanged =
       (this.#problem === undefined) !== (why === undefined) || (this.#isNewlyEmpty && why !== undefined);
@@ -421,7 +451,10 @@ class SourceState {
     return this.listed.size === 0 && this.#left.size === 0;
   }
 
-  /** Takes a good answer. Whether it is the first, or differs from the last one. `isExact`: SourceAnswer.isExact. */
+  /**
+   * Records a successful answer. Returns whether it is the first one or differs from the previous one. With `isExact`,
+   * missing addresses get no grace period.
+   */
   answer(found: ReadonlySet<string>, nowMs: number, isExact = false): boolean {
     const isSame =
       this.lastSuccessMs > 0 &&
@@ -433,14 +466,17 @@ class SourceState {
     return !isSame;
   }
 
-  /** The source is no longer configured: all of its addresses leave. */
+  /** Handles the removal of the source from the configuration. All of its addresses enter the grace period. */
   leave(nowMs: number): void {
     this.#list(new Set(), nowMs);
     this.lastSuccessMs = 0;
     this.#problem = undefined;
   }
 
-  /** Forgets what left before `beforeMs`. Gives when the earliest of the rest left; infinite without one. */
+  /**
+   * Drops the addresses that disappeared before `beforeMs`. Returns when the oldest remaining one disappeared, or
+   * Infinity if none remains.
+   */
   expire(beforeMs: number): number {
     for (const [address, leftMs] of this.#left) {
       if (leftMs >= beforeMs) return leftMs;

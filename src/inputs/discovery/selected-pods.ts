@@ -1,4 +1,7 @@
-/** `admit.pods`: watches the pods that a sidecar selects, and lists their addresses as a gateway does for its rings. */
+/**
+ * Implements `admit.pods`: watches the pods that a sidecar selects, and lists their addresses as a gateway does for its
+ * rings.
+ */
 
 import type { Clock } from '../../base/process/clock.ts';
 import { sourceText } from '../../core/policy/source.ts';
@@ -11,12 +14,12 @@ const NO_POD = 'no pod with an address fits the selector';
 
 export interface SelectedPodsOptions {
   readonly clock: Clock;
-  /** Called when a look-up would have a new answer. */
+  /** Called when a look-up would return a new answer. */
   onChange(): void;
   onFault(fault: Fault): void;
 }
 
-/** Starts at once, and never throws: a selection that cannot be watched is a look-up that fails. */
+/** Starts watching immediately. Never throws: if the selection cannot be watched, its look-ups fail instead. */
 export function watchSelectedPods(
   selection: PodSelection,
   { clock, onChange, onFault }: SelectedPodsOptions,
@@ -24,14 +27,15 @@ export function watchSelectedPods(
   const cluster = selectionText(selection);
   const about = sourceText({ kind: 'pods', name: cluster });
   const lists = createPodLists(clock);
-  // `onChange` is also called where the addresses stay the same, because that makes the answer fresh.
+  // This callback is empty because `takePods` calls `onChange` even if the addresses are unchanged, to mark the answer
+  // as fresh.
   const pods = lists.of(cluster).watch(() => {});
   const report = (code: string, text: string) => onFault({ code, about, message: `admit.pods (${cluster}): ${text}` });
   let watch: PodWatch | undefined;
   let wasEmpty = false;
 
   const takePods = () => {
-    // A fence that knows half of its ring would cut the other half.
+    // Wait for the complete list. With a partial list, the fence would cut off the remaining members.
     if (watch?.synced() !== true) return;
     // The addresses of a finished pod may belong to another pod by now.
     const living = watch.pods().filter(({ finished }) => !finished);
@@ -55,7 +59,7 @@ export function watchSelectedPods(
   return {
     async lookup(...question) {
       const answer = await pods.lookup(...question);
-      // Like a name that DNS does not know: a mistyped selector must not end the rules that were in force before it.
+      // Treat no match like NXDOMAIN, so that a mistyped selector does not replace the previous allowlist.
       return answer.addresses.length > 0 ? answer : { ...answer, isAbsent: true, problem: answer.problem ?? NO_POD };
     },
     stop: () => watch?.stop(),

@@ -1,9 +1,9 @@
-/** Errors of requests to a Kubernetes API server, each with a one-line message. */
+/** Errors for failed requests to a Kubernetes API server, each with a one-line message. */
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { fieldsOf } from './pod.ts';
 
-/** The longest Retry-After that is honoured, in ms, so that an overloaded server does not leave us without updates for long. */
+/** The longest Retry-After that is honoured, so that an overloaded server cannot delay updates for long. */
 const RETRY_AFTER_MAX_MS = 60_000;
 
 /** How many characters of the server's own message are included. */
@@ -18,11 +18,11 @@ interface Details {
 
 export class ApiError extends Error {
   override readonly name = 'ApiError';
-  /** The HTTP status; undefined when there was no usable answer. */
+  /** The HTTP status, or undefined if there was no usable response. */
   readonly status: number | undefined;
-  /** How long to wait before the next request, in ms. */
+  /** How long to wait before the next request. */
   readonly retryAfterMs: number;
-  /** The limit on its size that the answer has exceeded, if that is the error. */
+  /** The size limit that the response exceeded, if that caused the error. */
   readonly exceededBytes: number | undefined;
   constructor(message: string, { status, retryAfterMs = 0, exceededBytes, cause }: Details = {}) {
     super(message, { cause });
@@ -32,11 +32,11 @@ export class ApiError extends Error {
   }
 }
 
-/** The error for a request that failed in the network or in TLS. `socket` is its connection, if there was one. */
+/** Returns the error for a network or TLS failure. `socket` is the request's connection, if it had one. */
 export function connectionError(server: string, cause: unknown, socket?: Socket | null): ApiError {
   if (cause instanceof ApiError) return cause;
   const { code, message } = cause as NodeJS.ErrnoException;
-  // Node.js sets this when it checked the certificate and refused it, for whatever reason.
+  // Node.js sets this field whenever certificate verification fails.
   const { authorizationError } = (socket ?? {}) as Partial<TLSSocket>;
   if (authorizationError)
     return new ApiError(`${server} has a certificate that cannot be trusted: ${message}`, { cause });
@@ -45,7 +45,10 @@ export function connectionError(server: string, cause: unknown, socket?: Socket 
   return new ApiError(`${server} cannot be reached: ${message || code}`, { cause });
 }
 
-/** The error for a status other than 200. `url` has no query. `body` should be a Kubernetes Status object, but may be anything. */
+/**
+ * Returns the error for an unsuccessful HTTP status. `url` has no query. `body` should be a Kubernetes Status object,
+ * but may be anything.
+ */
 export function statusError(
   url: string,
   status: number,
@@ -56,7 +59,7 @@ export function statusError(
   const { message, details } = fieldsOf(body);
   const { retryAfterSeconds } = fieldsOf(details);
   const words = typeof message === 'string' ? message.replace(/\p{C}+/gu, ' ').slice(0, MESSAGE_MAX_CHARS) : '';
-  // The server's own words name the verb that a write lacks.
+  // Our text for 403 is about reads. For a write, the server's message identifies the missing RBAC verb.
   const meaning = isWrite && status === 403 ? undefined : MEANINGS[status];
   const told = [`${url} answers ${status}`, meaning ?? '', words].filter((part) => part !== '');
   const seconds = Number(retryAfter ?? retryAfterSeconds);

@@ -7,46 +7,49 @@ import { ApiError, connectionError, statusError } from './api-error.ts';
 import { createListReader } from './list-reader.ts';
 import { fieldsOf } from './pod.ts';
 
-/** The timeout for a whole answer, in ms. The server itself gives up after a minute. */
+/** The timeout for a complete response. The server's own timeout is one minute. */
 export const ANSWER_MAX_MS = 65_000;
 
-/** The same for a write. The caller judges anew, and then writes again. */
+/** The timeout for a write. After a timeout, the caller re-evaluates its state and retries. */
 const WRITE_MAX_MS = 10_000;
 
-/** How long the server is asked to keep a watch open, s. A connection that died silently is noticed then at the latest. */
+/** How long the server is asked to keep a watch open. This also limits how long a dead connection goes unnoticed. */
 export const WATCH_SECONDS = 120;
 
-/** How much longer than that a watch may stay open, in ms. */
+/** How long a watch may stay open beyond WATCH_SECONDS before the client aborts it. */
 export const WATCH_GRACE_MS = 10_000;
 
-/** Bytes of an answer that are in memory at once. Lists and watches are read object by object, and the server stores none over 1.5 MB. */
+/**
+ * The limit on buffered response bytes. Lists and watches are parsed one object at a time, and the server stores no
+ * object larger than 1.5 MB.
+ */
 export const ANSWER_MAX_BYTES = 32 * 1024 * 1024;
 
-/** The idle time before TCP keep-alive probes, in ms. */
+/** The idle time before TCP keep-alive probes start. */
 const KEEP_ALIVE_MS = 15_000;
 
-/** How long an idle connection is kept for the next request, in ms. */
+/** How long an idle connection is kept for reuse. */
 const UNUSED_MAX_MS = 5_000;
 
-/** Where Kubernetes puts the credentials of a pod. */
+/** Where Kubernetes mounts a pod's service account credentials. */
 export const ACCOUNT_FOLDER = '/var/run/secrets/kubernetes.io/serviceaccount';
 
-/** The files are read again for each request, so that rotated ones apply. */
+/** How to reach the API server. The files are read for each request, so that rotated credentials take effect. */
 export interface ApiSettings {
   /** `https://HOST:PORT`, or `http://` for kubectl proxy; a path may follow. */
   readonly server: string;
-  /** A Unix socket that leads to the server, as that of kubectl proxy does. */
+  /** A Unix socket through which to reach the server, such as that of kubectl proxy. */
   readonly socketPath?: string;
   /** The file with the bearer token. */
   readonly tokenFile?: string | undefined;
-  /** The authorities that may sign the server's certificate; without it those that Node.js trusts. */
+  /** The CAs that may sign the server's certificate. Defaults to the CAs that Node.js trusts. */
   readonly caFile?: string | undefined;
   /** A client certificate, which authenticates in place of a token. */
   readonly certFile?: string | undefined;
   readonly keyFile?: string | undefined;
 }
 
-/** How a pod reaches the API server of its cluster; undefined outside of a pod. */
+/** Returns the in-cluster settings for the API server, or undefined outside a pod. */
 export function settingsInPod(env: NodeJS.ProcessEnv, folder: string = ACCOUNT_FOLDER): ApiSettings | undefined {
   const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port = '443' } = env;
   if (host === undefined || host === '') return undefined;
@@ -64,22 +67,27 @@ export interface WatchEvent {
 
 /** Failures reject with an ApiError. Once `signal` is aborted, every call ends soon, but may resolve or reject. */
 export interface KubernetesApi {
-  /** Resolves with the answer. `take` gets the objects of a list one by one as they arrive; the answer itself does not contain them. */
+  /**
+   * Resolves with the response. A list's objects are passed to `take` as they arrive, and are omitted from the result.
+   */
   get(path: string, query: Query, take: (object: unknown) => void, signal?: AbortSignal): Promise<unknown>;
   /**
-   * Resolves once the server begins to answer. The events end after WATCH_SECONDS, and earlier when the connection breaks: the next watch
-   * then delivers the events that were missed.
+   * Resolves once the response starts. The events end after WATCH_SECONDS, or earlier if the connection breaks. The
+   * next watch then delivers any missed events.
    */
   watch(path: string, query: Query, signal?: AbortSignal): Promise<AsyncIterable<WatchEvent>>;
 }
 
 export interface WritableApi extends KubernetesApi {
-  /** Changes an object, and resolves with the answer. PATCH merges `body` into it. */
+  /** Sends a write request, and resolves with the response. PATCH uses `body` as a JSON merge patch. */
   send(method: Write['method'], path: string, body: unknown, signal?: AbortSignal): Promise<unknown>;
 }
 
 export interface PageReader {
-  /** Resolves with the text at `path`, which may have a query and need not be JSON. Rejects with an ApiError, also if it exceeds a limit. */
+  /**
+   * Resolves with the text at `path`, which may have a query and need not be JSON. Rejects with an ApiError, also if it
+   * exceeds a limit.
+   */
   page(path: string, limits: PageLimits, signal?: AbortSignal): Promise<string>;
 }
 
@@ -97,7 +105,7 @@ export function createApi(settings: ApiSettings, clock: Clock): WritableApi & Pa
   const server = settings.server.replace(/\/+$/, '');
   let agent: Agent | undefined;
 
-  /** Resolves with an answer that tells of success. */
+  /** Sends a request and resolves with the response. Rejects unless the status indicates success. */
   const open = async (url: string, query: Query, signal: AbortSignal, write?: Write): Promise<IncomingMessage> => {
     const credentials = await readCredentials(settings);
     // Loaded here, because most processes never use the API.
@@ -210,7 +218,7 @@ function createLimit(clock: Clock, caller: AbortSignal | undefined) {
   };
 }
 
-/** Reads the credential files, and returns them as options of a request. */
+/** Reads the credential files, and returns them as request options. */
 async function readCredentials({ tokenFile, caFile, certFile, keyFile }: ApiSettings) {
   const [token, ca, cert, key] = await Promise.all([tokenFile, caFile, certFile, keyFile].map(readText));
   if (token !== undefined && !/^[\x21-\x7e]+\s*$/.test(token)) throw new ApiError(`${tokenFile} holds no token`);
@@ -220,7 +228,7 @@ async function readCredentials({ tokenFile, caFile, certFile, keyFile }: ApiSett
       'user-agent': `ringfence/${VERSION}`,
       ...(token === undefined ? {} : { authorization: `Bearer ${token.trim()}` }),
     },
-    // Wrapped in a list, so that an empty file trusts nobody instead of falling back to the authorities of Node.js.
+    // Wrapped in an array, so that an empty file trusts no CA instead of falling back to the Node.js defaults.
     ...(ca === undefined ? {} : { ca: [ca] }),
     ...(cert === undefined || key === undefined ? {} : { cert, key }),
   };

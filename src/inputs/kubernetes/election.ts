@@ -1,7 +1,9 @@
 /**
- * Elects one process by a Lease. Its holder renews it, and the others take it once they have seen no change for its duration.
- * Clocks are never compared. Two may still believe that they lead for a moment, so the leader's writes must name the version that they replace.
- * The chart brings the Lease, but Argo CD never applies one, so a process makes a Lease that stays missing.
+ * Leader election through a Lease. The holder renews the Lease, and the other processes take it over once they have
+ * seen no change for its duration. Clocks are never compared. Two processes may still both act as the leader for a
+ * moment, so the leader's writes must specify the resource version that they replace.
+ *
+ * The chart includes the Lease, but Argo CD never applies Leases. If the Lease stays missing, a process creates it.
  */
 import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
 import type { WritableApi } from './api.ts';
@@ -11,13 +13,15 @@ import { createWatch, type Watch } from './watch.ts';
 
 export const LEASE_MS = 15_000;
 const RENEW_MS = 5_000;
-/** The holder stops leading when it could not renew for this long, ms, which is before another may take over. */
+/** The holder steps down if it could not renew for this long, which is before another process can take over. */
 const RENEWED_WITHIN_MS = 10_000;
-/** How often the Lease is looked at, ms. Each process has a phase of its own, so that few of them try for a free Lease at once. */
+/**
+ * How often the Lease is checked. Each process starts at a random offset, so that few compete for a free Lease at once.
+ */
 const LOOK_MS = 1_000;
-/** The pause after a write that the API server forbade, ms. */
+/** The backoff after the API server rejects a write with 403. */
 const FORBIDDEN_PAUSE_MS = 30_000;
-/** The holder's message to all others. */
+/** The annotation through which the holder reports its problem to the other processes. */
 const PROBLEM_ANNOTATION = 'ringfence.dev/problem';
 
 interface Lease {
@@ -36,9 +40,9 @@ export interface ElectionOptions {
   readonly name: string;
   /** The name of this process's pod, which is in the Lease's namespace. */
   readonly identity: string;
-  /** Whether this process knows enough to lead. */
+  /** Whether this process has enough information to act as the leader. */
   mayLead(): boolean;
-  /** What keeps this process from doing the leader's work. The Lease tells it to all others. */
+  /** Returns what prevents this process from doing the leader's work. It is published in an annotation on the Lease. */
   problem(): string | undefined;
 }
 
@@ -47,7 +51,7 @@ export class Election {
   readonly #path: string;
   readonly #watch: Watch<Lease>;
   #lease: Lease | undefined;
-  /** When the Lease was last seen to change, or else the start. */
+  /** When the Lease was last seen to change. Initially, when the election started. */
   #changedMs = 0;
   /** When the last successful write of this process began. */
   #renewedMs = Number.NEGATIVE_INFINITY;
@@ -66,7 +70,7 @@ export class Election {
     this.#watch = createWatch([collection], { api, clock, onChange, onProblem() {} });
   }
 
-  /** Differs for each installation of the chart. Undefined while there is no Lease. */
+  /** Returns the Lease's UID, which is unique to each installation of the chart. Undefined while there is no Lease. */
   uid(): string | undefined {
     return this.#lease?.uid;
   }
@@ -76,7 +80,10 @@ export class Election {
     return this.#lease?.holder === identity && clock.now() - this.#renewedMs < RENEWED_WITHIN_MS;
   }
 
-  /** Who leads, or why nobody does. A change of leader within twice the Lease's duration does not count as an absence. */
+  /**
+   * Returns the leader, or why there is none. A handover within twice the Lease's duration does not count as having no
+   * leader.
+   */
   leader(): { readonly holder: string } | { readonly why: string } {
     const { clock, namespace, name } = this.#options;
     const lease = this.#lease;
@@ -92,7 +99,7 @@ export class Election {
     this.#cancel = this.#options.clock.after(Math.random() * LOOK_MS, () => this.#look());
   }
 
-  /** Frees the Lease, so that another process leads at once. Never rejects. */
+  /** Releases the Lease, so that another process can take over immediately. Never rejects. */
   async stop(signal: AbortSignal): Promise<void> {
     this.#cancel();
     this.#watch.stop();
@@ -112,7 +119,8 @@ export class Election {
     this.#cancel = clock.after(LOOK_MS, () => this.#look());
     const [lease, nowMs] = [this.#lease, clock.now()];
     if (!this.#watch.synced() || this.#writing !== undefined || nowMs < this.#notBeforeMs || !mayLead()) return;
-    // A missing Lease is waited for as long as a silent holder: Helm makes it after the pods, and may fail if it exists by then.
+    // Wait as long for a missing Lease as for an unresponsive holder. Helm creates the Lease after the pods, and may
+    // fail if it already exists.
     const isFree = this.#watch.problem() === undefined && (lease?.holder === '' || nowMs - this.#changedMs > LEASE_MS);
     if (!(lease?.holder === identity ? nowMs - this.#renewedMs >= RENEW_MS : isFree)) return;
     this.#writing = this.#write(identity, timeoutSignal(clock, RENEW_MS)).finally(() => {
@@ -124,7 +132,7 @@ export class Election {
     const { api, clock, name, problem } = this.#options;
     const beganMs = clock.now();
     const annotations = { [PROBLEM_ANNOTATION]: (holderIdentity !== '' && problem()) || null };
-    // The API server wants microseconds.
+    // The API server requires microsecond precision.
     const renewTime = new Date(clock.wallNow()).toISOString().replace('Z', '000Z');
     const patch = {
       metadata: { resourceVersion: this.#lease?.version, annotations },
@@ -141,19 +149,23 @@ export class Election {
     } catch (error) {
       const isForbidden = error instanceof ApiError && error.status === 403;
       this.#refusal = isForbidden ? error.message : undefined;
-      // After a lost race the watch brings the winner. If the API server is away, all candidates must not press it.
+      // After a lost race, the watch reports the winner. The random delay keeps all candidates from retrying at once
+      // while the API server is down.
       this.#notBeforeMs = clock.now() + (isForbidden ? FORBIDDEN_PAUSE_MS : Math.random() * 2 * LOOK_MS);
     }
   }
 
-  /** The Lease gets the owner of this process's pod, the DaemonSet, so it outlives upgrades and is deleted with the installation. */
+  /**
+   * Creates the Lease with the same owner as this pod, the DaemonSet. It then survives upgrades, and is deleted on
+   * uninstall.
+   */
   async #create(spec: object, signal: AbortSignal): Promise<unknown> {
     const { api, namespace, name, identity } = this.#options;
     const path = `/api/v1/namespaces/${encodeURIComponent(namespace)}/pods`;
     let pod: unknown;
     await api.get(path, { fieldSelector: `metadata.name=${identity}` }, (found) => (pod = found), signal);
     if (pod === undefined) throw new Error(`the pod ${identity} is gone, so nothing would delete its Lease`);
-    // Some clusters demand a further right for a reference with blockOwnerDeletion.
+    // Omit blockOwnerDeletion, for which some clusters require an additional RBAC permission.
     const ownerReferences = listOf(fieldsOf(fieldsOf(pod)['metadata'])['ownerReferences'])
       .map(fieldsOf)
       .map(({ apiVersion, kind, name, uid }) => ({ apiVersion, kind, name, uid }));

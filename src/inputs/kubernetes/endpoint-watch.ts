@@ -1,6 +1,7 @@
 /**
- * The pods behind Services with a gossip port, from their EndpointSlices. That is how a gateway knows the rings that it does not guard: it costs the API
- * server as much as kube-proxy does, where a watch of all pods on every node would cost many times more.
+ * Watches EndpointSlices to find the pods behind Services that have a gossip port. This is how a gateway learns about
+ * rings that it does not fence. It loads the API server as much as kube-proxy does, whereas watching all pods from
+ * every node would cost many times more.
  */
 import { type ContainerPort, fieldsOf, listOf, type Pod, readAddress, textOf, textsOf } from './pod.ts';
 import { type Collection, createWatch, type Watch, type WatchOptions } from './watch.ts';
@@ -12,14 +13,14 @@ export interface EndpointSlice {
   readonly uid: string;
   /** `namespace/name`. */
   readonly service: string;
-  /** Ready or not. */
+  /** Includes pods that are not ready. */
   readonly pods: readonly PodAddresses[];
 }
 
 type IsGossipPort = (port: ContainerPort) => boolean;
 
 interface EndpointWatchOptions extends WatchOptions {
-  /** Empty: the whole cluster. */
+  /** The namespaces to watch, or empty for the whole cluster. */
   readonly namespaces: readonly string[];
   readonly isGossipPort: IsGossipPort;
 }
@@ -43,8 +44,8 @@ export function createEndpointWatch({
 }
 
 /**
- * Returns undefined for an object that is not a slice of a Service. A slice without a gossip port is read without pods, so that it replaces
- * what was known while it had one.
+ * Returns undefined if the object is not an EndpointSlice of a Service. A slice without a gossip port is returned with
+ * no pods, so that it replaces any earlier version that had such a port.
  */
 export function readEndpointSlice(object: unknown, isGossipPort: IsGossipPort): EndpointSlice | undefined {
   const { metadata, ports, endpoints } = fieldsOf(object);

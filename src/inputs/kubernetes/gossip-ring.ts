@@ -1,4 +1,4 @@
-/** GossipRing objects, as the API server has them. `leader` gives their spec and status a meaning. */
+/** Reads GossipRings from the API server. modes/leader interprets their spec and status. */
 import { createHash } from 'node:crypto';
 import type { KubernetesApi } from './api.ts';
 import { fieldsOf, textOf } from './pod.ts';
@@ -10,21 +10,24 @@ export interface RingObject {
   readonly uid: string;
   readonly namespace: string;
   readonly name: string;
-  /** Its resource version. A write that names it fails if anybody else has written since. */
+  /** The resource version. A write that specifies it fails if the object has changed since. */
   readonly version: string;
   /** Counts the changes of `spec`. */
   readonly generation: number;
-  /** ISO 8601. */
+  /** The creation time, in ISO 8601. */
   readonly created: string;
   readonly spec: Readonly<Record<string, unknown>>;
   readonly status: Readonly<Record<string, unknown>>;
 }
 
 const OBJECT_NAME = /^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*$/;
-/** Kubernetes allows 253, and an Event's name is that of its object and a suffix. */
+/** Kubernetes allows 253 characters, but an Event's name is its object's name plus a suffix. */
 const NAME_MAX_CHARS = 200;
 
-/** The name of a ring's object. It is the ring's own name where Kubernetes allows that, and otherwise ends in a hash of it. */
+/**
+ * Returns the name of a ring's GossipRing. This is the ring's name if that is a valid object name, and otherwise a
+ * sanitised name with a hash suffix.
+ */
 export function objectNameOf(ring: string): string {
   if (ring.length <= NAME_MAX_CHARS && OBJECT_NAME.test(ring)) return ring;
   const words =
@@ -35,13 +38,13 @@ export function objectNameOf(ring: string): string {
   return [...words, createHash('sha256').update(ring).digest('hex').slice(0, 16)].join('-');
 }
 
-/** The path of the objects of a namespace, or of all. */
+/** Returns the API path of the GossipRings in one namespace, or in all namespaces. */
 export function ringsPath(namespace?: string): string {
   const where = namespace === undefined ? '' : `/namespaces/${encodeURIComponent(namespace)}`;
   return `/apis/${RING_KIND.apiVersion}${where}/gossiprings`;
 }
 
-/** `namespaces`: empty for the whole cluster. */
+/** Watches the GossipRings in `namespaces`, or in the whole cluster if it is empty. */
 export function createRingWatch(namespaces: readonly string[], options: WatchOptions): Watch<RingObject> {
   return createWatch(ringCollections(namespaces), options);
 }
@@ -70,12 +73,15 @@ export function readRingObject(object: unknown): RingObject | undefined {
   };
 }
 
-/** How often the ring had moved to another object when this one's status was written. */
+/** Returns how many times the ring had moved to another GossipRing when this one's status was written. */
 export function handoversOf({ status }: RingObject): number {
   return Number(status['handovers'] ?? 0);
 }
 
-/** Of several objects with one name, the first in this order counts. A former object keeps its status where its namespace refuses writes. */
+/**
+ * Sorts GossipRings with the same name so that the authoritative one comes first: most handovers, then oldest. A
+ * superseded GossipRing still has its status if its namespace rejects writes.
+ */
 export function rulingFirst(a: RingObject, b: RingObject): number {
   return handoversOf(b) - handoversOf(a) || (`${a.created} ${a.namespace}` < `${b.created} ${b.namespace}` ? -1 : 1);
 }

@@ -1,6 +1,6 @@
 /**
- * Reads a list of an API server object by object, while it arrives. Little of a pod is kept, but a whole list of thousands would be in
- * memory both as text and as objects, and Node.js does not give that memory back.
+ * Parses a list response one object at a time, as it arrives. Only a small part of each pod is kept. Parsing a list of
+ * thousands at once would hold it in memory as both text and objects, and Node.js does not release that memory.
  */
 
 /** The nesting depth of a list's objects, which are in its `items`. */
@@ -14,9 +14,11 @@ const OPEN = 0x7b;
 const CLOSE = 0x7d;
 
 export interface ListReader {
-  /** Returns how many bytes it holds. Throws a SyntaxError when an object is not valid JSON. */
+  /** Returns the number of buffered bytes. Throws a SyntaxError if an object is not valid JSON. */
   push(chunk: Buffer): number;
-  /** Returns the rest of the list, with a 0 in place of each object. Throws a SyntaxError when that is not valid JSON. */
+  /**
+   * Returns the rest of the list, with a 0 in place of each object. Throws a SyntaxError when that is not valid JSON.
+   */
   end(): unknown;
 }
 

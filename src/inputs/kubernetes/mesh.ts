@@ -1,6 +1,7 @@
 /**
- * What a pod's manifest says about a service mesh, and which setting frees a port from that mesh. This is a forecast for those who cannot look into the
- * pod. A running fence goes by what happens to its connections (proxy/transparent/kernel/port-watch.ts).
+ * Predicts from a pod's manifest whether a service mesh intercepts a port, and which setting excludes the port. This is
+ * for callers that cannot look inside the pod. A running fence observes its actual connections instead
+ * (proxy/transparent/kernel/port-watch.ts).
  */
 
 type Texts = Readonly<Record<string, string>>;
@@ -10,11 +11,14 @@ export type MeshSettings = Texts;
 
 interface Mesh {
   readonly name: string;
-  /** `all` has the pod's settings over those of its namespace. A mesh's injector leaves an annotation on the pods that it has changed. */
+  /**
+   * Whether the pod is in this mesh. `all` holds the namespace's settings, overridden by the pod's. A mesh's injector
+   * also leaves an annotation on each pod that it has modified.
+   */
   has(all: MeshSettings): boolean;
-  /** The annotations that list the inbound and the outbound ports which the mesh leaves alone. */
+  /** The annotations that exclude inbound and outbound ports from the mesh. */
   readonly exclusions?: readonly [string, string];
-  /** Whether those annotations count on a namespace too. */
+  /** Whether the exclusion annotations also apply when set on a namespace. */
   readonly isInherited?: true;
 }
 
@@ -56,11 +60,13 @@ const MESHES: readonly Mesh[] = [
 ];
 
 const MESH_KEY = /^istio-injection$|(^|\.)(istio\.io|linkerd\.io|kuma\.io|consul\.hashicorp\.com)\//;
-/** A gateway keeps thousands of pods, and some meshes put a whole manifest into an annotation. */
+/**
+ * These limits save memory: a gateway caches thousands of pods, and some meshes put a whole manifest in an annotation.
+ */
 const SETTINGS_MAX = 64;
 const VALUE_MAX_LENGTH = 256;
 
-/** Undefined where there are none. */
+/** Returns the mesh-related labels and annotations, or undefined if there are none. */
 export function readMeshSettings(labels: Texts, annotations: Texts): MeshSettings | undefined {
   const found = Object.entries({ ...annotations, ...labels }).filter(([key]) => MESH_KEY.test(key));
   const kept = found.slice(0, SETTINGS_MAX).map(([key, value]) => [key, value.length > VALUE_MAX_LENGTH ? '' : value]);
@@ -71,7 +77,10 @@ export function meshOf(settings: MeshSettings = {}): Mesh | undefined {
   return MESHES.find((mesh) => mesh.has(settings));
 }
 
-/** Words that follow the pod's name and end with the remedy. Undefined where no mesh is expected to take one of `ports`. */
+/**
+ * Describes the conflict and its fix, as text to append to the pod's name. Returns undefined if no mesh is expected to
+ * intercept any of `ports`.
+ */
 export function whyMeshTakes(
   ports: readonly number[],
   ofPod: MeshSettings = {},
@@ -89,7 +98,7 @@ export function whyMeshTakes(
   return `is in a mesh (${name}) that takes its gossip port ${taken.join(' and ')}: ${remedy}`;
 }
 
-/** `list` has ports and ranges, such as `80,7000-8000`. */
+/** Whether `list`, which has ports and ranges such as `80,7000-8000`, includes `port`. */
 function lists(list: string | undefined, port: number): boolean {
   return (list ?? '').split(',').some((part) => {
     const [first, last = first] = part.split('-');

@@ -1,12 +1,12 @@
-/** The pods that a sidecar admits (`admit.pods`). Missing settings default to the API server and namespace of its own pod. */
+/** The pods that a sidecar allows (`admit.pods`). The API server and the namespace default to those of its own pod. */
 import { readFileSync } from 'node:fs';
 import type { Clock } from '../../base/process/clock.ts';
 import { ACCOUNT_FOLDER, type ApiSettings, createApi, type KubernetesApi, settingsInPod } from './api.ts';
 
 export interface PodSelection {
-  /** Label selectors, of which one must match. */
+  /** Label selectors, at least one of which must match. */
   readonly selector: readonly string[];
-  /** Empty: the namespace of this pod. */
+  /** If empty, this pod's namespace is used. */
   readonly namespaces: readonly string[];
   readonly api?: ApiSettings | undefined;
 }
@@ -14,7 +14,7 @@ export interface PodSelection {
 /** Describes a selection, as in "app=tempo in traces". */
 export function selectionText({ selector, namespaces }: PodSelection): string {
   const where = namespaces.length === 0 ? 'its own namespace' : namespaces.join(', ');
-  // A list in a selector may hold any character.
+  // Sanitise the text, because a selector's value list may contain any character.
   return `${selector.join(' or ')} in ${where}`.replace(/[^\x20-\x7e]/g, '?');
 }
 

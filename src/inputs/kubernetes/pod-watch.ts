@@ -1,12 +1,12 @@
-/** The selected pods of a cluster: as they are now, and as they change. */
+/** Lists and watches pods. */
 import type { KubernetesApi } from './api.ts';
 import { type Pod, readKeptPod, readPod } from './pod.ts';
 import { type Collection, createWatch, listAll, type Watch, type WatchOptions } from './watch.ts';
 
 interface PodWatchOptions extends WatchOptions {
-  /** Label selectors as Kubernetes writes them, of which one must match. */
+  /** Kubernetes label selectors, at least one of which must match. */
   readonly selector: readonly string[];
-  /** Empty: the whole cluster. */
+  /** The namespaces to watch, or empty for the whole cluster. */
   readonly namespaces: readonly string[];
 }
 
@@ -44,7 +44,7 @@ export async function listPodsAt(
   return pods.filter(({ addresses }) => addresses.includes(address));
 }
 
-/** Reads all running pods, and keeps those that `fits` chooses. Rejects with an ApiError. */
+/** Lists all running pods for which `fits` returns true. Rejects with an ApiError. */
 export function searchPods(
   api: KubernetesApi,
   fits: (pod: Pod) => boolean,
@@ -65,7 +65,10 @@ function podPaths(namespaces: readonly string[]): readonly string[] {
   return named.length === 0 ? ['/api/v1/pods'] : named;
 }
 
-/** Makes one collection for each selector and named namespace. Label selectors have no "or", and RBAC may allow only those namespaces. */
+/**
+ * Returns one collection per selector and namespace, because label selectors have no "or", and RBAC may allow only the
+ * listed namespaces.
+ */
 function podCollections(selector: readonly string[], namespaces: readonly string[]): readonly Collection<Pod>[] {
   return [...new Set(selector)].flatMap((labelSelector) =>
     podPaths(namespaces).map((path) => ({ path, query: { labelSelector }, read: readKeptPod })),

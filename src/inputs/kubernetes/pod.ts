@@ -1,4 +1,4 @@
-/** A pod, as far as a gateway needs to know it: thousands are kept, so the rest of the API's object is dropped. */
+/** The fields of a pod that a gateway needs. The rest is dropped, because thousands of pods are kept in memory. */
 import { isHostLocal } from '../../core/gossip/wrong-addresses.ts';
 import { formatAddress, parseAddress } from '../../core/protocol/address.ts';
 import { type MeshSettings, readMeshSettings } from './mesh.ts';
@@ -9,29 +9,29 @@ export interface Pod {
   readonly name: string;
   /** Undefined until the pod is scheduled. */
   readonly node: string | undefined;
-  /** Set while the scheduler refuses a pod that a DaemonSet has made for `node`. `why` is the scheduler's message. */
+  /** Set while the scheduler cannot schedule a DaemonSet pod on its `node`. `why` is the scheduler's message. */
   readonly unschedulable?: { readonly node: string; readonly why: string };
   readonly labels: Readonly<Record<string, string>>;
   /** Only the annotations that begin with ANNOTATION_PREFIX, without the prefix. */
   readonly annotations: Readonly<Record<string, string>>;
   /**
-   * Its own addresses, as formatAddress writes them. Empty until the API knows them, which can take seconds; a finished pod's addresses may
-   * belong to another pod by now.
+   * The pod's addresses, normalised by formatAddress. Empty until the API server reports them, which can take seconds.
+   * A finished pod's addresses may already belong to another pod.
    */
   readonly addresses: readonly string[];
   /** Whether it uses the network namespace of its node. */
   readonly hostNetwork: boolean;
-  /** Set if it declares host ports, once its node's addresses are known. */
+  /** Set if the pod declares host ports and its node's addresses are known. */
   readonly hostEndpoints?: readonly HostEndpoint[];
   /** Whether its containers have started. */
   readonly running: boolean;
-  /** Set while it is ready, so that Services lead to it. */
+  /** Set while the pod is ready, which means that Services route to it. */
   readonly ready?: true;
-  /** Whether all its containers have ended and will not restart. */
+  /** Whether all its containers have terminated and will not restart. */
   readonly finished: boolean;
   /** Whether its deletion has begun. */
   readonly leaving: boolean;
-  /** Sidecars (init containers that go on running) included. */
+  /** Includes native sidecars (init containers that keep running). */
   readonly containers: readonly Container[];
   /** The ports that the kubelet probes by HTTP or gRPC, if there are any. */
   readonly httpPorts?: readonly number[];
@@ -42,7 +42,7 @@ export interface Pod {
   readonly isPrivileged?: true;
 }
 
-/** An address of a node, and a host port that leads to one pod there. */
+/** A node address and a host port that forwards to one pod on that node. */
 export interface HostEndpoint {
   readonly address: string;
   readonly port: number;
@@ -55,7 +55,7 @@ export interface Container {
 }
 
 export interface ContainerPort {
-  /** Empty where it has none. */
+  /** Empty if the port has no name. */
   readonly name: string;
   readonly port: number;
 }
@@ -63,10 +63,10 @@ export interface ContainerPort {
 /** The prefix of the annotations that configure the gateway for a pod or a namespace. */
 export const ANNOTATION_PREFIX = 'ringfence.dev/';
 
-/** The init container that holds an app back until its pod has a fence. */
+/** The init container that delays the app's start until its pod has a fence. */
 export const AWAIT_CONTAINER = 'ringfence-await';
 
-/** Reads an object of `/api/v1/pods`; undefined when it is not a pod. */
+/** Parses an object from `/api/v1/pods`. Returns undefined if it is not a pod. */
 export function readPod(object: unknown): Pod | undefined {
   const { metadata, spec, status } = fieldsOf(object);
   const { uid, namespace, name, labels, annotations, deletionTimestamp } = fieldsOf(metadata);
@@ -111,20 +111,25 @@ function isPrivileged(container: unknown): boolean {
   return privileged === true || listOf(fieldsOf(capabilities)['add']).includes('SYS_ADMIN');
 }
 
-/** What a watch keeps of a pod's annotations. Some 30 are known, and a gateway needs none that is longer than a ring's name. */
+/**
+ * Limits on the annotations that a watch keeps per pod. About 30 annotations are defined, and a gateway needs no value
+ * longer than a ring's name.
+ */
 export const ANNOTATIONS_MAX = { count: 64, bytes: 2_048 } as const;
 
-/** Like `readPod`, for pods that are kept: Kubernetes allows 256 KiB of annotations in each. */
+/**
+ * Like `readPod`, but truncates annotations, for pods that stay in memory. Kubernetes allows 256 KiB of them per pod.
+ */
 export function readKeptPod(object: unknown): Pod | undefined {
   const pod = readPod(object);
   const kept = Object.entries(pod?.annotations ?? {})
     .slice(0, ANNOTATIONS_MAX.count)
-    // A slice of a string would keep the whole string in memory.
+    // Copy through a Buffer, because a string slice would keep the whole string in memory.
     .map(([key, text]) => [key, Buffer.from(text).toString('utf8', 0, ANNOTATIONS_MAX.bytes)]);
   return pod && { ...pod, annotations: Object.fromEntries(kept) };
 }
 
-/** The annotations that are ours, without their prefix. */
+/** Returns Ringfence's annotations, without their prefix. */
 export function readAnnotations(annotations: unknown): Readonly<Record<string, string>> {
   const ours = Object.entries(textsOf(annotations)).filter(([key]) => key.startsWith(ANNOTATION_PREFIX));
   return Object.fromEntries(ours.map(([key, value]) => [key.slice(ANNOTATION_PREFIX.length), value]));
@@ -135,7 +140,7 @@ function isReadyCondition(condition: unknown): boolean {
   return type === 'Ready' && status === 'True';
 }
 
-/** Until it is scheduled, the pod of a DaemonSet names its node only in its node affinity. */
+/** Until a DaemonSet pod is scheduled, its node appears only in its node affinity. */
 function readUnschedulable(affinity: unknown, conditions: unknown): Pod['unschedulable'] {
   const refusal = listOf(conditions)
     .map(fieldsOf)
@@ -184,7 +189,7 @@ function readHttpPorts(container: unknown): readonly number[] {
   });
 }
 
-/** Returns the address as formatAddress writes it, or an empty list if `ip` is not an address. */
+/** Returns the address, normalised by formatAddress, or an empty list if `ip` is not an address. */
 export function readAddress(ip: unknown): readonly string[] {
   const bytes = typeof ip === 'string' ? parseAddress(ip) : undefined;
   return bytes === undefined ? [] : [formatAddress(bytes)];

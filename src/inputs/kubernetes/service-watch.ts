@@ -1,4 +1,4 @@
-/** The Services that have a ClusterIP and select pods: an app may join its ring through one. */
+/** Watches Services that have a ClusterIP and a selector, because an app may join its ring through such a Service. */
 import { formatAddress, parseAddress } from '../../core/protocol/address.ts';
 import { fieldsOf, listOf, textOf, textsOf } from './pod.ts';
 import { createWatch, type Watch, type WatchOptions } from './watch.ts';
@@ -7,7 +7,7 @@ export interface Service {
   readonly uid: string;
   readonly namespace: string;
   readonly name: string;
-  /** Its ClusterIPs, one for each family, as formatAddress writes them. */
+  /** The ClusterIPs, one per address family, normalised by formatAddress. */
   readonly addresses: readonly string[];
   /** The labels that its pods have. */
   readonly selector: Readonly<Record<string, string>>;
@@ -22,7 +22,7 @@ export interface ServicePort {
 }
 
 interface ServiceWatchOptions extends WatchOptions {
-  /** Empty: the whole cluster. */
+  /** The namespaces to watch, or empty for the whole cluster. */
   readonly namespaces: readonly string[];
 }
 
@@ -36,8 +36,8 @@ export function createServiceWatch({ namespaces, ...options }: ServiceWatchOptio
 }
 
 /**
- * Reads an object of `/api/v1/services`; undefined when it is not a Service. A Service without a ClusterIP or a selector is read without
- * addresses and ports, so that the watch sees it when a change takes them away.
+ * Parses an object from `/api/v1/services`, or returns undefined if it is not a Service. A Service without a ClusterIP
+ * or a selector is returned with no addresses or ports, so that the watch notices when an update removes them.
  */
 export function readService(object: unknown): Service | undefined {
   const { metadata, spec } = fieldsOf(object);

@@ -9,22 +9,27 @@ import { fieldsOf } from './pod.ts';
 /** The page size of a list. */
 const PAGE_OBJECTS = 200;
 
-/** The most objects that are tracked, which bounds memory. It is far above the largest gossip rings. */
+/**
+ * The maximum number of tracked objects, which limits memory use. It is far more than the largest gossip rings have.
+ */
 export const OBJECTS_MAX = 50_000;
 
-/** How long a watch with too many objects pauses before it lists again, in ms. Such a list is expensive for the server. */
+/** How long a watch that exceeded OBJECTS_MAX waits before it lists again. Such a list is expensive for the server. */
 const TOO_MANY_PAUSE_MS = 600_000;
 
-/** The longest pause after failures, in ms. */
+/** The maximum backoff after failures. */
 export const PAUSE_MAX_MS = 30_000;
 
-/** The pause after the first failure is up to this, ms; each further one doubles it. */
+/** The maximum backoff after the first failure. It doubles with each further failure. */
 const PAUSE_FIRST_MS = 1_000;
 
-/** A watch that brings nothing for so long, ms, is not trusted: when nothing changes the server sends a bookmark each minute. */
+/**
+ * A watch that is silent for this long is considered stale, because the server sends a bookmark every minute even if
+ * nothing changes.
+ */
 const SILENCE_MAX_MS = 90_000;
 
-/** After a round that lasted this long, in ms, the back-off is reset. */
+/** The backoff is reset after a round (a list and a watch) that lasted this long. */
 const SETTLED_MS = 10_000;
 
 /** Which objects to request, and how to parse one. */
@@ -40,7 +45,10 @@ export interface WatchOptions {
   readonly clock: Clock;
   /** Called when a parsed field of an object changes, and when a list is complete. A list comes in several pages. */
   onChange(): void;
-  /** Called with a one-line reason when updates fail or the reason changes, and with undefined on recovery. The known objects are kept meanwhile. */
+  /**
+   * Called with a one-line reason when updates fail or the reason changes, and with undefined on recovery. The known
+   * objects are kept meanwhile.
+   */
   onProblem(why: string | undefined): void;
 }
 
@@ -52,13 +60,16 @@ export interface Watch<T> {
   objects(): readonly T[];
   /** Whether a first list has been read completely. */
   synced(): boolean;
-  /** When the server last answered, so that the objects were up to date, by the wall clock; 0: never. On a healthy watch that is at most some two minutes ago. */
+  /**
+   * The wall-clock time of the server's last response, when the objects were known to be up to date, or 0 if it has
+   * never responded. On a healthy watch, this is at most about two minutes ago.
+   */
   lastAnswerMs(): number;
   /** What onProblem was last called with. */
   problem(): string | undefined;
   /** Whether the last request failed for lack of permission (403). */
   isForbidden(): boolean;
-  /** Whether it failed because the server does not know this kind of object (404). */
+  /** Whether the last request failed because the server does not know this resource type (404). */
   isMissing(): boolean;
 }
 
@@ -110,7 +121,7 @@ function createSingleWatch<T extends { readonly uid: string }>(
   { api, clock, onChange, onProblem }: WatchOptions,
 ): Watch<T> {
   const known = new Map<string, T>();
-  /** Where the next watch begins. Undefined when a list must come first. */
+  /** The resource version at which the next watch starts. Undefined if the objects must be listed first. */
   let version: string | undefined;
   let isSynced = false;
   let lastAnswerMs = 0;
@@ -119,7 +130,7 @@ function createSingleWatch<T extends { readonly uid: string }>(
   let failedWith: number | undefined;
   const backoff = new Backoff(PAUSE_FIRST_MS, PAUSE_MAX_MS);
   let isRunning = false;
-  /** Ends the round under way, or the pause before the next one. */
+  /** Cancels the current round, or the backoff before the next one. */
   let cancel = () => {};
 
   const setProblem = (why: string | undefined): void => {
@@ -138,7 +149,7 @@ function createSingleWatch<T extends { readonly uid: string }>(
     }
   };
 
-  /** Deleted objects show only once the list is complete. Until then all known objects are kept. */
+  /** Deletions can be detected only once the list is complete, so all known objects are kept until then. */
   const list = async (signal: AbortSignal): Promise<string> => {
     const listed = new Set<string>();
     let latest = '';
@@ -170,7 +181,8 @@ function createSingleWatch<T extends { readonly uid: string }>(
       const { resourceVersion } = fieldsOf(fieldsOf(object)['metadata']);
       if (typeof resourceVersion === 'string') version = resourceVersion;
     }
-    // A server that was restored from a backup counts its versions from there, and sends nothing until it reaches ours.
+    // A server that was restored from a backup has an older resource version, and sends nothing until it reaches ours.
+    // List again to recover.
     if (clock.now() - lastAnswerMs > SILENCE_MAX_MS) version = undefined;
   };
 
@@ -188,7 +200,7 @@ function createSingleWatch<T extends { readonly uid: string }>(
       const { status, retryAfterMs } = error instanceof ApiError ? error : { status: undefined, retryAfterMs: 0 };
       waitMs = retryAfterMs;
       failedWith = status;
-      // The server no longer has the changes since our version. A new list shows their result.
+      // Our resource version has expired, so list again.
       if (status === 410 && version !== undefined) version = undefined;
       else setProblem(error instanceof Error ? error.message : String(error));
     }
@@ -260,7 +272,7 @@ export function createWatch<T extends { readonly uid: string }>(
   };
 }
 
-/** An object may be in several collections. */
+/** Removes duplicates, which occur when an object is in several collections. */
 function withoutDuplicates<T extends { readonly uid: string }>(objects: readonly T[]): readonly T[] {
   return [...new Map(objects.map((object) => [object.uid, object])).values()];
 }

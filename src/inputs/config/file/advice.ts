@@ -1,4 +1,4 @@
-/** Explains why the schema refused a value and how to write it, if the value shows the likely mistake. */
+/** Recognises common mistakes in a value that the schema rejected, and suggests a fix. */
 import { isIPv4, isIPv6 } from 'node:net';
 import type { Path } from '../problem.ts';
 import { DURATION_PATTERN } from '../units.ts';
@@ -6,10 +6,10 @@ import { fieldAt, isEndpoint } from './fields.ts';
 import { hasEmptyHost } from './spelling.ts';
 import { NOT_UTF8, UNRENDERED } from './syntax-errors.ts';
 
-/** Only this many characters of a value are searched for a cause. */
+/** Only this many characters of a value are searched for the cause of an error. */
 const VALUE_MAX_CHARACTERS = 300;
 
-/** `written`: the value before its variables were filled in. */
+/** Suggests a fix for a rejected value. `written` is the value before variable expansion. */
 export function adviceFor(value: unknown, written: unknown, path: Path): string | undefined {
   if (value === undefined) return undefined;
   if (value === null) return emptyAdvice(path);
@@ -43,7 +43,7 @@ function notationAdvice(text: string, path: Path): string | undefined {
   return path.at(-2) === 'cidrs' && /^[a-z][\w-]*\.[a-z]/i.test(text) ? 'names belong in admit.dns' : undefined;
 }
 
-/** Advice on template syntax or encodings that were left in `written`. */
+/** Suggests a fix if `written` contains unrendered template syntax or was not saved as UTF-8. */
 export function templateAdvice(written: string): string | undefined {
   const text = written.slice(0, VALUE_MAX_CHARACTERS);
   if (text.includes('\ufffd')) return NOT_UTF8;

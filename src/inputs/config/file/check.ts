@@ -1,4 +1,7 @@
-/** Checks the values of a file against the schema. Accepted values stay as they are. Refused ones are converted to the schema's spelling and tried again. */
+/**
+ * Validates the values of a file against the schema. Accepted values stay unchanged. Rejected values are converted to
+ * the schema's notation and validated again.
+ */
 import type * as z from 'zod';
 import { describeIssue, pathOf } from '../issues.ts';
 import type { Problem } from '../problem.ts';
@@ -8,13 +11,13 @@ import { valueAt } from './fields.ts';
 import { respell } from './spelling.ts';
 import { unknownKeyAdvice } from './unknown-keys.ts';
 
-/** One round for the values, and one for the entries of a value that became a list. */
+/** One round converts the values, and a second converts the entries of any value that became a list. */
 const RESPELL_ROUNDS = 2;
 
-/** Advice is computed for at most this many problems, which is more than are shown. */
+/** Advice is computed for at most this many problems. Fewer than this are displayed. */
 const ADVISED_MAX = 200;
 
-/** Respells `values` in place. `written`: the same before variables were filled in. */
+/** Validates `values`, and converts other notations in place. `written` holds the values before variable expansion. */
 export function checkValues(values: unknown, written: unknown): ConfigFile | Problem[] {
   for (let round = 0; ; round++) {
     const { data, error } = configSchema.safeParse(values, { reportInput: true });

@@ -1,4 +1,4 @@
-/** What the schema expects at a path, and what a file has there. */
+/** Looks up the schema field or the file's value at a path. */
 import type { Path } from '../problem.ts';
 import { configJsonSchema } from '../schema.ts';
 
@@ -13,7 +13,7 @@ export interface Field {
   readonly properties?: Readonly<Record<string, Field>>;
 }
 
-/** Built on first use. A file in the schema's own spelling never needs it. */
+/** Built on first use, because a file that already uses the schema's notation never needs it. */
 let root: Field | undefined;
 
 export function fieldAt(path: Path): Field {
@@ -29,7 +29,7 @@ export function isEndpoint(path: Path): boolean {
   return path.at(-1) === 'listen' || path.at(-1) === 'address';
 }
 
-/** Undefined where the file sets nothing. */
+/** Returns the file's value at `path`, or undefined if it is not set. */
 export function valueAt(file: unknown, path: Path): unknown {
   let node = file;
   for (const part of path) {

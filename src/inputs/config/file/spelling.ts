@@ -1,21 +1,30 @@
-/** Converts unambiguous spellings from Go, Helm and env files to the schema's. It is applied only to values that the schema refused. */
+/**
+ * Converts unambiguous notations from Go, Helm and env files to the schema's notation. This applies only to values that
+ * the schema rejected.
+ */
 import type { Path } from '../problem.ts';
 import { DURATION_PATTERN } from '../units.ts';
 import { fieldAt, isEndpoint } from './fields.ts';
 
-/** A longer text is not another spelling of anything. */
+/** Longer strings are never converted. */
 const TEXT_MAX_CHARACTERS = 4_096;
 
-/** An empty mapping in these settings admits everyone or fences every pod, so an empty template result must not be read as one. */
+/**
+ * For these settings, an empty mapping allows every peer or fences every pod. An empty template result must therefore
+ * not be converted to an empty mapping.
+ */
 const NEVER_IMPLIED: readonly unknown[] = ['admit', 'pods', 'gateway', 'encryption'];
 
-/** `value` as the schema spells it; undefined where it has no single meaning. `written`: the same before variables were filled in. */
+/**
+ * Returns `value` in the schema's notation, or undefined if it is ambiguous. `written` is the value before variable
+ * expansion.
+ */
 export function respell(value: unknown, written: unknown, path: Path): unknown {
   const field = fieldAt(path);
   const key = path.at(-1);
   if (value === null)
     return field.type === 'object' && typeof key === 'string' && !NEVER_IMPLIED.includes(key) ? {} : undefined;
-  // Labels and tokens are compared byte for byte with those of other members, so they are never respelled.
+  // Labels and tokens must match those of other members byte for byte, so they are never converted.
   if (value === undefined || typeof value === 'object' || key === 'cluster' || key === 'writeToken') return undefined;
   const text = unquote(String(value));
   if (text === '' || text.length > TEXT_MAX_CHARACTERS) return undefined;
@@ -29,17 +38,17 @@ export function respell(value: unknown, written: unknown, path: Path): unknown {
   return typeof value === 'string' ? text : undefined;
 }
 
-/** Without the spaces and quotes that env files and word processors leave around a value. */
+/** Strips the spaces and quotes that env files and word processors leave around a value. */
 function unquote(text: string): string {
   return text.trim().replace(/^["'\u2018\u2019\u201c\u201d\u201e](.*)["'\u2018\u2019\u201c\u201d]$/, '$1');
 }
 
-/** Detects `${POD_IP}:7946` with an empty variable, which must not be read as every address. */
+/** Detects `${POD_IP}:7946` with an empty variable. The result, `:7946`, must not be read as "all addresses". */
 export function hasEmptyHost(text: string, written: unknown): boolean {
   return text.startsWith(':') && /^\$\{\w+\}:/.test(String(written));
 }
 
-/** As in Go, an empty host means every address when listening, and this machine when dialling. */
+/** As in Go, an empty host means all addresses when listening, and localhost when dialling. */
 function asEndpoint(text: string, isDialled: boolean): string {
   const port = /^:?(\d{1,5})$/.exec(text)?.[1];
   if (Number(port) <= 65_535) return `${isDialled ? '127.0.0.1' : '0.0.0.0'}:${port}`;
@@ -59,7 +68,7 @@ function asDuration(text: string): string | undefined {
   return DURATION_PATTERN.test(short) ? short : undefined;
 }
 
-/** Helm reads YAML 1.1, and so writes `on` back as `true`. */
+/** Converts text to an enum value. Helm parses YAML 1.1, so it renders `on` as `true`. */
 function asWord(text: string, words: readonly string[]): string | undefined {
   const truth = asBoolean(text);
   const wanted = truth === undefined ? text.toLowerCase() : truth ? 'on' : 'off';
@@ -71,14 +80,17 @@ function asBoolean(text: string): boolean | undefined {
   return /^(false|no|off|0)$/i.test(text) ? false : undefined;
 }
 
-/** Helm writes a large number as `3.3554432e+07`, and Kubernetes a size as `32Mi`. */
+/** Also accepts `3.3554432e+07`, which is how Helm renders large numbers, and Kubernetes sizes such as `32Mi`. */
 function asInteger(text: string, isSize: boolean): number | undefined {
   if (/^(\d{1,15}|\d{1,3}(_\d{3}){1,4}|\d(\.\d+)?e\+?\d\d?)$/.test(text)) return Number(text.replaceAll('_', ''));
   const [, amount, unit] = /^(\d{1,9}(?:\.\d\d?)?) ?([KMG])iB?$/.exec(text) ?? [];
   return isSize && unit !== undefined ? Number(amount) * 1024 ** ('KMG'.indexOf(unit) + 1) : undefined;
 }
 
-/** Splits a comma-separated value, as flags and variables have them. Text with spaces or brackets may be a malformed list, and is refused. */
+/**
+ * Splits a comma-separated value, as used in flags and environment variables. Text with spaces or brackets is rejected,
+ * because it may be a malformed list.
+ */
 function asList(text: string): string[] | undefined {
   const entries = text.split(',').map((entry) => entry.trim());
   return entries.some((entry) => /^-|[\s[\]]/.test(entry)) ? undefined : entries;

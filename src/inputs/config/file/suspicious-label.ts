@@ -1,31 +1,32 @@
 /**
- * Labels that a template, a variable or an editor got wrong. Such a label is neither corrected nor refused: other members run with the same bytes,
- * and a fence that read it differently would split their ring. This only works out what to tell the operator.
+ * Detects cluster labels that were probably corrupted by a template, a variable or an editor, and builds a warning.
+ * Such a label is neither corrected nor rejected: the other members run with the same bytes, so a fence that read it
+ * differently would split the ring.
  */
 import { LABEL_MAX_BYTES } from '../../../core/protocol/limits.ts';
 import { show } from '../issues.ts';
 import { type Env, lookUp } from './variables.ts';
 
-/** A gateway's `cluster` has pod labels in braces. */
+/** Whose label is checked. A gateway's `cluster` setting may contain pod labels in braces, but a fence's may not. */
 type Owner = 'fence' | 'gateway';
 
 export interface Suspicion {
   readonly causes: readonly string[];
-  /** The label that was probably meant, with `<NAME>` for a part that is not known. */
+  /** The label that was probably intended, with `<NAME>` in place of any unknown part. */
   readonly meant: string;
-  /** What to do to get that label. */
+  /** The steps that the user must take to get the intended label. */
   readonly steps: readonly string[];
 }
 
-/** A label in a file is searched up to this length. */
+/** Only this many characters of a configured label are examined. */
 const WRITTEN_MAX_CHARACTERS = 1_024;
 const NESTING_MAX = 8;
 
 const VARIABLE = /\$\{(\w+)(?::-([^}]*))?\}/g;
 const NESTED_VARIABLE = /\$\{(\w+):-([^{}]*(?:\$\{[^{}]*\}[^{}]*)+)\}/g;
-/** The notations of shells, Kubernetes, PowerShell and cmd.exe, and Compose's escape. */
+/** The variable syntax of shells, Kubernetes, PowerShell and cmd.exe, and Compose's `$$` escape. */
 const OTHER_VARIABLE = /\$\$\{\w+\}|\$(?:env:)?[a-z_]\w*|\$\(\w+\)|%[a-z_]\w+%/gi;
-/** Those of Helm, Jinja, ERB, sed scripts and manuals. */
+/** The placeholder syntax of Helm, Jinja, ERB, sed scripts and manuals. */
 const PLACEHOLDER = /\{\{.*?\}\}|\[\[.*?\]\]|<%.*?%>|<(?!nil>)[\w.-]+>|__[A-Z][A-Z_]*__|@[A-Z_]+@/g;
 const POD_LABEL = /(?<!\$)\{[\w./-]+\}/g;
 const OWN_NAMESPACE = /\$\{(?:POD_)?NAMESPACE(?::-[^}]*)?\}/g;
@@ -51,7 +52,7 @@ const STRAY: readonly (readonly [RegExp, string, string])[] = [
   [/\ufffd+/g, 'bytes that are not UTF-8', MISSING],
 ];
 
-/** A gateway takes these from each pod, not from its own environment. */
+/** A gateway should take these variables from each pod, not from its own environment. */
 const OF_POD: Env = { NAMESPACE: '{namespace}', POD_NAMESPACE: '{namespace}', RELEASE: '{app.kubernetes.io/instance}' };
 
 interface Inquiry {
@@ -61,7 +62,7 @@ interface Inquiry {
   readonly steps: Set<string>;
 }
 
-/** `written`: the label before its variables were filled in. Undefined where it looks right. */
+/** Returns undefined if the label looks correct. `written` is the label before variable expansion. */
 export function suspectLabel(written: string, env: Env, owner: Owner): Suspicion | undefined {
   const inquiry: Inquiry = { env, owner, causes: new Set(), steps: new Set() };
   const { causes, steps } = inquiry;
@@ -77,7 +78,7 @@ export function suspectLabel(written: string, env: Env, owner: Owner): Suspicion
   return causes.size === 0 ? undefined : { causes: [...causes], meant, steps: [...steps] };
 }
 
-/** For the log, `check-config` and the status; in printable ASCII. */
+/** Formats the warning in printable ASCII, for the log, `check-config` and the status. */
 export function suspicionText(label: string, { causes, meant, steps }: Suspicion): string {
   return [
     `SUSPICIOUS LABEL ${quote(label)}: ${causes.join('; ')}.`,
@@ -126,7 +127,7 @@ function repair(text: string, subject: string, { owner, causes }: Inquiry): stri
   return repaired;
 }
 
-/** A variable's name for a placeholder: NAMESPACE for `{{ .Release.Namespace | quote }}`. */
+/** Derives a variable name from a placeholder, such as NAMESPACE from `{{ .Release.Namespace | quote }}`. */
 function nameFor(placeholder: string): string {
   if (/Release\.Name\b|\/instance/.test(placeholder)) return 'RELEASE';
   const words = placeholder.replace(/\|.*/, '').match(/[a-z][a-z\d]*(?:_[a-z\d]+)*/gi);

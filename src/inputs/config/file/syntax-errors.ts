@@ -1,4 +1,7 @@
-/** Rewrites the YAML parser's errors to say what is wrong and how to fix it. No message repeats a value, which may be a secret. */
+/**
+ * Rewrites the YAML parser's errors to explain what is wrong and how to fix it. Messages never quote a value, because
+ * it may be a secret.
+ */
 import type { YAMLError } from 'yaml';
 
 export interface SyntaxProblem {
@@ -10,10 +13,12 @@ export const UNRENDERED =
   'this is a template that was not rendered: render the file first, with helm template or the like';
 export const NOT_UTF8 = 'the file is not UTF-8 here: save it as UTF-8';
 
-/** Only this many characters of a line are searched for a cause. */
+/** Only this many characters of a line are searched for the cause of an error. */
 const LINE_MAX_CHARACTERS = 500;
 
-/** Causes that can be seen in the line itself, whatever the parser reported. `$1` is the pattern's group. */
+/**
+ * Causes that are visible in the line itself, regardless of the parser's error. `$1` is the pattern's capture group.
+ */
 const BY_LINE: readonly (readonly [RegExp, string])[] = [
   [/\0/, 'the file has NUL bytes, so it is binary or mixes encodings: save it as UTF-8'],
   [/\ufffd/, NOT_UTF8],
@@ -32,7 +37,7 @@ const INDENTATION = 'the indentation is wrong here or in the next line: keys of 
 
 const NO_COLON = 'a key lacks its colon: write "KEY: VALUE"';
 
-/** Matched by message, because the parser uses one error code for several of these. */
+/** These errors are matched by message, because the parser uses one error code for several of them. */
 const BY_MESSAGE: readonly (readonly [RegExp, string])[] = [
   [/^Implicit map keys need/, NO_COLON],
   [/^Sequence item without|^A block sequence may not/, INDENTATION],
@@ -62,14 +67,14 @@ export function explainSyntaxError(error: Pick<YAMLError, 'code' | 'message' | '
   return findUnclosed(error.message, lines) ?? { line, message: known ?? firstLine(error.message) };
 }
 
-/** A line without its quoted texts and its comment. */
+/** Returns the line without its quoted strings and its comment. */
 function bare(line: string): string {
   return line
     .slice(0, LINE_MAX_CHARACTERS)
     .replace(/"[^"]*"|'[^']*'|(?:^|\s)#.*/g, (found) => (/^["']/.test(found) ? '_' : ''));
 }
 
-/** The parser reports a missing quote or bracket where it gives up, which is below the line that lacks it. */
+/** Finds the line with an unclosed quote or bracket. The parser reports the error at the later line where it stops. */
 function findUnclosed(message: string, lines: readonly string[]): SyntaxProblem | undefined {
   const close = /(?:Missing closing |end with a )(["'\]}])/.exec(message)?.[1];
   if (close === undefined) return undefined;
@@ -82,10 +87,10 @@ function findUnclosed(message: string, lines: readonly string[]): SyntaxProblem 
     : { line: at + 1, message: `a ${open ?? close} in this line is never closed: add ${close}` };
 }
 
-/** The start of an error's message, in printable ASCII. */
+/** Returns the start of an error's message, in printable ASCII. */
 export function firstLine(error: unknown): string {
   const text = error instanceof Error ? error.message : String(error);
-  // The parser reports its overflowing stack as an error of its own, or throws it.
+  // The parser either throws a stack overflow or reports it as a parse error.
   if (text.startsWith('Maximum call stack')) return 'nested too deeply';
   return (text.split('\n', 1)[0] ?? '').replace(/[^\x20-\x7e]/g, '?').slice(0, 200);
 }

@@ -1,4 +1,7 @@
-/** Which setting an unknown key was meant to be: a misspelled one, one from another level, or one that has another name elsewhere. */
+/**
+ * Suggests which setting an unknown key was meant to be. The key may be misspelled, at the wrong level, or another
+ * tool's name for the setting.
+ */
 import { formatPath } from '../issues.ts';
 import type { Path } from '../problem.ts';
 import { type Field, fieldAt } from './fields.ts';
@@ -7,7 +10,9 @@ import { NOT_UTF8 } from './syntax-errors.ts';
 /** Only this many characters of a key are compared. */
 const KEY_MAX_CHARACTERS = 64;
 
-/** Other names that memberlist, dskit and users have for a setting, in simplified form. */
+/**
+ * Maps the names that memberlist, dskit and users have for a setting to ours. The keys are normalised by `simplify`.
+ */
 const OTHER_NAMES: ReadonlyMap<string, string> = new Map([
   ['label', 'cluster'],
   ['bind', 'listen'],
@@ -20,7 +25,7 @@ const OTHER_NAMES: ReadonlyMap<string, string> = new Map([
   ['keys', 'keyFiles'],
 ]);
 
-/** `path` ends with the unknown key. */
+/** Returns a suggestion for the unknown key, which is the last element of `path`. */
 export function unknownKeyAdvice(path: Path): string {
   const [parent, key] = [path.slice(0, -1), String(path.at(-1)).slice(0, KEY_MAX_CHARACTERS)];
   if (key.includes('\ufffd')) return NOT_UTF8;
@@ -59,9 +64,12 @@ function nearest(wanted: string, known: readonly string[], editsMax: number): st
   return ranked.find(({ edits }) => edits <= editsMax)?.name;
 }
 
-/** The closest setting of that name below `parent`, or else around it. `log.level` and `logLevel` name one too. */
+/**
+ * Finds the nearest setting with the name `wanted`, first under `parent` and then under its ancestors. A name also
+ * matches with its parent's name as a prefix, so `log.level` and `logLevel` both work.
+ */
 function findElsewhere(wanted: string, parent: Path): Path | undefined {
-  // A file has fences or a gateway, and `local` has no effect.
+  // A file has either `fences` or `gateway`, so never suggest the other. `local` has no effect.
   const excluded = ['local', { fences: 'gateway', gateway: 'fences' }[String(parent[0])]];
   const fits = (path: Path) =>
     [1, 2].some((parts) => simplify(path.slice(-parts).join('')) === wanted) &&
@@ -83,7 +91,7 @@ function settingsBelow({ items, properties = {} }: Field, path: Path): Path[] {
   ];
 }
 
-/** The number of insertions, deletions, replacements and swaps of neighbours that turn `a` into `b`. */
+/** The number of insertions, deletions, replacements and adjacent swaps that turn `a` into `b`. */
 function editDistance(a: string, b: string): number {
   const rows = [Array.from({ length: b.length + 1 }, (_, j) => j)];
   const at = (i: number, j: number) => rows[i]?.[j] ?? Number.POSITIVE_INFINITY;

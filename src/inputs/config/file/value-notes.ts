@@ -1,4 +1,4 @@
-/** Notes on values that the schema takes, but that may not mean what their author thinks. */
+/** Warns about values that the schema accepts, but that may not mean what their author intended. */
 import type { Note } from '../notes.ts';
 import type { Path } from '../problem.ts';
 import { PASTED_KEY } from '../secrets/watched-files.ts';
@@ -8,7 +8,7 @@ import { suspectLabel, suspicionText } from './suspicious-label.ts';
 import { type Env, expandVariables } from './variables.ts';
 import type { YamlFile } from './yaml.ts';
 
-/** By setting: values in another tool's notation, which mean something else here. */
+/** Values in another tool's notation that have a different meaning here, by setting. */
 const MISLEADING: readonly (readonly [setting: RegExp, value: RegExp, warning: string])[] = [
   [/^names$/, /[$^|\\[{]|\.\+|(?:^|[-_])\.\*/, 'may match no member: only * and ? are wildcards, as in ingester-*'],
   [/^names$/, /[\s,]/, 'is one pattern; give each its own entry: [FIRST, SECOND]'],
@@ -21,7 +21,7 @@ const MISLEADING: readonly (readonly [setting: RegExp, value: RegExp, warning: s
   [/^keyFiles?$/, PASTED_KEY, 'looks like a key: put it into a file, and write the path here'],
 ];
 
-/** `values`: the values of `yaml` as they will be used. */
+/** Returns the notes for a file. `values` holds the effective values of `yaml`, after expansion and conversion. */
 export function findValueNotes(yaml: YamlFile, values: unknown, env: Env): Note[] {
   return scalarPaths(yaml.value, []).flatMap((path): Note[] => {
     const [written, value] = [valueAt(yaml.value, path), valueAt(values, path)];
@@ -58,7 +58,7 @@ function textWarning(written: string, value: string, path: Path, env: Env): stri
   const cause =
     templateAdvice(written) ?? (hasStrayEnds ? 'it starts or ends with a quote, a space or a line break' : undefined);
   if (cause === undefined) return notationWarning(value, path);
-  // A cause may repeat a part of the value.
+  // `cause` may quote part of the value, so it is not shown for secrets.
   const isSecret = path.at(-1) === 'writeToken';
   return `is used as it is, but ${isSecret ? `seems to hold stray quotes or a variable that is not written \${NAME}` : cause}`;
 }

@@ -1,24 +1,33 @@
-/** Fills in environment variables. Labels are made of them, so what a text expands to must be the same in every release. */
+/**
+ * Expands environment variables. Cluster labels are built from them, so a string must expand to the same result in
+ * every release.
+ */
 import type { Path, Problem } from '../problem.ts';
 
 export type Env = Readonly<Record<string, string | undefined>>;
 
-/** The longest that a text may be after its variables are filled in. */
+/** The maximum length of a string after expansion. */
 const EXPANDED_MAX_CHARACTERS = 65_536;
 
-/** No setting lies deeper than six levels; a file that nests without end would exhaust the stack. */
+/** Limits nesting so that a file cannot overflow the stack. No setting is more than six levels deep. */
 const DEPTH_MAX = 32;
 
-/** `${NAME:-}`. A stage that is written so is left out while the variable is empty, because any default would pin a stage. */
+/**
+ * Matches `${NAME:-}`. A `stage` in this form counts as unset while the variable is empty, because any default value
+ * would pin a stage.
+ */
 const OPTIONAL_VARIABLE = /^\$\{\w+:-\}$/;
 
-/** A copy of `value` with `${NAME}` and `${NAME:-default}` filled in: after parsing, so that a variable never adds a setting. */
+/**
+ * Returns a copy of `value` with `${NAME}` and `${NAME:-default}` expanded. This runs after YAML parsing, so that a
+ * variable can never add a setting.
+ */
 export function expandVariables(
   value: unknown,
   env: Env,
 ): { readonly value: unknown; readonly problems: readonly Problem[] } {
   const problems: Problem[] = [];
-  // An alias can refer to a node that contains it.
+  // Detects cycles: a YAML alias can refer to a node that contains it.
   const within = new Set<object>();
   const walk = (node: unknown, path: Path): unknown => {
     if (typeof node === 'string') {
@@ -40,7 +49,7 @@ export function expandVariables(
     const out: Record<string, unknown> = {};
     for (const [key, item] of Object.entries(node)) {
       const at = [...path, key];
-      // Assigning to this key would make no entry; no setting has that name.
+      // Assigning to `__proto__` would not create an entry, so report it here. No setting has this name.
       if (key === '__proto__') problems.push({ path: at, message: 'unknown key' });
       else out[key] = walk(item, at);
       if (key === 'stage' && out[key] === '' && OPTIONAL_VARIABLE.test(`${item}`)) delete out[key];

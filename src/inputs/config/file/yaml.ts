@@ -1,17 +1,20 @@
-/** YAML to plain values, and the line of each. */
+/** Parses YAML into plain values, and tracks the line number of each value. */
 import { type Document, isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseAllDocuments, visit } from 'yaml';
 import type { Path } from '../problem.ts';
 import { configSchema, EXTENSION_KEY } from '../schema.ts';
 import { explainSyntaxError, firstLine, type SyntaxProblem } from './syntax-errors.ts';
 
-/** Aliases that a file may use: one for each of its fences, and more. Aliases of aliases could expand without end. */
+/**
+ * The maximum number of aliases in a file, which is more than one per fence. Without a limit, nested aliases could
+ * expand exponentially.
+ */
 const ALIASES_MAX = 256;
 
 export interface YamlFile {
   readonly value: unknown;
-  /** The line (from 1) of `path`'s key or item, or of the deepest part of it that is in the file. */
+  /** Returns the 1-based line of the key or item at `path`, or of its closest ancestor that exists in the file. */
   lineOf(path: Path): number;
-  /** How the scalar at `path` is spelled: `1.000`, where the value is 1. */
+  /** Returns the source text of the scalar at `path`, such as `1.000` for the value 1. */
   sourceOf(path: Path): string | undefined;
 }
 
@@ -61,7 +64,7 @@ function parse(text: string, written: string): YamlFile | SyntaxProblem {
   };
 }
 
-/** `${PORT}` and `[::]:7946` are text, but without quotes YAML takes their brackets for structure. */
+/** Matches strings such as `${PORT}` and `[::]:7946`. Unless they are quoted, YAML parses their brackets as syntax. */
 const BRACKETED_TEXT = /\$\{(?:[^{}\n]|\{[^{}\n]*\}){1,256}\}|\[(?:[\da-f:.]{2,45}|\$\{\w+\})\](?=:[\d$])/gi;
 const BRACKETS = '{}[],';
 /** Unicode reserves these characters for internal use. Each masks one bracket while the parser runs. */
@@ -83,7 +86,7 @@ function translate(text: string, from: string, to: string): string {
   return Array.from(text, (character) => to[from.indexOf(character)] ?? character).join('');
 }
 
-/** The anchors that aliases use, and the offset of the first alias that has no anchor. */
+/** Returns the anchors that aliases refer to, and the offset of the first alias that has no anchor. */
 function findAliases(document: Document): {
   readonly used: ReadonlySet<string>;
   readonly dangling: number | undefined;
@@ -116,7 +119,10 @@ function findBadMerge(document: Document): number | undefined {
   return offset;
 }
 
-/** Keys at the top that are not settings: Compose's `x-...`, and any other whose anchor is used. */
+/**
+ * Returns the top-level keys that are not settings: Compose-style `x-...` keys, and any other key that defines an
+ * anchor in use.
+ */
 function anchorHolders({ contents }: Document, used: ReadonlySet<string>): string[] {
   if (!isMap(contents)) return [];
   return contents.items.flatMap(({ key, value }) => {
@@ -137,7 +143,7 @@ function locate(document: Document, path: Path): { readonly offset: number; read
   return { offset, node };
 }
 
-/** The entry of a list or a mapping, also one that a merge key brings in. */
+/** Returns an entry of a list or mapping, including entries inherited through a merge key. */
 function entryOf(
   document: Document,
   parent: unknown,

@@ -1,27 +1,33 @@
-/** A fence's certificate, its key and the CA, reloaded when their files change. No log line or error from here contains key material. */
+/**
+ * A fence's certificate, its key and the CA, reloaded when their files change. No log line or error from here contains
+ * key material.
+ */
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import type { Fault, StreamSettings } from '../../../proxy/contract.ts';
 import type { FenceConfig } from '../resolve.ts';
 import { type LastGoodFiles, loadFiles, openWatchedFiles, sameContents, type WatchedFiles } from './watched-files.ts';
 
-/** Chains with a few intermediate certificates have some KiB, bundles of all public roots about 250. */
+/** A chain with a few intermediate certificates takes a few KiB, and a bundle of all public roots about 250 KiB. */
 const CERT_FILE_MAX_BYTES = 1024 * 1024;
 
-/** How long before a certificate expires the warning starts, in ms. */
+/** How long before a certificate expires the warning starts. */
 const EXPIRY_WARNING_MS = 24 * 3_600_000;
 
-/** One context serves every connection, and a session can be resumed only within it. */
+/** The session ID context that all connections share. A TLS session can be resumed only within the same context. */
 const SESSION_CONTEXT = 'ringfence';
 
 export interface FenceTls extends Pick<WatchedFiles<unknown>, 'problem' | 'check' | 'start' | 'stop'> {
-  /** The fence's stream settings, with its certificates where it terminates TLS. Open connections keep what they were opened with. */
+  /**
+   * The fence's stream settings, including its certificates if it terminates TLS. Open connections keep the
+   * certificates that they started with.
+   */
   readonly streams: StreamSettings;
-  /** When the certificate in use expires, in ms since the epoch; undefined without TLS. */
+  /** When the current certificate expires, in milliseconds since the epoch. Undefined without TLS. */
   notAfterMs(): number | undefined;
 }
 
-/** `caFile` is empty where there is none. */
+/** `caFile` is empty if no CA is configured. */
 type CertificateFiles = Pick<NonNullable<FenceConfig['tls']>, 'certFile' | 'keyFile' | 'caFile'>;
 
 export interface Certificates {
@@ -51,7 +57,10 @@ export async function openCertificates(
   };
 }
 
-/** Follows the files; while the key does not fit the certificate, the last good pair stays. Rejects with a FileError when there is none at first. */
+/**
+ * Watches the files. While the key does not match the certificate, the last valid pair stays in use. Rejects with a
+ * FileError if there is no valid pair at startup.
+ */
 export function watchCertificates(
   tls: CertificateFiles,
   wallNow: () => number,
@@ -70,7 +79,7 @@ export function watchCertificates(
       const message = `new certificates are in use, valid until ${new Date(notAfter(certificate)).toISOString()}`;
       onFault({ code: 'tls_files_changed', message });
     },
-    // An expired certificate is used with a warning, because the operator may be about to rotate it. Peers refuse it themselves.
+    // An expired certificate only causes a warning, because someone may be about to rotate it. Peers reject it anyway.
     fault: ({ certificate }) => ageProblem(certFile, certificate, wallNow()),
     broken: (why) => `the last good certificate stays in use: ${why}`,
     onProblem(why) {

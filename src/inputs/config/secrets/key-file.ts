@@ -1,19 +1,22 @@
 /**
- * Reads gossip keys in the forms that tools write and apps take:
+ * Parses gossip keys in the formats that tools generate and apps accept:
  *
- *   lines      base64 (`serf keygen`, `consul keygen`) or hex (`openssl rand -hex`, a key log), one key a line; `#` starts a comment
- *   keyring    a JSON array (serf's `keyring_file`, Consul's and Nomad's `serf/*.keyring`: agent.go `loadKeyringFile`)
- *   raw        memberlist's `Config.SecretKey` as it is, printable or not
+ * - Lines: one key per line, in base64 (`serf keygen`, `consul keygen`) or hex (`openssl rand -hex`, a key log). `#`
+ *   starts a comment.
+ * - Keyring: a JSON array (serf's `keyring_file`, Consul's and Nomad's `serf/*.keyring`; see agent.go
+ *   `loadKeyringFile`).
+ * - Raw: the bytes of memberlist's `Config.SecretKey`, printable or not.
  *
- * The forms overlap: 32 hex digits are 16 bytes as hex, 24 as base64 and 32 as they stand. Only gossip shows which was meant, so a key is a list
- * of readings. No reason for a refusal holds anything of the file.
+ * The formats are ambiguous: 32 hex digits are 16 bytes as hex, 24 as base64, and 32 as a raw key. Only the app's
+ * gossip shows which was intended, so each key is a list of possible interpretations, called readings. Error messages
+ * never include any of the file's content.
  */
 import { isUtf8 } from 'node:buffer';
 import { decodeTextFile } from '../../../core/protocol/codec/text-file.ts';
 import { sameBytes } from '../../../core/protocol/label.ts';
 import { KEY_READINGS_MAX } from '../../../core/protocol/limits.ts';
 
-/** What one key of a file may mean, the most likely first. */
+/** The possible interpretations of one key in a file, most likely first. */
 export type KeyReadings = readonly Uint8Array[];
 
 /** AES-128, AES-192, AES-256 (memberlist keyring.go `ValidateKey`). */
@@ -22,7 +25,7 @@ const KEY_BYTES: ReadonlySet<number> = new Set([16, 24, 32]);
 // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what tells a raw key from text
 const CONTROL = /[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]/;
 
-/** The keys that one file holds, or why it holds none. */
+/** Returns the keys in a file, or an error message. */
 export function parseKeyFile(content: Uint8Array): readonly KeyReadings[] | string {
   const bytes = Buffer.from(content).toString('latin1');
   if (!isUtf8(content) || CONTROL.test(bytes)) {
@@ -35,19 +38,22 @@ export function parseKeyFile(content: Uint8Array): readonly KeyReadings[] | stri
   if (text === undefined || CONTROL.test(text))
     return `it is not text, and a raw key has 16, 24 or 32 bytes, not ${content.length}`;
   const keys = parseText(text);
-  // Dumps of xxd and od spread one key over two lines.
+  // xxd and od print one key across two lines, so also try the whole text as a single key.
   const whole = keysAmong([fromHex(text), rawLine(text)]);
   if (typeof keys === 'string') return whole.length > 0 && !isBrokenText(text) ? [whole] : keys;
   return keys.map((readings, i) => (i === 0 ? keysAmong([...readings, ...whole]) : readings));
 }
 
-/** The bytes of a text of one line, without its end. */
+/** Returns the bytes of a single-line text without its line ending, or undefined if the text has several lines. */
 function rawLine(text: string): Buffer | undefined {
   const line = text.replace(/\r?\n$/, '');
   return line.includes('\n') ? undefined : Buffer.from(line);
 }
 
-/** Whether text that has a key's length by chance is plainly something else: blank, a comment, JSON, a template, or base64 that is damaged or among other text. */
+/**
+ * Whether the text is clearly not a key, even if it happens to have a key's length. It may be blank, a comment, JSON, a
+ * template, or base64 that is damaged or surrounded by other text.
+ */
 function isBrokenText(text: string): boolean {
   return /^$|^# |^[[{]\s*"|^(\$\{|\{\{).*\}$|==$|[\w+/]{22}==/.test(text.trim());
 }
@@ -80,7 +86,7 @@ function decodeKeys(entries: readonly Entry[]): readonly KeyReadings[] | string 
   for (const [where, quoted] of entries) {
     const text = quoted.replace(/^(["'])(.*)\1$/, '$2');
     const base64 = fromBase64(text);
-    // The `data` of a Kubernetes Secret is base64 of the key's text.
+    // The value may be encoded twice, because the `data` of a Kubernetes Secret is the base64 of the key's text.
     const inner = base64?.toString('latin1').trim() ?? '';
     const decoded = keysAmong([fromHex(text), base64, fromHex(inner), fromBase64(inner)]);
     if (decoded.length === 0) return `${where} ${whyNoKey(text)}`;
@@ -103,12 +109,15 @@ function fromHex(text: string): Buffer | undefined {
   return /^([0-9a-f]{2})+$/i.test(digits) ? Buffer.from(digits, 'hex') : undefined;
 }
 
-/** Standard or URL-safe, padded or not. As in Go, the spare bits of the last character do not count. */
+/**
+ * Decodes standard or URL-safe base64, with or without padding. As in Go, unused bits in the last character are
+ * ignored.
+ */
 function fromBase64(text: string): Buffer | undefined {
   return /^[\w+/-]+={0,2}$/.test(text) && text.length % 4 !== 1 ? Buffer.from(text, 'base64') : undefined;
 }
 
-/** The distinct candidates that have the length of a key, each copied into its own memory. */
+/** Returns a copy of each distinct candidate that has a valid key length. */
 function keysAmong(candidates: readonly (Uint8Array | undefined)[]): KeyReadings {
   const keys: Uint8Array[] = [];
   for (const one of candidates) {

@@ -10,15 +10,18 @@ import { type LastGoodFiles, loadFiles, openWatchedFiles, sameContents, type Wat
 const KEY_FILE_MAX_BYTES = 64 * 1024;
 
 export interface GossipKeys extends Pick<WatchedFiles<unknown>, 'problem' | 'check' | 'stop'> {
-  /** Undefined where no files are configured. */
+  /** Returns undefined if no key files are configured. */
   keyring(): Keyring | undefined;
-  /** What the keyring holds, the primary key first: for the engine's thread. Never log or show one. */
+  /** Returns the keyring's raw keys, primary key first, for the engine thread. Never log or display them. */
   bytes(): readonly Uint8Array[];
-  /** How many keys the files hold. The keyring is larger while a key has several readings. */
+  /** The number of keys in the files. The keyring is larger while a key has several readings (see key-file.ts). */
   count(): number;
-  /** The app encrypts with the key at `position` of the present keyring: drops the other readings of that key. If that makes a new keyring, returns the key's place in it. */
+  /**
+   * Records that the app encrypts with the key at `position` in the current keyring, and drops the other readings of
+   * that key. If the keyring changes as a result, returns the new keyring and the key's index in it.
+   */
   confirm(position: number): { readonly keyring: Keyring; readonly key: number } | undefined;
-  /** Follows the files from now on. */
+  /** Starts watching the files. */
   start(onChange: () => void): void;
 }
 
@@ -33,7 +36,10 @@ const NO_KEYS: GossipKeys = {
   stop: () => {},
 };
 
-/** Reads the files once. Rejects with a FileError when one cannot be used. The first key of the first file is the primary one. */
+/**
+ * Reads the files once. Rejects with a FileError when one cannot be used. The first key of the first file is the
+ * primary one.
+ */
 export async function openGossipKeys(
   files: readonly string[],
   onFault: (fault: Fault) => void,
@@ -55,7 +61,8 @@ export async function openGossipKeys(
     same: (a, b) => sameContents(a.flat(), b.flat()),
     onChange(keys) {
       confirmed = confirmed.filter((key) => isAmong(keys.flat(), key));
-      // The engine thread gets the keys before the line is logged, because an operator who sees that line may continue the rotation.
+      // Pass the keys to the engine thread before logging, because a user who sees the log line may continue the
+      // rotation.
       use(readingsInUse(keys, confirmed));
       onFault({ code: 'gossip_keys_changed', message: `the gossip keys changed: ${keys.length} are in use` });
     },
@@ -104,8 +111,8 @@ function parseKeyFiles(files: readonly string[], contents: readonly Uint8Array[]
 }
 
 /**
- * For each key, its confirmed reading, or all readings if none is confirmed. The most likely readings of all keys come first, because each try costs a
- * decryption.
+ * Returns each key's confirmed reading, or all of its readings if none is confirmed. The most likely reading of every
+ * key comes first, because each attempt costs a decryption.
  */
 function readingsInUse(keys: readonly KeyReadings[], confirmed: readonly Uint8Array[]): readonly Uint8Array[] {
   const left = keys.map((readings) => {

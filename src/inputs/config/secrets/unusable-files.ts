@@ -1,4 +1,4 @@
-/** Tries the keys and certificates that a fence's settings name, without starting the fence. */
+/** Checks that a fence's key and certificate files can be loaded, without starting the fence. */
 import type { FenceConfig } from '../resolve.ts';
 import { openCertificates } from './certificates.ts';
 import { openGossipKeys } from './keys.ts';

@@ -1,32 +1,36 @@
-/** Values that come from files, and follow them while the fence runs: keys and certificates are rotated without a restart. */
+/**
+ * Loads values from files and reloads them on change, so that keys and certificates can be rotated without a restart.
+ */
 
 import { constants } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { every, SYSTEM_CLOCK } from '../../../base/process/clock.ts';
 import { sameBytes } from '../../../core/protocol/label.ts';
 
-/** Time between two reads of the files, ms. A change is taken up once two reads agree, so within twice that. */
+/** The polling interval. A change applies once two consecutive reads agree, so within two intervals. */
 const WATCH_INTERVAL_MS = 2_000;
 
 /**
- * What each list of files held when it was last usable. A gateway's fences share it, because they come and go while a file is broken. Only the
- * configuration names files, which bounds it.
+ * The last valid value of each list of files. A gateway's fences share this cache, because a new fence may start while
+ * a file is broken. Its size is limited, because only the configuration can specify files.
  */
 export type LastGoodFiles = Map<string, object>;
 
 interface WatchedFilesOptions<T> {
-  /** With both, files that are broken at first are no error if they were usable before. */
+  /** If both `files` and `lastGood` are set, files that are broken at startup fall back to their last valid value. */
   readonly files?: readonly string[];
   readonly lastGood?: LastGoodFiles | undefined;
-  /** The setting that names the files, for a FileError. */
+  /** The setting that specifies the files. It is reported in a FileError. */
   readonly setting: string;
-  /** Resolves with the value, or with one line that says why the files cannot be used and quotes none of their content. Never rejects. */
+  /**
+   * Resolves with the value, or with a one-line error message that quotes none of the files' content. Never rejects.
+   */
   load(): Promise<T | string>;
   same(a: T, b: T): boolean;
   onChange(value: T): void;
-  /** What is wrong with a value in use although its files can be read, such as an expired certificate. */
+  /** Describes a problem with a value that loaded successfully, such as an expired certificate. */
   fault(value: T): string | undefined;
-  /** What `problem` says when the files broke while a value is in use; `why` comes from `load`. */
+  /** Builds the text for `problem` when the files become invalid while a value is in use. `why` comes from `load`. */
   broken(why: string): string;
   /** Called when `problem` changes. */
   onProblem(why: string | undefined): void;
@@ -35,16 +39,16 @@ interface WatchedFilesOptions<T> {
 export interface WatchedFiles<T> {
   /** The value from the last valid version of the files. */
   value(): T;
-  /** What is wrong with the files or with the value in use, in one line. */
+  /** A one-line description of any problem with the files or with the value in use. */
   problem(): string | undefined;
-  /** Reads the files once. Calls that overlap share one read. Never rejects. */
+  /** Reads the files once. Concurrent calls share one read. Never rejects. */
   check(): Promise<void>;
-  /** Reads them every WATCH_INTERVAL_MS from now on. */
+  /** Starts reading the files every WATCH_INTERVAL_MS. */
   start(): void;
   stop(): void;
 }
 
-/** Files cannot be used; the message names one and says why, in one line without any of its content. */
+/** A file cannot be used. The one-line message gives the file's name and the reason, but none of its content. */
 export class FileError extends Error {
   override readonly name = 'FileError';
   readonly setting: string;
@@ -54,7 +58,10 @@ export class FileError extends Error {
   }
 }
 
-/** Reads the files once. Rejects with a FileError when they cannot be used: a fence without its keys or certificates must not start. */
+/**
+ * Reads the files once. Rejects with a FileError if they cannot be used, because a fence must not start without its
+ * keys or certificates.
+ */
 export async function openWatchedFiles<T extends object>(options: WatchedFilesOptions<T>): Promise<WatchedFiles<T>> {
   const { lastGood } = options;
   const id = JSON.stringify([options.setting, options.files]);
@@ -76,7 +83,7 @@ export async function openWatchedFiles<T extends object>(options: WatchedFilesOp
   const isSame = (a: T | string, b: T | string | undefined): boolean =>
     typeof a === 'string' || typeof b === 'string' || b === undefined ? a === b : options.same(a, b);
   const take = (found: T | string) => {
-    // One read may fall into the middle of a write, or between the files of one rotation.
+    // Require two identical reads, because one read may happen during a write, or when only some files are rotated.
     const isStable = isSame(found, lastRead);
     lastRead = found;
     if (typeof found === 'string') {
@@ -112,11 +119,14 @@ export async function openWatchedFiles<T extends object>(options: WatchedFilesOp
   };
 }
 
-/** Matches a key that was pasted in place of its file's path: 16, 24 or 32 bytes in base64 or hex, or PEM. Paths of the same length seldom have capitals. */
+/**
+ * Matches a key that was pasted in place of a file path: 16, 24 or 32 bytes in base64 or hex, or PEM. A 32-character
+ * match needs a capital letter, which paths rarely contain.
+ */
 export const PASTED_KEY =
   /^(?:[\w+/]{22}==|(?=.*[A-Z])[A-Za-z\d+/]{32}|[\w+/]{43}=|(?:[\da-fA-F]{16}){2,4})\s*$|PRIVATE KEY-----/;
 
-/** Reads all files and makes the value with `parse`, which may say in text why they cannot be used. Never rejects. */
+/** Reads all files and passes their contents to `parse`. Resolves with the value or an error message. Never rejects. */
 export async function loadFiles<T>(
   files: readonly string[],
   maxBytes: number,
@@ -134,12 +144,15 @@ export async function loadFiles<T>(
   return parse(contents);
 }
 
-/** Contents tell whether files changed, not times or inodes: a mounted Secret changes by a symlink, and an editor writes a new file. */
+/**
+ * Changes are detected by content, not by timestamp or inode, because a mounted Secret is updated through a symlink and
+ * editors replace the file.
+ */
 export function sameContents(a: readonly Uint8Array[], b: readonly Uint8Array[]): boolean {
   return a.length === b.length && a.every((bytes, i) => sameBytes(bytes, b[i] as Uint8Array));
 }
 
-/** A network file system may hang; without a limit it would end the watching for good. */
+/** A read from a network file system may hang. Without a timeout, polling would then stop permanently. */
 const READ_TIMEOUT_MS = 5_000;
 
 const WHY: Readonly<Record<string, string>> = {
@@ -149,7 +162,10 @@ const WHY: Readonly<Record<string, string>> = {
   ENXIO: 'it is not a regular file',
 };
 
-/** Reads a whole regular file, and no pipe or device, which may never end. Rejects with an Error that says why in a few words, without any of the content. */
+/**
+ * Reads a whole regular file. Pipes and devices are rejected, because reading them might never finish. Rejects with an
+ * Error that gives a short reason and none of the content.
+ */
 export async function readSmallFile(file: string, maxBytes: number): Promise<Uint8Array> {
   let timer: NodeJS.Timeout | undefined;
   const late = new Promise<never>((_, reject) => {
@@ -166,7 +182,7 @@ export async function readSmallFile(file: string, maxBytes: number): Promise<Uin
 }
 
 async function read(file: string, maxBytes: number): Promise<Uint8Array> {
-  // Opening a pipe for reading would wait for a writer.
+  // Without O_NONBLOCK, opening a pipe would block until it has a writer.
   const handle = await open(file, constants.O_RDONLY | constants.O_NONBLOCK);
   try {
     const stat = await handle.stat();
