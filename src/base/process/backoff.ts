@@ -1,4 +1,4 @@
-/** Exponential back-off: each delay is twice the one before, up to a maximum. */
+/** Exponential backoff: each delay is twice the previous one, up to a maximum. */
 export class Backoff {
   readonly #firstMs: number;
   readonly #maxMs: number;
@@ -10,7 +10,7 @@ export class Backoff {
     this.#nextMs = firstMs;
   }
 
-  /** The delay before the next attempt, ms. */
+  /** Returns the delay before the next attempt, in milliseconds. */
   next(): number {
     const delayMs = this.#nextMs;
     this.#nextMs = Math.min(this.#maxMs, 2 * delayMs);

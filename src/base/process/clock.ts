@@ -1,24 +1,24 @@
 /**
- * The two clocks of the process. Durations and timers use the monotonic clock, so a correction of the machine's time
- * changes no wait. A time that is compared with another machine's, shown or stored uses the wall clock.
+ * The two clocks of the process. Durations and timers use the monotonic clock, so that adjusting the system time does
+ * not affect them. Timestamps that are displayed, stored or compared with another machine's use the wall clock.
  */
 
-/** Passed to whatever waits, so that tests need not wait. */
+/** Injected into all code that waits, so that tests can use a fake clock. */
 export interface Clock {
-  /** The monotonic clock, ms. It starts at the wall clock's time, but does not follow later corrections. */
+  /** Monotonic time in milliseconds. It starts at the wall clock's time, but does not follow later adjustments. */
   now(): number;
-  /** The machine's wall clock, ms since the epoch. It jumps in either direction when NTP corrects it. */
+  /** Wall clock time in milliseconds since the epoch. It can jump in either direction when NTP adjusts it. */
   wallNow(): number;
   /** Calls `act` once, after `delayMs`. The returned function cancels it. The timer does not keep the process alive. */
   after(delayMs: number, act: () => void): () => void;
 }
 
-/** Milliseconds since the epoch, by the wall clock at the process's start. The same in every thread. */
+/** Returns monotonic milliseconds since the epoch, based on the wall clock at startup. All threads share this base. */
 export function monotonicNow(): number {
   return performance.timeOrigin + performance.now();
 }
 
-/** The longest delay of a timer of Node, ms; a longer one would fire at once. */
+/** The longest delay that a Node.js timer supports. A timer with a longer delay fires immediately. */
 const TIMER_MAX_MS = 2 ** 31 - 1;
 
 export const SYSTEM_CLOCK: Clock = {
@@ -32,14 +32,14 @@ export const SYSTEM_CLOCK: Clock = {
 };
 
 /**
- * How far the wall clock is ahead of the monotonic one, ms. The two are not read at the same instant, so this is rounded
- * to seconds. Otherwise a converted time would differ from one call to the next.
+ * Returns how far the wall clock is ahead of the monotonic clock. The two cannot be read at the same instant, so the
+ * result is rounded to whole seconds. Otherwise a converted time would differ from one call to the next.
  */
 export function wallAheadMs(clock: Pick<Clock, 'now' | 'wallNow'>): number {
   return Math.round((clock.wallNow() - clock.now()) / 1_000) * 1_000;
 }
 
-/** Converts a time of `clock.now()` to the wall clock as it is set now. 0 means never, and stays 0. */
+/** Converts a `clock.now()` timestamp to wall clock time, using the current offset. 0 means "never" and stays 0. */
 export function wallTime(clock: Clock, ms: number): number {
   return ms === 0 ? 0 : ms + wallAheadMs(clock);
 }
@@ -53,7 +53,7 @@ export function timeoutSignal(clock: Clock, delayMs: number): AbortSignal {
   return controller.signal;
 }
 
-/** The result of `work`, or undefined if it takes longer than `delayMs`. */
+/** Resolves to the result of `work`, or to undefined if it takes longer than `delayMs`. */
 export async function within<T>(clock: Clock, delayMs: number, work: Promise<T>): Promise<T | undefined> {
   let cancel = (): void => {};
   const late = new Promise<undefined>((resolve) => {
@@ -66,13 +66,16 @@ export async function within<T>(clock: Clock, delayMs: number, work: Promise<T>)
   }
 }
 
-/** How early a timer of Node may fire, ms. */
+/** How early a Node.js timer may fire. */
 const EARLY_MS = 2;
 
-/** The time until the clock next reaches a multiple of `intervalMs`, ms. Timers that are due at such times share one wake-up. */
+/**
+ * Returns the milliseconds until the clock reaches the next multiple of `intervalMs`. Timers that are aligned in this
+ * way share one wake-up.
+ */
 export function untilMultiple(clock: Pick<Clock, 'now'>, intervalMs: number): number {
   const leftMs = Math.ceil(intervalMs - (clock.now() % intervalMs));
-  // A timer of Node may fire a little early, and must not be set for the same multiple again.
+  // A Node.js timer may fire slightly early. Do not schedule it for the same multiple a second time.
   return leftMs > EARLY_MS ? leftMs : leftMs + intervalMs;
 }
 
@@ -81,12 +84,15 @@ interface Ticker {
   cancel(): void;
 }
 
-/** The running timers of each clock, by their interval. */
+/** The running timers of each clock, keyed by interval. */
 const tickers = new WeakMap<Clock, Map<number, Ticker>>();
 
 /**
- * Calls `act` whenever the clock reaches a multiple of `intervalMs`, until the returned function is called. So a hundred fences share one timer and wake the
- * process once, and not a hundred times: waking costs more than most of what they do. Calls that were missed are skipped.
+ * Calls `act` whenever the clock reaches a multiple of `intervalMs`, until the returned function is called. Missed
+ * calls are skipped.
+ *
+ * Waking the process costs more than most periodic work, so callers with the same interval share one timer. A hundred
+ * fences then wake the process once instead of a hundred times.
  */
 export function every(clock: Clock, intervalMs: number, act: () => void): () => void {
   const running = tickers.get(clock) ?? new Map<number, Ticker>();
@@ -106,7 +112,7 @@ function startTicker(clock: Clock, intervalMs: number): Ticker {
   let dueMs = 0;
   const wait = () => {
     const nowMs = clock.now();
-    // A timer of Node may fire a little early.
+    // A Node.js timer may fire slightly early.
     dueMs = (Math.floor(Math.max(nowMs, dueMs) / intervalMs) + 1) * intervalMs;
     ticker.cancel = clock.after(Math.ceil(dueMs - nowMs), () => {
       wait();

@@ -2,13 +2,16 @@ import { groupBy } from './group-by.ts';
 
 export type Changes<Row> = Readonly<Record<'added' | 'removed', readonly Row[]>>;
 
-/** Tells what has changed in a list whose objects are replaced when they change, so that its reader works only on those. */
+/**
+ * Computes the rows that were added to or removed from a list, so that the caller can process only those. Rows are
+ * compared by identity, so a row that changes must be replaced by a new object.
+ */
 export class Differences<Row extends object> {
-  /** The number of the last call that had each row. */
+  /** For each row, the sequence number of the last `take` call that included it. */
   readonly #seen = new Map<Row, number>();
   #calls = 0;
 
-  /** Compares the rows with those of the last call. */
+  /** Returns the rows that were added and removed since the previous call. */
   take(rows: Iterable<Row>): Changes<Row> {
     const [added, removed, call]: [Row[], Row[], number] = [[], [], ++this.#calls];
     for (const row of rows) {
@@ -23,7 +26,7 @@ export class Differences<Row extends object> {
   }
 }
 
-/** Groups of such objects, as `groupBy` makes them. A group stays the same array until one of its rows changes. */
+/** An incrementally updated `groupBy`. A group keeps its array identity until one of its rows changes. */
 export class LiveGroups<Row extends object> {
   readonly #groups = new Map<string, readonly Row[]>();
   readonly #keysOf: (row: Row) => string | readonly string[];
@@ -36,7 +39,7 @@ export class LiveGroups<Row extends object> {
     return this.#groups;
   }
 
-  /** Returns the keys of the groups that have changed, appeared or ended. */
+  /** Applies the changes, and returns the keys of the groups that were changed, created or deleted. */
   apply({ added, removed }: Changes<Row>): ReadonlySet<string> {
     const [come, gone] = [groupBy(added, this.#keysOf), new Set(removed)];
     const keys = new Set([...come.keys(), ...removed.flatMap(this.#keysOf)]);

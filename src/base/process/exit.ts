@@ -1,8 +1,8 @@
-/** How a command ends: its exit code (sysexits.h), and the lines that explain a failure. */
+/** Exit codes (from sysexits.h), and the error type for a failed command. */
 
 export const EXIT = { ok: 0, failure: 1, usage: 64, config: 78 } as const;
 
-/** An expected failure: `lines` go to standard error, without a stack. */
+/** An expected failure. `lines` are printed to standard error, without a stack trace. */
 export class CliError extends Error {
   override readonly name: string = 'CliError';
   readonly exitCode: number;

@@ -1,4 +1,4 @@
-/** `Map.groupBy`, which Node.js 20 lacks. A row with a list of keys is in the group of each. */
+/** Replaces `Map.groupBy`, which Node.js 20 lacks. If `keyOf` returns several keys, the row is added to each group. */
 export function groupBy<Row>(
   rows: Iterable<Row>,
   keyOf: (row: Row) => string | readonly string[],
@@ -15,7 +15,7 @@ export function groupBy<Row>(
   return groups;
 }
 
-/** The rows that share a key, in the order of each group's first row. */
+/** Groups the rows by key. The groups are ordered by their first row. */
 export function groups<Row>(rows: Iterable<Row>, keyOf: (row: Row) => string): (readonly [Row, ...Row[]])[] {
   return [...groupBy(rows, keyOf).values()];
 }

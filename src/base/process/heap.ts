@@ -1,13 +1,16 @@
-/** Keeps the heaps of a long-running process close to what they hold. */
+/** Keeps the heaps of a long-running process close to the size of their live objects. */
 import { setFlagsFromString } from 'node:v8';
 
 /**
- * By how much a heap may grow beyond its live objects before it is collected. Left to itself V8 allows up to 300%, and shrinks an idle heap from the event
- * loop, to which the engine's thread never returns.
+ * How much a heap may grow beyond its live objects before it is collected. By default V8 allows up to 300%. It shrinks
+ * an idle heap only from the event loop, and the engine thread never returns to its event loop.
  */
 const HEAP_GROWTH_PERCENT = 25;
 
-/** Applies to all threads. Call it late in the start: node's cache of its own compiled code is valid only for unchanged flags. */
+/**
+ * Limits heap growth in all threads. Call it late during startup, because changing a V8 flag invalidates the code cache
+ * for Node.js's built-in modules.
+ */
 export function limitHeapGrowth(): void {
   setFlagsFromString(`--heap-growing-percent=${HEAP_GROWTH_PERCENT}`);
 }

@@ -1,6 +1,6 @@
-/** Work that runs side by side, within a bound. */
+/** Runs asynchronous work with limited concurrency. */
 
-/** Visits the items in their order, `lanes` of them at a time. Rejects as soon as a visit does. */
+/** Calls `visit` for each item in order, with at most `lanes` calls in flight. Rejects as soon as one call rejects. */
 export async function inLanes<Item>(
   items: Iterable<Item>,
   lanes: number,

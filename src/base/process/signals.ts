@@ -1,16 +1,18 @@
-/** Waits for SIGTERM and SIGINT. SIGHUP does not end the process. */
+/** Signal handling: callers wait for SIGTERM and SIGINT, and SIGHUP does not terminate the process. */
 
 export interface Signals {
-  /** Resolves with the next signal that was not returned yet. */
+  /** Resolves to the next signal that has not been returned yet. */
   next(): Promise<string>;
 }
 
-/** How many signals are kept while nobody waits. The first ends the process gracefully, the second at once. */
+/**
+ * How many signals are queued while no caller waits. The first starts a graceful shutdown, the second forces an exit.
+ */
 const KEPT_MAX = 2;
 
 /**
- * Handles both signals for the rest of the process. There must be no gap, because a signal without a listener ends the process on the spot, and
- * supervisors and terminals often send two at once.
+ * Handles SIGTERM and SIGINT for the rest of the process's life. The listeners are never removed, because a signal
+ * without a listener kills the process immediately, and supervisors and terminals often send two signals at once.
  */
 export function takeSignals(): Signals {
   const kept: string[] = [];
@@ -22,8 +24,8 @@ export function takeSignals(): Signals {
     } else if (kept.length < KEPT_MAX) kept.push(signal);
   };
   process.on('SIGTERM', take).on('SIGINT', take);
-  // SIGHUP asks for a reload (run/reload.ts). It must not end the process before that handler is installed. A changed
-  // file is noticed later anyway.
+  // SIGHUP requests a reload (run/reload.ts), and must not kill the process before the reload handler is installed.
+  // Ignoring an early SIGHUP is safe, because a changed file is detected later anyway.
   process.on('SIGHUP', () => {});
   return {
     next() {

@@ -1,11 +1,11 @@
-/** Sentences that fit a terminal. Nothing is cut off: what is too long goes on in the next line. */
+/** Wraps text to the width of a terminal. Nothing is truncated. */
 import { PLAIN, type Style } from './style.ts';
 import { draw, padded, type Span, spansOf, splitAt, type Text, toned, widthOf } from './text.ts';
 
 /** A part of the output: a sentence, or a function that returns its lines for a given width. */
 export type Block = Text | ((columns: number) => readonly Text[]);
 
-/** A narrower terminal breaks the lines itself. */
+/** The minimum width to wrap to. A narrower terminal wraps the lines itself. */
 const COLUMNS_MIN = 20;
 
 export function linesOf(blocks: readonly Block[], columns: number): Text[] {
@@ -14,20 +14,20 @@ export function linesOf(blocks: readonly Block[], columns: number): Text[] {
   );
 }
 
-/** The result has no final newline. */
+/** Renders the blocks as a string without a trailing newline. */
 export function render(blocks: readonly Block[], { columns, hasColour }: Style = PLAIN): string {
   return linesOf(blocks, columns)
     .map((line) => draw(line, hasColour))
     .join('\n');
 }
 
-/** `head` stands before the first line, and `indent` blanks before the others. */
+/** Returns a wrapped paragraph. The first line starts with `head`, and the other lines with `indent` spaces. */
 export function paragraph(head: Text, text: Text, indent = widthOf(head)): (columns: number) => Text[] {
   return (columns) =>
     widthOf([head, text]) <= columns ? [[head, text]] : wrap(head, text, indent > columns / 2 ? 4 : indent, columns);
 }
 
-/** A row of a list of names and values, whose names take `width` columns. */
+/** Returns one row of a name/value list. The name is padded to `width` columns. */
 export function field(name: Text, value: Text, width: number): Block {
   return paragraph(['  ', padded(name, width), ' '], value);
 }
@@ -47,7 +47,7 @@ function wrap(head: Text, text: Text, indent: number, columns: number): Text[] {
       nextLine();
       word = spans;
     }
-    // The terminal folds a long command, and gives it back as one line when it is copied.
+    // Never split a long command. The terminal soft-wraps it, so that it is still copied as one line.
     while (used + widthOf(word) > columns && !spans.some(({ tone }) => tone === 'command')) {
       const [start, rest] = splitAt(word, columns - used);
       line.push(start);
@@ -66,7 +66,10 @@ interface Word {
   readonly spans: Span[];
 }
 
-/** Blanks, or a word. A short command in a sentence counts as one word: what stands in backticks, or a word with its flags (tcpdump -s 0). */
+/**
+ * Matches a run of spaces, or a word. A short inline command counts as one word: either text in backticks, or a word
+ * followed by its flags (tcpdump -s 0).
+ */
 const TOKEN = / +|(?:`[^`]{1,50}`| -[a-z]\b(?: (?=[\dA-Z]))?|[^ ])+/g;
 
 function wordsOf(text: Text): Word[] {

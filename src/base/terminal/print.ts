@@ -1,4 +1,4 @@
-/** Writes the output of a command in the style of its stream. */
+/** Prints a command's output, with the width and colours that the stream supports. */
 import { CliError, EXIT } from '../process/exit.ts';
 import { type Block, render } from './layout.ts';
 import { styleOf, type Terminal } from './style.ts';
@@ -8,14 +8,14 @@ export function print(blocks: readonly Block[], out: Terminal = process.stdout):
   if (blocks.length > 0) out.write(`${render(blocks, styleOf(out))}\n`);
 }
 
-/** A long report scrolls its findings off the screen. In that case `headline` is repeated at its end. */
+/** Repeats `headline` at the end of a report that is so long that its findings scroll off the screen. */
 export function withReminder(report: string, headline: Text, out: Terminal): string {
   const { rows = 0 } = out;
   const scrolls = rows > 0 && report.split('\n').length >= rows;
   return scrolls && headline !== '' ? `${report}\n\n${render([headline], styleOf(out))}` : report;
 }
 
-/** A failure whose lines are laid out for the terminal that shows them. */
+/** A command failure whose message is wrapped and coloured for the terminal that displays it. */
 export class Refusal extends CliError {
   override readonly name = 'Refusal';
   readonly blocks: readonly Block[];

@@ -1,4 +1,7 @@
-/** A full-screen terminal for a live view. It overwrites only the lines that changed, so nothing flickers and a text selection survives. */
+/**
+ * A full-screen terminal for a live view. It overwrites only the lines that changed, so nothing flickers and a text
+ * selection survives.
+ */
 import type { Terminal } from './style.ts';
 import { draw, type Text, widthOf } from './text.ts';
 
@@ -12,7 +15,7 @@ const ENTER = '\x1b[?1049h\x1b[?25l';
 const LEAVE = '\x1b[?25h\x1b[?1049l';
 const ERASE_REST = '\x1b[K';
 
-/** The rows that `line` takes once the terminal has folded it. */
+/** Returns how many rows `line` occupies after the terminal has wrapped it. */
 export function heightOf(line: Text, columns: number): number {
   return Math.max(1, Math.ceil(widthOf(line) / columns));
 }
@@ -20,7 +23,7 @@ export function heightOf(line: Text, columns: number): number {
 export class Screen {
   readonly #out: Terminal;
   readonly #hasColour: boolean;
-  /** What was written for each line, with its place. */
+  /** The lines on the screen, each with the escape sequence that positions it. */
   #shown = new Set<string>();
   #isOpen = false;
 
@@ -33,14 +36,14 @@ export class Screen {
     return { columns: this.#out.columns || 80, rows: this.#out.rows || 24 };
   }
 
-  /** `lines` must fill the screen. */
+  /** Draws `lines`, which must fill the screen. */
   show(lines: readonly Text[]): void {
     const { columns } = this.size();
     let row = 1;
     const placed = lines.map((line) => {
       const [top, height] = [row, heightOf(line, columns)];
       row += height;
-      // After a full row the cursor stands on the last character, which would be erased.
+      // After a full row the cursor stays on the last character, so ERASE_REST would erase that character.
       return `\x1b[${top};1H${draw(line, this.#hasColour)}${widthOf(line) === height * columns ? '' : ERASE_REST}`;
     });
     const changes = (this.#isOpen ? '' : ENTER) + placed.filter((line) => !this.#shown.has(line)).join('');
@@ -54,7 +57,7 @@ export class Screen {
     this.#shown.clear();
   }
 
-  /** Gives the terminal back as it was, until the next `show`. */
+  /** Restores the terminal to its original state, until the next `show`. */
   close(): void {
     if (this.#isOpen) this.#out.write(LEAVE);
     this.#isOpen = false;

@@ -1,4 +1,4 @@
-/** What an output can show: colour, a width, a moving cursor. */
+/** Detects the capabilities of an output stream: colour, width and cursor movement. */
 
 /** The properties of a stream that show whether it is a terminal. */
 export interface Terminal {
@@ -10,9 +10,9 @@ export interface Terminal {
 
 export interface Style {
   readonly hasColour: boolean;
-  /** The cursor can be moved, and lines erased. */
+  /** Whether the cursor can be moved and lines can be erased. */
   readonly canRedraw: boolean;
-  /** Infinite where no width is known, as in a pipe: there a sentence stays on one line, for grep. */
+  /** Infinity if the width is unknown, as in a pipe. Each sentence then stays on one line, which suits grep. */
   readonly columns: number;
 }
 
@@ -24,15 +24,15 @@ export function styleOf({ isTTY = false, columns = 0 }: Terminal, env: Environme
   const { NO_COLOR = '', FORCE_COLOR = '', TERM } = env;
   const canRedraw = isTTY && TERM !== 'dumb';
   return {
-    // FORCE_COLOR wins over NO_COLOR, as it does in Node.js.
+    // FORCE_COLOR overrides NO_COLOR, as it does in Node.js.
     hasColour: FORCE_COLOR === '' ? canRedraw && NO_COLOR === '' : !['0', 'false'].includes(FORCE_COLOR),
     canRedraw,
-    // The terminal of a container may have no size yet.
+    // A container's terminal may not have a size yet.
     columns: isTTY && columns > 0 ? columns : PLAIN.columns,
   };
 }
 
-/** For layouts that need a width even in a pipe. */
+/** Returns the width, or 80 if it is unknown. For layouts that need a width even in a pipe. */
 export function widthOr80(columns: number): number {
   return Number.isFinite(columns) ? columns : 80;
 }

@@ -1,29 +1,32 @@
-/** Tables that fit a terminal, and 80 columns in a pipe, as `kubectl exec` shows a pipe to a person. No cell is cut off. */
+/**
+ * Lays out tables to fit the terminal, without truncating cells. In a pipe the width is 80 columns, because with
+ * `kubectl exec` a person reads the piped output.
+ */
 import { type Block, paragraph } from './layout.ts';
 import { widthOr80 } from './style.ts';
 import { draw, joined, padded, type Text, toned, widthOf } from './text.ts';
 
 interface Table {
   readonly heads: readonly string[];
-  /** The heads of the columns that matter most. They get room first. */
+  /** The headings of the most important columns, which get space first. */
   readonly keys: readonly string[];
   readonly rows: readonly (readonly Text[])[];
-  /** Rows that are shown; all unless given. */
+  /** The maximum number of rows to show. The default is all. */
   readonly rowsMax?: number;
 }
 
 interface Column {
   readonly head: string;
   readonly isKey: boolean;
-  /** It has one value in all of several rows. */
+  /** Whether the table has several rows, and all have the same value in this column. */
   readonly isUniform: boolean;
   readonly cells: readonly Text[];
   readonly width: number;
 }
 
 /**
- * Empty columns are left out. If the table is too wide, columns with one value in all rows are printed once above it. Columns that still do not fit go
- * under each row.
+ * Lays out a table, omitting empty columns. If the table is too wide, columns with the same value in all rows are
+ * printed once above it. Columns that still do not fit are printed below each row.
  */
 export function table(content: Table): Block {
   return (available) => {
@@ -58,7 +61,7 @@ function columnsOf({ heads, keys, rows, rowsMax }: Table): Column[] {
   });
 }
 
-/** As many columns as have room, and at least one. */
+/** Returns as many columns as fit into `width`, and at least one. */
 function fitting(columns: readonly Column[], width: number): readonly Column[] {
   let used = 0;
   const fit = columns
@@ -70,7 +73,7 @@ function fitting(columns: readonly Column[], width: number): readonly Column[] {
   return columns.filter((column) => fit.includes(column));
 }
 
-/** "head: cell; head: cell", in lines that end between cells where they can. */
+/** Formats a row's cells as "head: cell; head: cell". Lines break between cells where possible. */
 function namedCells(columns: readonly Column[], row: number, lead: string, width: number): Text[] {
   const lines: Text[][] = [];
   for (const { head, cells } of columns) {

@@ -1,10 +1,13 @@
 /**
- * Text with tones, and its width on a terminal. Tones are data until `draw` turns them into escape sequences, and every string is made
- * printable on the way. So no text, whoever chose it, can control a terminal.
+ * Styled text, and its width on a terminal. Styles ("tones") are plain data until `draw` converts them to escape
+ * sequences. `draw` also replaces unprintable characters, so untrusted text cannot control the terminal.
  */
 import { eastAsianWidth } from 'get-east-asian-width';
 
-/** SGR codes, of the basic colours that every theme sets. A colour only repeats what the words say. A `command` is never broken. */
+/**
+ * The SGR code of each tone, limited to the basic colours that every theme defines. Colour must never carry information
+ * that the text lacks. Text with the `command` tone is never wrapped.
+ */
 const TONES = {
   good: '32',
   warn: '33',
@@ -33,17 +36,17 @@ export function joined(parts: readonly Text[], between: string): Text {
   return parts.map((part, i) => (i === 0 ? part : [between, part]));
 }
 
-/** Control characters, those that reorder or hide text, line separators, and halves of surrogate pairs. */
+/** Control characters, characters that reorder or hide text, line separators, and lone surrogates. */
 const UNPRINTABLE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/gu;
 
-/** The parts of `text` in their order, printable. */
+/** Flattens `text` into spans, and replaces unprintable characters. */
 export function spansOf(text: Text): Span[] {
   if (typeof text === 'string') return spansOf(toned(undefined, text));
   if (!('text' in text)) return text.flatMap(spansOf);
   return text.text === '' ? [] : [toned(text.tone, text.text.replace(UNPRINTABLE, '?'))];
 }
 
-/** One line, ready to be written. */
+/** Renders `text` as one line that is safe to print. */
 export function draw(text: Text, hasColour = false): string {
   let line = '';
   let open: Tone | undefined;
@@ -63,7 +66,7 @@ function charWidth(char: string): number {
   return /[\p{Mn}\p{Me}]/u.test(char) ? 0 : eastAsianWidth(char.codePointAt(0) ?? 0);
 }
 
-/** In columns. */
+/** Returns the width of `text` in terminal columns. */
 export function widthOf(text: Text): number {
   let width = 0;
   for (const char of draw(text)) width += charWidth(char);
@@ -74,7 +77,7 @@ export function padded(text: Text, width: number): Text {
   return [text, ' '.repeat(Math.max(0, width - widthOf(text)))];
 }
 
-/** What fits into `width` columns, and the rest. */
+/** Splits `text` into the part that fits into `width` columns, and the rest. */
 export function splitAt(text: Text, width: number): readonly [Span[], Span[]] {
   const spans = spansOf(text);
   let used = 0;
@@ -92,17 +95,17 @@ export function splitAt(text: Text, width: number): readonly [Span[], Span[]] {
   return [spans, []];
 }
 
-/** Ends in `...` where it is wider than `width`. */
+/** Truncates `text` with `...` if it is wider than `width`. */
 export function clipped(text: Text, width: number): Text {
   return widthOf(text) <= width ? text : [splitAt(text, width - 3)[0], '...'.slice(0, Math.max(0, width))];
 }
 
-/** "1 pod", "3 pods". */
+/** Formats a number with its noun: "1 pod", "3 pods". */
 export function count(number: number, what: string): string {
   return `${number} ${what}${number === 1 ? '' : 's'}`;
 }
 
-/** In the reader's time zone. */
+/** Formats a time as HH:MM:SS in the local time zone. */
 export function timeOfDay(time: number | string): string {
   return new Date(time).toTimeString().slice(0, 8);
 }
