@@ -1,10 +1,12 @@
 /**
- * Asks the kernel who listens on a TCP port, as `ss` does (Linux include/uapi/linux/inet_diag.h). The tables under /proc/net have the same facts, but to fill them the
- * kernel walks the connections of the whole machine, which takes milliseconds for each pod.
+ * Queries the kernel for the listeners on a TCP port, as `ss` does (Linux include/uapi/linux/inet_diag.h). The tables
+ * under /proc/net have the same data, but to fill them the kernel walks all connections of the machine, which takes
+ * milliseconds for each pod.
  *
  *   nlmsghdr            length u32 · type u16 · flags u16 · sequence u32 · port u32
  *   inet_diag_req_v2    family u8 · protocol u8 · extensions u8 · pad u8 · states u32 · inet_diag_sockid
- *   inet_diag_msg       family u8 · state u8 · timer u8 · retransmits u8 · inet_diag_sockid · expires, rqueue, wqueue, uid, inode u32
+ *   inet_diag_msg       family u8 · state u8 · timer u8 · retransmits u8 · inet_diag_sockid ·
+ *                       expires, rqueue, wqueue, uid, inode u32
  *   inet_diag_sockid    source port u16, destination port u16 (network order) · 44 bytes
  */
 import { AF_INET, AF_INET6, type Syscalls } from './syscalls.ts';
@@ -23,16 +25,16 @@ const LISTENING = 1 << 10;
 const QUEUED_AT = HEADER_BYTES + 56;
 const BACKLOG_AT = HEADER_BYTES + 60;
 const UID_AT = HEADER_BYTES + 64;
-/** A port has a listener or two; this holds dozens. */
+/** A port has one or two listeners, and this buffer fits dozens. */
 const answer = Buffer.alloc(16 * 1024);
 
 export interface Listener {
   readonly uid: number;
-  /** Whether so many connections wait to be accepted that the kernel ignores new ones. */
+  /** Whether the accept queue is full, so that the kernel ignores new connections. */
   readonly isFull: boolean;
 }
 
-/** The sockets that listen on `port`, in the network namespace of `calls`. Undefined if the kernel does not answer. */
+/** Returns the sockets that listen on `port` in the network namespace of `calls`, or undefined if the query fails. */
 export function listenersOn(calls: Syscalls, port: number): readonly Listener[] | undefined {
   const listeners: Listener[] = [];
   for (const family of [AF_INET, AF_INET6]) {
@@ -64,7 +66,7 @@ function ask(calls: Syscalls, family: number, port: number): readonly Listener[]
   }
 }
 
-/** The kernel has the next part of the answer ready whenever `recv` is called, so this never has to wait. */
+/** The kernel has the next part of the response ready whenever `recv` is called, so this never has to wait. */
 function readAnswer(calls: Syscalls, fd: number): readonly Listener[] | undefined {
   const listeners: Listener[] = [];
   for (;;) {

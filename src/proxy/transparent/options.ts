@@ -1,23 +1,23 @@
-/** What a transparent data path is created with. */
+/** The options of a transparent data path. */
 
 import type { HoldSettings, StreamSettings, TcpSource, WorkerOptions } from '../contract.ts';
 import type { Network } from '../network.ts';
 import type { Marks } from './kernel/layout.ts';
 
-/** The transparent path: traffic of the gossip port reaches `proxyPort` by the rules of `ringfence intercept`. */
+/** In transparent mode, the rules of `ringfence intercept` redirect the gossip port's traffic to `proxyPort`. */
 export interface TransparentOptions {
-  /** The gossip port, on either side. */
+  /** The gossip port, both local and remote. */
   readonly port: number;
   readonly proxyPort: number;
-  /** The user id that the fence runs under: the rules let its own traffic through. */
+  /** The user id that the fence runs under. The rules exempt its traffic. */
   readonly uid: number;
-  /** On a host: the user id of the app, and the packet marks in place of a pod's. */
+  /** On a host, the app's user id, and the packet marks to use instead of a pod's. */
   readonly appUid?: number | undefined;
   readonly marks?: Marks | undefined;
   readonly tcpSource: TcpSource;
-  /** Undefined: the fence keeps no lease, and tells the kernel nothing. */
+  /** The kernel fallback's settings. If undefined, the fence renews no lease and sends no commands to the kernel. */
   readonly hold?: HoldSettings | undefined;
-  /** Where the app is. */
+  /** The app's network namespace. */
   readonly network: Network;
   readonly streams: StreamSettings;
   readonly worker: WorkerOptions;

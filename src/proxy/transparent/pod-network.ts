@@ -27,12 +27,12 @@ export interface PodNetwork extends Network {
 
 const ANY = { 4: '0.0.0.0', 6: '::' } as const;
 
-/** `file` is a namespace file, such as those in /run/netns. Throws when it cannot be opened or entered. */
+/** `file` is a namespace file, such as those in /run/netns. Throws if it cannot be opened or entered. */
 export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
   const namespace = openSync(file, 'r');
   const there = inNamespace(calls, namespace);
   let isClosed = false;
-  /** `open` is given a new socket, and owns it when it returns. */
+  /** Passes a new socket to `open`, which owns it if it returns normally. */
   const withSocket = <T>(
     family: Family,
     type: number,
@@ -40,7 +40,7 @@ export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
     port: number,
     open: (fd: number) => T,
   ): T => {
-    // The descriptor's number may stand for another pod's namespace by now.
+    // After `close`, the descriptor's number may refer to another pod's namespace.
     if (isClosed) throw new Error("the pod's network namespace is closed");
     const fd = there.socket(family, type);
     try {
@@ -53,7 +53,7 @@ export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
     }
   };
   try {
-    // A file of /run/netns exists a moment before a namespace is mounted on it.
+    // A file in /run/netns exists briefly before a namespace is mounted on it, so check that it can be entered.
     there.inside(() => undefined);
   } catch (error) {
     closeSync(namespace);

@@ -9,7 +9,7 @@ import { AF_INET, AF_INET6, type Syscalls, SystemError } from './syscalls.ts';
 
 export const SOCKADDR_IN_BYTES = 16;
 export const SOCKADDR_IN6_BYTES = 28;
-/** Room for either. */
+/** Large enough for either family. */
 export const SOCKADDR_MAX_BYTES = SOCKADDR_IN6_BYTES;
 
 /** Writes the sockaddr of 16 address bytes and a port to a new buffer. */
@@ -23,11 +23,14 @@ export function sockaddr(address: Uint8Array, port: number): Buffer {
   return out;
 }
 
-/** Addresses whose sockaddr is kept; the cache is emptied when it is full. */
+/** How many sockaddrs are cached. The cache is cleared when it is full. */
 const CACHED_MAX = 1_024;
 const cached = new Map<string, Buffer>();
 
-/** The sockaddr of an address in text, valid until the next call. Undefined for text that is no address. Peers are dialled again and again, so it is cached. */
+/**
+ * Returns the sockaddr for an address, or undefined if the text is not an IP address. The result is valid until the
+ * next call. It is cached because the same peers are dialled repeatedly.
+ */
 export function cachedSockaddr(text: string, port: number): Buffer | undefined {
   const known = cached.get(text);
   known?.writeUInt16BE(port, 2);
@@ -35,13 +38,13 @@ export function cachedSockaddr(text: string, port: number): Buffer | undefined {
   const address = parseAddress(text);
   if (address === undefined) return undefined;
   if (cached.size >= CACHED_MAX) cached.clear();
-  // A copy of its own, because a small Buffer keeps a pool of 8 KiB alive.
+  // Copy it to its own memory, because a small Buffer keeps a pool of 8 KiB alive.
   const made = Buffer.from(new Uint8Array(sockaddr(address, port)).buffer);
   cached.set(text, made);
   return made;
 }
 
-/** Reads the sockaddr at `at`. Returns undefined when it is of no IP family. */
+/** Reads the sockaddr at `at`. Returns undefined if it is neither IPv4 nor IPv6. */
 export function readSockaddr(
   bytes: Buffer,
   at = 0,
@@ -54,7 +57,7 @@ export function readSockaddr(
   return { address, port: bytes.readUInt16BE(at + 2) };
 }
 
-/** The address and port that a socket is bound to. Throws a SystemError. */
+/** Returns the address and port that a socket is bound to. Throws a SystemError. */
 export function boundAddress(calls: Syscalls, fd: number): { readonly address: Uint8Array; readonly port: number } {
   const name = Buffer.alloc(SOCKADDR_MAX_BYTES);
   const bound = calls.getsockname(fd, name) < 0 ? undefined : readSockaddr(name);

@@ -1,6 +1,6 @@
 /**
- * Sockets that bind non-local addresses (IP_TRANSPARENT, which needs CAP_NET_RAW): those that tproxy hands intercepted traffic to, and
- * those that dial the app from a peer's address.
+ * Sockets that use non-local addresses (IP_TRANSPARENT, which needs CAP_NET_RAW). They either receive intercepted
+ * traffic from tproxy, or dial the app from a peer's address.
  */
 import { parseAddress } from '../../core/protocol/address.ts';
 import { StartError } from '../contract.ts';
@@ -35,14 +35,17 @@ const NET_RAW_MISSING =
   'CAP_NET_RAW is missing: grant it to the container (capabilities.add: ["NET_RAW"], with the file capability of the image) or start with `setpriv --inh-caps +net_raw --ambient-caps +net_raw`';
 
 /**
- * Makes CAP_NET_RAW effective in this thread: each thread has capabilities of its own, and a file capability may be permitted and not
- * effective, so that node starts where a container does not grant it. Throws a StartError.
+ * Makes CAP_NET_RAW effective in this thread, or throws a StartError. Each thread has its own capabilities. A file
+ * capability may be permitted but not effective, so that Node.js can still start in a container that does not grant it.
  */
 export function takeNetRaw(calls: Syscalls): void {
   if (!calls.raiseCapability(CAP_NET_RAW)) throw new StartError('no_net_raw', NET_RAW_MISSING);
 }
 
-/** A UDP socket on the proxy port that reports each datagram's original destination. Throws a StartError: a second fence is refused. */
+/**
+ * Opens a UDP socket on the proxy port that reports each datagram's original destination. Throws a StartError, for
+ * example if another fence has the port.
+ */
 export function openPacketSocket(calls: Syscalls, family: Family, proxyPort: number): number {
   return open(calls, family, SOCK_DGRAM, proxyPort, (fd) => {
     calls.setInt(fd, SOL_SOCKET, SO_RCVBUF, RECEIVE_BUFFER_BYTES);
@@ -51,9 +54,9 @@ export function openPacketSocket(calls: Syscalls, family: Family, proxyPort: num
   });
 }
 
-/** A TCP socket on the proxy port, bound but not yet listening. Throws a StartError. */
+/** Opens a TCP socket on the proxy port, bound but not yet listening. Throws a StartError. */
 export function openStreamSocket(calls: Syscalls, family: Family, proxyPort: number): number {
-  // A restart must not wait for the TIME_WAIT of earlier connections; two listeners are still refused.
+  // A restart must not wait for earlier connections to leave TIME_WAIT. A second listener is still refused.
   return open(calls, family, SOCK_STREAM, proxyPort, (fd) => calls.setInt(fd, SOL_SOCKET, SO_REUSEADDR, 1));
 }
 
@@ -81,29 +84,30 @@ function open(calls: Syscalls, family: Family, type: number, port: number, prepa
   }
 }
 
-/** Lets a socket use addresses that are not ours. Throws a SystemError. */
+/** Allows a socket to use non-local addresses. Throws a SystemError. */
 export function setTransparent(calls: Syscalls, fd: number, family: Family): void {
   if (family === 4) calls.setInt(fd, SOL_IP, IP_TRANSPARENT, 1);
   else calls.setInt(fd, SOL_IPV6, IPV6_TRANSPARENT, 1);
 }
 
-/** The MTU of the route to where the UDP socket `fd` is connected; undefined when the kernel does not say. */
+/** Returns the route MTU of the connected UDP socket `fd`, or undefined if the kernel does not report it. */
 export function routeMtu(calls: Syscalls, fd: number, family: Family): number | undefined {
   return family === 4 ? calls.getInt(fd, SOL_IP, IP_MTU) : calls.getInt(fd, SOL_IPV6, IPV6_MTU);
 }
 
 /**
- * Source ports of connections to the app from a peer's address. They lie above the range of Linux's ephemeral ports (32768–60999),
- * because the peer's own connection to us has the same addresses and the same destination port: its source port must differ.
+ * The source ports for connections to the app from a peer's address. The peer's own connection has the same addresses
+ * and destination port, so the source port must differ. These ports are therefore above Linux's ephemeral range
+ * (32768–60999).
  */
 export const PEER_PORT_FIRST = 61_000;
 const PEER_PORT_COUNT = 65_536 - PEER_PORT_FIRST;
-/** Ports tried before a dial fails: others may be bound by programs of the pod. */
+/** How many ports are tried before a dial fails. Other programs in the pod may have bound some of them. */
 const PORT_TRIES_MAX = 16;
 
 /**
- * Opens a TCP socket bound to the address of `peer`. `busy` says whether the peer itself uses a source port now. The caller owns the socket.
- * Throws a SystemError.
+ * Opens a TCP socket bound to the address of `peer`. `busy` returns whether the peer itself is using a source port. The
+ * caller owns the socket. Throws a SystemError.
  */
 export type PeerBinder = (peer: string, busy: (port: number) => boolean) => number;
 

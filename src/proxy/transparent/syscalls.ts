@@ -1,6 +1,6 @@
 /**
- * The system calls that Node.js does not offer, made through koffi: an FFI whose npm package brings its binary. Sockets are plain file
- * descriptors here; whoever opens one closes it.
+ * The system calls that Node.js does not offer. They are made through koffi, an FFI whose npm package includes its
+ * binary. Sockets are plain file descriptors here, and the code that opens one must close it.
  */
 import { openSync } from 'node:fs';
 import { constants, endianness } from 'node:os';
@@ -53,7 +53,7 @@ export const SOL_TCP = 6;
 export const TCP_NODELAY = 1;
 const TCP_DEFER_ACCEPT = 9;
 export const TCP_INFO = 11;
-/** Seconds; the shortest there is. */
+/** The shortest timeout that TCP_DEFER_ACCEPT supports. */
 const DEFER_SECONDS = 1;
 
 const MSG_PEEK = 0x2;
@@ -74,7 +74,7 @@ const EPOLL_CLOEXEC = 0x80000;
 const EPOLL_CTL_ADD = 1;
 const EPOLL_CTL_MOD = 3;
 
-/** struct epoll_event {events u32, data u64}: packed on x64 alone. */
+/** struct epoll_event {events u32, data u64} is packed only on x64. */
 export const EPOLL_DATA_AT = process.arch === 'x64' ? 4 : 8;
 export const EPOLL_EVENT_BYTES = EPOLL_DATA_AT + 8;
 
@@ -82,10 +82,10 @@ const CLONE_NEWNET = 0x4000_0000;
 
 const LINUX_CAPABILITY_VERSION_3 = 0x2008_0522;
 
-/** The architectures that these numbers and layouts hold for (64 bits, little-endian). */
+/** The architectures for which these constants and layouts are valid (64-bit, little-endian). */
 const ARCHITECTURES: ReadonlySet<string> = new Set(['x64', 'arm64']);
 
-/** Where one number has two names, the first one: EAGAIN, not EWOULDBLOCK. */
+/** If an errno has two names, the first is used: EAGAIN, not EWOULDBLOCK. */
 const ERRNO_NAMES = new Map(
   Object.entries(constants.errno)
     .map(([name, value]) => [value, name] as const)
@@ -101,7 +101,7 @@ export type Syscalls = ReturnType<typeof bindCalls>;
 
 let loading: Promise<Syscalls> | undefined;
 
-/** Loads koffi once in each thread that needs it, and binds the calls. Rejects with a StartError that says what is missing. */
+/** Loads koffi once per thread, and binds the calls. Rejects with a StartError that describes what is missing. */
 export function loadSyscalls(): Promise<Syscalls> {
   loading ??= load();
   return loading;
@@ -114,7 +114,7 @@ async function load(): Promise<Syscalls> {
   }
   let koffi: typeof import('koffi');
   try {
-    // A CommonJS package: its functions are on the default export, which its types do not mention.
+    // koffi is a CommonJS package. Its functions are on the default export, which its types omit.
     const loaded: unknown = await import('koffi');
     koffi = (loaded as { readonly default: typeof import('koffi') }).default;
   } catch (cause) {
@@ -128,28 +128,31 @@ async function load(): Promise<Syscalls> {
   return bindCalls(koffi);
 }
 
-/** glibc's malloc.h. */
+/** Constants from glibc's malloc.h. */
 const M_MMAP_THRESHOLD = -3;
 const M_ARENA_MAX = -8;
 const MMAP_FROM_BYTES = 128 * 1024;
 const ARENAS_MAX = 2;
-/** How often freed memory is given back to the kernel, ms. */
+/** How often freed memory is returned to the kernel. */
 const TRIM_EVERY_MS = 20_000;
 
 /**
- * A fence's tables and queues are large and mostly empty, which costs nothing while each is mapped by itself. By default glibc raises its mmap threshold,
- * and then zeroes them in its heap. It also keeps a heap for each thread. The environment cannot set these for a node with file capabilities.
+ * Tunes glibc's malloc to use less memory. A fence's tables and queues are large and mostly empty, which costs nothing
+ * as long as each has its own mmap. By default glibc raises its mmap threshold, and then allocates and zeroes them in
+ * its heap. It also keeps a heap per thread. Environment variables cannot change this for a binary with file
+ * capabilities.
  */
 function tuneMalloc(koffi: typeof import('koffi')): void {
   try {
     const mallopt: Call = koffi.load(null).func('int mallopt(int, int)');
     mallopt(M_MMAP_THRESHOLD, MMAP_FROM_BYTES);
     mallopt(M_ARENA_MAX, ARENAS_MAX);
-    // V8's compilers free megabytes in the middle of a heap, and glibc gives back only its top. Node's timers run in the main thread alone.
+    // V8's compilers free megabytes in the middle of a heap, but glibc only releases the top of a heap automatically.
+    // This timer fires only in the main thread.
     const trim: Call = koffi.load(null).func('int malloc_trim(size_t)');
     setInterval(() => trim(0), TRIM_EVERY_MS).unref();
   } catch {
-    // Other C libraries lack the function.
+    // C libraries other than glibc may lack these functions.
   }
 }
 
@@ -157,11 +160,11 @@ function tuneMalloc(koffi: typeof import('koffi')): void {
 type Call = (...values: (number | Uint8Array)[]) => number;
 
 /**
- * The calls. Unless it says otherwise, one that returns a number returns -1 on failure, and `errno` says why; one that returns nothing
- * throws a SystemError.
+ * Binds the system calls. Unless documented otherwise, a call that returns a number returns -1 on failure, and `errno`
+ * gives the reason. A call that returns nothing throws a SystemError.
  *
- * koffi passes the memory of a buffer itself, not a copy. Calls that are made for each read, wait or batch take the address as a number
- * instead (`address`), because koffi is faster with numbers.
+ * koffi passes a buffer's own memory, not a copy. Calls that are made for each read, wait or batch take the buffer's
+ * address as a number instead (`address`), because koffi is faster with numbers.
  */
 function bindCalls(koffi: typeof import('koffi')) {
   const libc = koffi.load(null);
@@ -210,14 +213,17 @@ function bindCalls(koffi: typeof import('koffi')) {
     must('epoll_ctl', raw.epollCtl(epoll, operation, fd, event));
   };
   return {
-    /** The name of the errno of this thread's last failure. */
+    /** Returns the errno name of this thread's last failed call. */
     errno,
-    /** The address of a buffer's memory. It does not keep the buffer alive: hold a reference as long as the address is used. */
+    /**
+     * Returns the address of a buffer's memory. The address does not keep the buffer alive, so hold a reference while
+     * it is in use.
+     */
     address: (buffer: Uint8Array): number => Number(koffi.address(buffer)),
-    /** Undefined where this node has no such function. */
+    /** Undefined if this Node.js binary does not export OpenSSL's MD5. */
     md5: bindMd5((prototype) => libc.func(prototype)),
 
-    /** Non-blocking, close-on-exec. Throws a SystemError. */
+    /** Opens a non-blocking, close-on-exec socket. Throws a SystemError. */
     socket: (family: Family, type: number, protocol = 0): number =>
       must('socket', raw.socket(family === 4 ? AF_INET : AF_INET6, type | SOCK_NONBLOCK_CLOEXEC, protocol)),
     /** Opens a netlink socket. Throws a SystemError. */
@@ -225,13 +231,19 @@ function bindCalls(koffi: typeof import('koffi')) {
       must('socket', raw.socket(AF_NETLINK, SOCK_DGRAM | SOCK_NONBLOCK_CLOEXEC, protocol)),
     /** Opens a socket that sends IP packets on a link, and receives nothing. Throws a SystemError. */
     packetSocket: (): number => must('socket', raw.socket(AF_PACKET, SOCK_DGRAM | SOCK_NONBLOCK_CLOEXEC, 0)),
-    /** Whether a later process of the same user may open the same ports beside this one, to take over from it. */
+    /**
+     * Whether a later process of the same user may bind the same ports concurrently, in order to take over from this
+     * one.
+     */
     sharesPorts: false,
-    /** The packet marks that the kernel rules of the sockets' namespace go by. */
+    /** The packet marks that the kernel rules in the sockets' namespace use. */
     marks: POD_LAYOUT.marks,
     /** Runs `work`, which must be synchronous, in the network namespace where `socket` opens sockets. */
     inside: <T>(work: () => T): T => work(),
-    /** Moves this thread, and no other, to the network namespace that the descriptor `fd` refers to. Throws a SystemError. */
+    /**
+     * Moves this thread, and no other, to the network namespace that the descriptor `fd` refers to. Throws a
+     * SystemError.
+     */
     enterNamespace: (fd: number): void => void must('setns', raw.setns(fd, CLONE_NEWNET)),
     setInt(fd: number, level: number, option: number, value: number): void {
       int.writeInt32LE(value);
@@ -240,23 +252,29 @@ function bindCalls(koffi: typeof import('koffi')) {
     setBytes(fd: number, level: number, option: number, value: Uint8Array): void {
       must('setsockopt', raw.setsockopt(fd, level, option, value, value.length));
     },
-    /** Undefined on failure. */
+    /** Reads an integer socket option. Returns undefined on failure. */
     getInt(fd: number, level: number, option: number): number | undefined {
       length.writeUInt32LE(int.length);
       return raw.getsockopt(fd, level, option, int, length) < 0 ? undefined : int.readInt32LE();
     },
-    /** Writes as much of the option's value to `into` as it has room for. Returns the bytes written, undefined on failure. */
+    /**
+     * Copies as much of the option's value as fits into `into`. Returns the number of bytes copied, or undefined on
+     * failure.
+     */
     getBytes(fd: number, level: number, option: number, into: Uint8Array): number | undefined {
       length.writeUInt32LE(into.length);
       return raw.getsockopt(fd, level, option, into, length) < 0 ? undefined : length.readUInt32LE();
     },
-    /** `address`, here and below: a sockaddr (sockaddr.ts). */
+    /** Here and below, `address` is a sockaddr (sockaddr.ts). */
     bind(fd: number, address: Uint8Array): void {
       must('bind', raw.bind(fd, address, address.length));
     },
     connect: (fd: number, address: Uint8Array): number => raw.connect(fd, address, address.length),
     listen: (fd: number, backlog: number): number => raw.listen(fd, backlog),
-    /** Returns a connection, non-blocking and close-on-exec, and writes its peer's address to `address` (SOCKADDR_MAX_BYTES). */
+    /**
+     * Returns a connection, non-blocking and close-on-exec, and writes its peer's address to `address`
+     * (SOCKADDR_MAX_BYTES).
+     */
     accept(fd: number, address: Uint8Array): number {
       length.writeUInt32LE(address.length);
       return raw.accept(fd, address, length, SOCK_NONBLOCK_CLOEXEC);
@@ -269,30 +287,37 @@ function bindCalls(koffi: typeof import('koffi')) {
     /** Sends the FIN. */
     shutdown: (fd: number): number => raw.shutdown(fd, SHUT_WR),
     close: (fd: number): void => void raw.close(fd),
-    /** Makes the next close a RST. */
+    /** Makes the next close send a RST. */
     lingerZero: (fd: number): void => void raw.setsockopt(fd, SOL_SOCKET, SO_LINGER, LINGER_ZERO, LINGER_ZERO.length),
     /**
-     * Sets TCP_DEFER_ACCEPT, which saves a packet and a wake-up with nothing to read. On a listener: accept returns a connection once its first bytes, or its FIN, are
-     * there; a silent one a second later, with the answer to the next SYN-ACK (Linux net/ipv4/tcp_minisocks.c `tcp_check_req`). Before
-     * `connect`: the ACK that ends the handshake goes with our first bytes, or alone 200 ms later (tcp_input.c
-     * `tcp_rcv_synsent_state_process`). A kernel that refuses it goes without.
+     * Sets TCP_DEFER_ACCEPT, which saves a packet and a wake-up with nothing to read. Failure is ignored.
+     *
+     * On a listener, accept returns a connection once its first bytes or its FIN have arrived. A silent connection is
+     * returned a second later, on the reply to the retransmitted SYN-ACK (Linux net/ipv4/tcp_minisocks.c
+     * `tcp_check_req`). It is counted at that point, and its timeouts start then.
+     *
+     * Before `connect`, it makes the final ACK of the handshake go out with the first bytes, or alone 200 ms later
+     * (tcp_input.c `tcp_rcv_synsent_state_process`).
      */
     handshakeWithData(fd: number): void {
       int.writeInt32LE(DEFER_SECONDS);
       raw.setsockopt(fd, SOL_TCP, TCP_DEFER_ACCEPT, int, int.length);
     },
 
-    /** Returns how many bytes the kernel took, which may be fewer. With `closesNext` the last segment waits for the close, and carries the FIN. */
+    /**
+     * Returns how many bytes the kernel accepted, which may be fewer than given. With `closesNext`, the last segment is
+     * delayed until the close, and carries the FIN.
+     */
     send: (fd: number, bytes: Uint8Array, closesNext = false): number =>
       raw.send(fd, bytes, bytes.length, MSG_DONTWAIT_NOSIGNAL | (closesNext ? MSG_MORE : 0)),
     /** Sends the first `size` bytes. */
     sendto: (fd: number, bytes: Uint8Array, size: number, address: Uint8Array): number =>
       raw.sendto(fd, bytes, size, MSG_DONTWAIT_NOSIGNAL, address, address.length),
-    /** Reads up to `size` bytes to the address `at`. 0: the end. */
+    /** Reads up to `size` bytes to the memory address `at`. Returns 0 at the end of the stream. */
     recv: (fd: number, at: number, size: number): number => raw.recv(fd, at, size, 0),
-    /** Returns 1 when a byte waits to be read, which it leaves there. 0: the end. */
+    /** Returns 1 if a byte is available, without consuming it, or 0 at the end of the stream. */
     peek: (fd: number): number => raw.peek(fd, int, 1, MSG_PEEK),
-    /** `headers`, here and below: the address of `count` mmsghdr (batch.ts). */
+    /** Here and below, `headers` is the address of `count` mmsghdr structures (batch.ts). */
     recvmmsg: (fd: number, headers: number, count: number): number => raw.recvmmsg(fd, headers, count, MSG_DONTWAIT, 0),
     sendmmsg: (fd: number, headers: number, count: number): number =>
       raw.sendmmsg(fd, headers, count, MSG_DONTWAIT_NOSIGNAL),
@@ -312,18 +337,22 @@ function bindCalls(koffi: typeof import('koffi')) {
     clearEventfd: (fd: number): void => void raw.read(fd, long, long.length),
     /** Throws a SystemError. */
     epollCreate: (): number => must('epoll_create1', raw.epollCreate(EPOLL_CLOEXEC)),
-    /** `low` and `high`: two halves of the data that comes back with each event. */
+    /** `low` and `high` are the two halves of the data that is returned with each event. */
     epollAdd: (epoll: number, fd: number, events: number, low: number, high: number): void =>
       epollCtl(EPOLL_CTL_ADD, epoll, fd, events, low, high),
     epollChange: (epoll: number, fd: number, events: number, low: number, high: number): void =>
       epollCtl(EPOLL_CTL_MOD, epoll, fd, events, low, high),
-    /** Blocks the thread. Returns how many events it wrote to the address `events`; 0 on a time-out or a signal. */
+    /** Blocks the thread. Returns how many events it wrote to the address `events`, or 0 on a timeout or a signal. */
     epollWait: (epoll: number, events: number, max: number, timeoutMs: number): number =>
       Math.max(0, raw.epollWait(epoll, events, max, timeoutMs)),
 
-    /** Makes a permitted capability effective in this thread and in threads that it starts. Returns false when it is not permitted. */
+    /**
+     * Makes a permitted capability effective in this thread and in threads that it starts. Returns false when it is not
+     * permitted.
+     */
     raiseCapability(bit: number): boolean {
-      // cap_user_header {version u32, pid i32}; cap_user_data {effective, permitted, inheritable: u32} for each 32 capabilities.
+      // cap_user_header {version u32, pid i32}; cap_user_data {effective, permitted, inheritable: u32} for each 32
+      // capabilities.
       const header = Buffer.alloc(8);
       header.writeUInt32LE(LINUX_CAPABILITY_VERSION_3);
       const data = Buffer.alloc(24);
@@ -338,8 +367,9 @@ function bindCalls(koffi: typeof import('koffi')) {
 const CAP_NET_ADMIN = 12;
 
 /**
- * Sets the mark that the kernel rules see on a socket's packets. NET_RAW allows that since Linux 5.17. Earlier kernels ask for NET_ADMIN, so only there
- * does the calling thread make that capability effective. Throws a StartError where it is not permitted, and a SystemError for other failures.
+ * Sets the mark that the kernel rules see on a socket's packets. Since Linux 5.17, NET_RAW allows that. Earlier kernels
+ * require NET_ADMIN, so only on those does the calling thread make that capability effective. Throws a StartError if it
+ * is not permitted, and a SystemError for other failures.
  */
 export function markSocket(calls: Syscalls, fd: number, mark: number): void {
   try {
@@ -357,13 +387,14 @@ const MARK_REFUSED =
   'For another container, add NET_ADMIN to its capabilities (cap_add in Compose). ' +
   'On a host, start with `setpriv --inh-caps +net_raw,+net_admin --ambient-caps +net_raw,+net_admin`';
 
-/** This thread's own network namespace, once it has left it. */
+/** The descriptor of this thread's own network namespace, opened when another namespace is first used. */
 let home: number | undefined;
 
 /**
- * The same calls for another network namespace, which the descriptor `fd` refers to: a socket belongs to the one that its thread is in when it is
- * opened. It takes microseconds, and moves this thread alone. SYS_ADMIN and, for the mark, NET_RAW must be effective in this thread.
- * Without `fd`, the namespace is the thread's own.
+ * Returns system calls that operate in the network namespace that the descriptor `fd` refers to, or in the thread's own
+ * if `fd` is undefined. A socket belongs to the namespace that its thread is in when it is opened. Switching takes
+ * microseconds, and affects only this thread. SYS_ADMIN must be effective in this thread, and NET_RAW too for the
+ * socket mark.
  */
 export function inNamespace(calls: Syscalls, fd: number | undefined): Syscalls {
   if (fd === undefined) return calls;
@@ -397,7 +428,7 @@ export function inNamespace(calls: Syscalls, fd: number | undefined): Syscalls {
   };
 }
 
-/** struct linger {onoff i32, linger i32}: on, no time. */
+/** struct linger {onoff i32, linger i32}: enabled, with a timeout of 0. */
 const LINGER_ZERO = Buffer.from(new Int32Array([1, 0]).buffer);
 
 /** A failed system call. */
@@ -412,12 +443,13 @@ export class SystemError extends Error {
 }
 
 const DIGEST_BYTES = 16;
-/** RFC 1321, A.5. */
+/** The MD5 digest of "abc" (RFC 1321, A.5). */
 const OF_ABC = '900150983cd24fb0d6963f7d28e17f72';
 
 /**
- * The one-shot MD5 function of the OpenSSL inside node (openssl/md5.h `MD5`): for the few hundred bytes of a packet node:crypto takes nearly
- * twice as long. Undefined where node was built without it (`bind` throws), or where the function of that name is another one.
+ * Binds the one-shot MD5 function of the OpenSSL inside Node.js (openssl/md5.h `MD5`). For a packet of a few hundred
+ * bytes, node:crypto takes nearly twice as long. Returns undefined if Node.js was built without it (`bind` throws), or
+ * if the function with that name is a different one.
  */
 export function bindMd5(bind: (prototype: string) => Call): Md5 | undefined {
   let call: Call;

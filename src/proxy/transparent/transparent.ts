@@ -1,6 +1,7 @@
 /**
- * The transparent mode: the kernel rules (kernel/rules.ts) bring the gossip port's traffic to the proxy port, so the app stays as it is and sees
- * its peers' addresses. The engine's thread carries it, except for connections that need node's sockets. Needs Linux and CAP_NET_RAW.
+ * The data path for transparent mode. The kernel rules (kernel/rules.ts) redirect the gossip port's traffic to the
+ * proxy port, so the app needs no changes and sees its peers' addresses. The engine thread handles the traffic, except
+ * for connections that need Node.js sockets. Needs Linux and CAP_NET_RAW.
  */
 
 import { closeSync, openSync, readFile } from 'node:fs';
@@ -37,24 +38,30 @@ import {
 } from './thread/messages.ts';
 
 /**
- * How often the fence checks that the app listens, ms. It checks less often while the app is up, because each time the kernel walks the connections of
- * the whole machine: some 4 ms.
+ * The interval between checks that the app is listening. Checks are less frequent while the app is up, because a check
+ * that falls back to /proc makes the kernel walk all connections of the machine, which takes about 4 ms.
  */
 const APP_CHECK_MS = 1_000;
 const APP_CHECKS_SKIPPED_WHILE_UP = 4;
-/** A check on demand that found the port closed counts for this long, ms, so that a flood cannot cause one for each frame. */
+/**
+ * How long an on-demand check that found the port closed is cached, so that a flood cannot trigger a check for each
+ * frame.
+ */
 const CLOSED_FRESH_MS = 20;
 /** The interval of the periodic check while the fence drains. It is short, because shutdown waits for it. */
 const DRAIN_CHECK_MS = 200;
-/** How long the fence goes on forwarding the last frames of an app that has exited, ms, in addition to the time that they may wait for a lookup. */
+/**
+ * How long the fence keeps forwarding the last frames of an app that has exited, in addition to the time that they may
+ * wait for a lookup.
+ */
 const FLUSH_MS = 1_000;
 
-/** The options that `transparent.host` stands for. Rejects with a StartError. */
+/** Resolves `transparent.host` to the options for a host. Rejects with a StartError. */
 export async function hostOptions(user: string | number): Promise<Pick<TransparentOptions, 'appUid' | 'marks'>> {
   return { appUid: await uidOfUser(user), marks: HOST_LAYOUT.marks };
 }
 
-/** Makes the path; nothing is opened before `start`. */
+/** Creates the path. Nothing is opened before `start`. */
 export function createTransparentPath(
   context: FenceContext,
   options: TransparentOptions,
@@ -67,7 +74,7 @@ export function createTransparentPath(
   shareAppSeals(context, status.flag(STATUS.appSeals));
   let families: readonly Family[] = [4];
   let fence: EngineFence | undefined;
-  /** Streams that the main thread carries. */
+  /** The streams that the main thread handles. */
   let nodeStreams: OpenStreams | undefined;
   let stopAppChecks = () => {};
   let bypass: BypassWatch | undefined;
@@ -154,7 +161,8 @@ export function createTransparentPath(
         context.onFault({ code: 'ipv6_absent', message: 'this network namespace has no IPv6: only IPv4 is fenced' });
       try {
         const start = fenceStart(context, options, memory, families);
-        // UDP before TCP, so the thread first: an app that joins over TCP announces itself over UDP for half a second, and that would be lost.
+        // Open UDP, and so the engine thread, before TCP. An app that joins over TCP then announces itself over UDP for
+        // half a second, and that gossip would otherwise be lost.
         fence = engine.open(
           { ...engineEvents(context, options, () => void close()), onAbsence, onUnmarked },
           start,
@@ -171,7 +179,8 @@ export function createTransparentPath(
       }
       stopAppChecks = every(SYSTEM_CLOCK, APP_CHECK_MS, appTick);
       void checkApp();
-      // A gateway watches the ports of its pods itself. It reads no counters, because each reading starts a child process.
+      // A gateway watches the ports of its pods itself. It does not read the bypass counters, because each read starts
+      // a child process.
       if (network !== OWN_NETWORK) return;
       bypass = watchBypass(port);
       const own = await loadSyscalls();
@@ -219,7 +228,8 @@ export function createTransparentPath(
           `the kernel rules for IPv${family} are not in place: ${problem} (\`ringfence intercept\` installs them)`,
       );
       const noApp = health.up() === true ? undefined : await checkApp();
-      // What blocks gossip often drops the self-test too, and installing the rules again would not help.
+      // Whatever blocks gossip often drops the self-test too. Omit that failure then, because reinstalling the rules
+      // would not help.
       return { path: blockage === undefined ? why : [], app: [noApp, blockage].filter((one) => one !== undefined) };
     },
     async proveRules(gossipFamilies) {
@@ -250,10 +260,10 @@ export function createTransparentPath(
       const endMs = performance.now() + graceMs;
       const isAppUp = async () => whyNoApp(await listenerUids(network, port), options) === undefined;
       await waitWhile(async () => fence !== undefined && (await isAppUp()), endMs);
-      // The app ends once the kernel has taken its leave message, which may still be in the fence.
+      // The app exits once the kernel has accepted its leave message, which may still be inside the fence.
       const isBusy = ({ waitingFrames, streamsOutbound }: OpenCounts) => waitingFrames + streamsOutbound > 0;
       const flushEndMs = Math.min(endMs, performance.now() + worker.waits.waitMs + FLUSH_MS);
-      // The engine's thread publishes its counts late, and at once when it takes rules.
+      // The engine thread publishes its counts with a delay, but immediately when it receives rules.
       await Promise.race([fence?.takeRules(worker.rules()), sleep(DRAIN_CHECK_MS, undefined, { ref: false })]);
       await waitWhile(async () => fence !== undefined && isBusy(counts()), flushEndMs);
     },
@@ -261,7 +271,7 @@ export function createTransparentPath(
   };
 }
 
-/** Returns a function that stops the probes. */
+/** Probes the port periodically, and returns a function that stops the probes. */
 function watchPort(watch: PortWatch, onResult: (isTaken: boolean) => void): () => void {
   const look = () => onResult(watch.isTaken() === true);
   const stop = every(SYSTEM_CLOCK, PROBE_EVERY_MS, look);
@@ -289,7 +299,7 @@ function refuseStart(uid: number): void {
   }
 }
 
-/** What the engine's thread needs to open a fence. */
+/** Collects the data that the engine thread needs to open a fence. */
 export function fenceStart(
   context: FenceContext,
   { worker, network, streams, proxyPort, port, tcpSource, hold, marks }: TransparentOptions,
@@ -312,7 +322,9 @@ export function fenceStart(
   };
 }
 
-/** Handles the reports of the fence in the engine's thread. `close` closes what is open in this thread. */
+/**
+ * Returns the handlers for the events of the fence in the engine thread. `close` closes the resources of this thread.
+ */
 export function engineEvents(
   context: FenceContext,
   { worker }: Pick<TransparentOptions, 'worker'>,
@@ -335,8 +347,8 @@ export function engineEvents(
       const message = `the engine's thread died (${why}): the process ends`;
       close();
       context.onFault({ code: 'worker_died', message });
-      // The process must end, so that it is restarted; until then the kernel holds the ring. Throw this uncaught on purpose: the ringfence
-      // command flushes its log and exits with 1, and any other process ends as well.
+      // The process must exit so that it is restarted, and the kernel fallback applies until then. The exception is
+      // deliberately uncaught: the ringfence command flushes its log and exits with 1, and any other process exits too.
       setImmediate(() => {
         throw new Error(message);
       });
@@ -344,7 +356,10 @@ export function engineEvents(
   };
 }
 
-/** Undefined when the app listens. `uids` are those of the programs that listen on its port. */
+/**
+ * Returns why the app counts as down, or undefined if it is listening. `uids` are the owners of the sockets that listen
+ * on its port.
+ */
 function whyNoApp(uids: readonly number[], { port, uid, appUid }: TransparentOptions): string | undefined {
   const others = uids.filter((one) => one !== uid);
   if (others.some((one) => one === (appUid ?? one))) return undefined;
@@ -359,8 +374,9 @@ export const TABLES = ['/proc/thread-self/net/tcp', '/proc/thread-self/net/tcp6'
 const LISTEN = '0A';
 
 /**
- * The user ids of the programs that listen on `port` in the app's network namespace. It asks the kernel by netlink, so the app never sees a probe.
- * If that fails, it reads the socket tables in /proc; one that cannot be read counts as empty.
+ * Returns the user ids of the programs that listen on `port` in the app's network namespace. It queries the kernel over
+ * netlink, so the app never sees a probe. If that fails, it reads the socket tables in /proc, and treats an unreadable
+ * table as empty.
  */
 export async function listenerUids(network: Network, port: number): Promise<readonly number[]> {
   const own = await loadSyscalls();
@@ -370,7 +386,10 @@ export async function listenerUids(network: Network, port: number): Promise<read
   return tables.flatMap((table) => listenersIn(table, port));
 }
 
-/** Opens the file synchronously, because the threads of node's pool stay in the process's own network namespace. */
+/**
+ * Reads a file in the app's namespace. It opens the file synchronously, because the threads of the Node.js pool stay in
+ * the process's own namespace.
+ */
 async function readThere(network: Network, file: string): Promise<string> {
   const fd = network.inside(() => openSync(file, 'r'));
   try {

@@ -1,25 +1,28 @@
-/** The sockets through which one fence sends orders to the hold's kernel rules (messages.ts). */
+/** The sockets through which one fence sends commands ("orders") to the kernel fallback's rules (messages.ts). */
 import { parseAddress } from '../../../core/protocol/address.ts';
 import { LOOPBACK } from '../kernel/self-test.ts';
 import { sockaddr } from '../sockaddr.ts';
 import { type Family, markSocket, SO_BINDTODEVICE, SOCK_DGRAM, SOL_SOCKET, type Syscalls } from '../syscalls.ts';
 import { encodeOrder, MESSAGE_BYTES, type Note, NUMBER_BITS, ORDER, testOrder } from './messages.ts';
 
-/** Orders go to the discard port, on lo. */
+/** Commands are sent to the discard port on lo. */
 const DISCARD_PORT = 9;
 const TO_RULES = sockaddr(parseAddress(LOOPBACK[4]) as Uint8Array, DISCARD_PORT);
 
 export interface HoldChannel {
-  /** Whether the rules took the order. */
+  /** Sends a command, and returns whether the rules acknowledged it. */
   give(order: number, number?: number): boolean;
-  /** Sends an order about a member. Call it only after the rules have taken an order: rules without a hold would redirect it to the fence as gossip. */
+  /**
+   * Sends a command about a member. Call it only after the rules have acknowledged another command: rules without the
+   * kernel fallback would redirect this one to the fence as gossip.
+   */
   giveAbout(order: number, address: string): boolean;
-  /** Returns 0 if the note was never written. */
+  /** Reads a number that is stored in the kernel. Returns 0 if it was never written. */
   read(note: Note): number;
   close(): void;
 }
 
-/** Throws a SystemError; then nothing stays open. */
+/** Opens the sockets. On failure it closes them all and throws a SystemError. */
 export function openHoldChannel(calls: Syscalls, port: number, families: readonly Family[]): HoldChannel {
   const opened: number[] = [];
   const close = () => {

@@ -1,8 +1,10 @@
 /**
- * The kernel rules of the kernel path (docs/design/kernel-path.md). While the fence keeps it open (kernel-path.ts), connections between members bypass the fence.
+ * The kernel rules of the kernel path (docs/design/kernel-path.md). While the fence keeps the path open
+ * (kernel-path.ts), connections between members bypass the fence.
  *
- * Each connection is proven by its own handshake: the peer's half of it must carry a DSCP mark and a tag of the ring, which that peer's rules give only to
- * their own members. A SYN has a tag only if it has taken the sender's kernel path. So what one fence dials, or takes as a sample, the other sees too.
+ * Each connection is verified by its own handshake: the peer's SYN or SYN-ACK must carry a DSCP mark, and the ring's
+ * tag as its TCP window. The peer's rules add both only for their own members. A SYN is tagged only if it took the
+ * sender's kernel path. So a connection that one fence dials or samples also goes through the other fence.
  */
 import { kernelPathTagOf } from '../../../core/protocol/ring-tag.ts';
 import { ANY_DSCP, DSCP } from './mark-rules.ts';
@@ -20,7 +22,10 @@ import {
   set,
 } from './rule-parts.ts';
 
-/** The order rules need these also where the path cannot be taken. `tagged` has the members whose last SYN-ACK showed an open kernel path. */
+/**
+ * Returns the kernel path's sets. The command rules refer to them even if the path is unavailable. `tagged` contains
+ * the members whose last SYN-ACK showed an open kernel path.
+ */
 export function kernelPathSets(port: number): readonly string[] {
   return [
     set(`kernel_path_${port}`, 'mark', expiring(`${KERNEL_PATH_MS}ms`)),
@@ -30,7 +35,7 @@ export function kernelPathSets(port: number): readonly string[] {
 
 export interface KernelPathRules {
   readonly chains: readonly string[];
-  /** For the app's segments, and for packets from the network. */
+  /** The rules for the app's outbound segments, and for packets from the network. */
   readonly output: readonly string[];
   readonly input: readonly string[];
 }
@@ -50,7 +55,7 @@ export function kernelPathRules({ port, gossipPorts, ringTag }: HeldFence, sends
       `numgen inc mod ${SAMPLE_EVERY} 0 return`,
       ...FAMILIES.map(({ ip, v }) => `${ip} daddr @members${v}_${port} ${ip} daddr @tagged${v}_${port} ${pass}`),
     ]),
-    // The sender's app must have our app's label mode, because nobody adds or strips the label on this path.
+    // Nothing adds or strips the label on this path, so the sender's app must use the same label mode as ours.
     chain(`kernel_in_${port}`, [
       ...fromMember(DSCP.plain, pathTag, () => `${FACT} @unlabelled_${port} ${pass}`),
       ...fromMember(DSCP.labelled, pathTag, () => `${FACT} != @unlabelled_${port} ${pass}`),
@@ -59,9 +64,11 @@ export function kernelPathRules({ port, gossipPorts, ringTag }: HeldFence, sends
       `${FACT} != @kernel_path_${port} ct mark != ${kernelPathMark(port)} return`,
       ...fromMember(ANY_DSCP, pathTag, (ip, v) => `update @tagged${v}_${port} { ${ip} saddr } return`),
       ...FAMILIES.map(({ ip, v }) => `delete @tagged${v}_${port} { ${ip} saddr }`),
-      // A member that has closed its path gets this last connection, because a reset would delay its gossip by a second at every closing.
+      // A member that has just closed its path still gets this last connection. A reset would delay gossip to it by a
+      // second each time the path closes.
       ...fromMember(ANY_DSCP, ringTag, () => 'return'),
-      // The address may have a new owner. The app never sees this answer: it sends its SYN again, and that one goes to the fence.
+      // The address may have a new owner. The app never sees this SYN-ACK, so it retransmits its SYN, which then goes
+      // to the fence.
       `${isOnPath} reject with tcp reset`,
     ]),
     chain(`kernel_pass_${port}`, [

@@ -1,12 +1,15 @@
-/** Keeps the kernel path (kernel-path-rules.ts) open for as long as the fence's rules say so, and counts the connections that have taken it. */
+/**
+ * Keeps the kernel path (kernel-path-rules.ts) open while `FenceRules.isKernelPathOpen` is set, and counts the
+ * connections that take it.
+ */
 import type { HoldChannel } from './channel.ts';
 import { KERNEL_PATH_MS, ORDER } from './messages.ts';
 
 const RENEW_EVERY_MS = KERNEL_PATH_MS / 2;
-/** To read the count takes 33 system calls. */
+/** Reading the count takes 33 system calls, so it is read infrequently. */
 export const COUNT_EVERY_MS = 5_000;
 
-/** Returns a function to call several times a second, with whether the path should be open. */
+/** Returns a function that the caller must call several times a second, passing whether the path should be open. */
 export function driveKernelPath(
   channel: HoldChannel,
   onPassed: (connections: number) => void,
@@ -14,7 +17,7 @@ export function driveKernelPath(
   /** Undefined while the path is closed. */
   let open: { renewedMs: number; countedMs: number; count: number } | undefined;
 
-  /** The count starts anew with new rules, and the order that reads it is counted too. */
+  /** The count restarts when the rules are reinstalled, and the command that reads it also increments it. */
   const takeCount = (before: number): number => {
     channel.give(ORDER.countInKernel);
     const count = channel.read('count');

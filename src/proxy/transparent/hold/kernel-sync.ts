@@ -1,24 +1,36 @@
-/** Keeps the kernel's copy of a fence's facts and members up to date, and finds the members whose marks do not arrive. It works in small steps. */
+/**
+ * Keeps the kernel's copy of a fence's flags (FACTS) and members up to date, and finds the members whose DSCP marks do
+ * not arrive. It works in small steps, one per lease renewal.
+ */
 import { wireLabelMode } from '../../../core/policy/stage.ts';
 import type { FenceRules, HoldSettings } from '../../contract.ts';
 import type { HoldChannel } from './channel.ts';
 import { type Fact, factOrder, ORDER } from './messages.ts';
 
-/** The most changes that one step sends. A gateway's fences share a thread, and all of their steps together must take far less time than a lease lasts. */
+/**
+ * The most changes that one step sends. A gateway's fences share a thread, so all of their steps together must take
+ * much less time than a lease lasts.
+ */
 export const CHANGES_PER_STEP = 128;
-/** Steps of a round, in which everything is sent again and the members' marks are tested: some 20 s. The kernel forgets members after 15 minutes. */
+/**
+ * The number of steps in a round (about 20 s). Each round resends everything, and checks the members' DSCP marks. The
+ * kernel forgets a member after 15 minutes.
+ */
 export const STEPS_PER_ROUND = 100;
 
 export interface KernelSync {
   step(rules: FenceRules): void;
-  /** Call it when the kernel has lost its state. The next steps send everything again. */
+  /** Call this when the kernel has lost its state. The next steps then resend everything. */
   forget(): void;
 }
 
-/** The order that applies to each member's address. */
+/** The command to send for each member's address. */
 type Orders = ReadonlyMap<string, number>;
 
-/** `onUnmarked` gets the addresses without marks once they are known, and whenever they change. An address counts only after two rounds, because a new member has sent nothing yet. */
+/**
+ * `onUnmarked` receives the addresses from which no DSCP marks arrive, once they are known and whenever they change. An
+ * address is reported only after two rounds, because a new member may not have sent anything yet.
+ */
 export function createKernelSync(
   channel: HoldChannel,
   settings: HoldSettings,
@@ -46,7 +58,7 @@ export function createKernelSync(
   };
   const beginRound = () => {
     const twice = unmarkedBefore && round.unmarked.filter((address) => unmarkedBefore?.has(address));
-    // A ring at `observe` sends no marks, so a round there shows nothing.
+    // A ring at `observe` sends no marks, so a round at that stage proves nothing.
     unmarkedBefore = round.steps > 0 && sentRules?.policy.stage !== 'observe' ? new Set(round.unmarked) : undefined;
     if (twice !== undefined && twice.join() !== reported) onUnmarked(twice);
     reported = twice?.join();
@@ -59,7 +71,7 @@ export function createKernelSync(
       if (order !== undefined && !channel.giveAbout(order, address)) round.unmarked.push(address);
     }
     if (++round.steps < STEPS_PER_ROUND) return;
-    // While a gateway is updated, the old process may have set other facts.
+    // During a gateway update, the old process may have set different flags.
     sendFacts(rules);
     beginRound();
   };
@@ -83,7 +95,10 @@ export function createKernelSync(
   };
 }
 
-/** `observing` comes last, so that a fence which leaves `observe` holds its members before the kernel stops passing everybody. */
+/**
+ * Returns the value of each flag. `observing` comes last, so that when a fence leaves `observe`, the kernel starts
+ * passing members before it stops passing all traffic.
+ */
 function factsOf(
   { policy }: FenceRules,
   settings: HoldSettings,
@@ -92,13 +107,13 @@ function factsOf(
   const { stage, sends, takes, wire, appLabel, takesAny, isLabelShared } = policy;
   const { whenDown, dscpMarks, opensAtObserve } = settings;
   const translates = stage !== 'observe' && (wireLabelMode(stage, wire) !== sends || appLabel !== undefined);
-  // Frames that bypass a fence which adds or strips the label would arrive in the wrong label mode and be lost. So they wait for the fence, unless
-  // marks can tell the peers to leave the label out.
+  // If the fence adds or strips the label, frames that bypass it would arrive in the wrong label mode and be lost. So
+  // they wait for the fence instead, unless DSCP marks can signal the peers to omit the label.
   const canPass = !translates || (sends === 'none' && dscpMarks);
   const holds = stage !== 'observe' && whenDown !== 'closed' && canPass;
   const sendsMarks = holds && dscpMarks;
   const lacksLabel = sendsMarks && sends === 'none';
-  // An app that verifies a label of its own refuses by itself what a new owner of a member's address sends.
+  // An app that verifies its own label rejects a new owner of a member's address without help from the fence.
   const appRefuses = takes === 'own' && !takesAny && !isLabelShared;
   return [
     ['trusting', whenDown !== 'closed' && (whenDown !== undefined || appRefuses)],

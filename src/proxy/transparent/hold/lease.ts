@@ -1,6 +1,6 @@
 /**
- * Renews a fence's lease in the kernel, and reports when the fence was away. It runs in the engine's thread, so the lease
- * lapses exactly when gossip would stand still.
+ * Renews a fence's lease in the kernel, and reports the periods in which the lease had expired (absences). It runs in
+ * the engine thread, so the lease expires exactly when forwarding stalls.
  */
 
 import { wallAheadMs } from '../../../base/process/clock.ts';
@@ -10,19 +10,28 @@ import type { HoldChannel } from './channel.ts';
 import { createKernelSync } from './kernel-sync.ts';
 import { factOrder, LEASE_MS, type Note, ORDER, writeOrder } from './messages.ts';
 
-/** Waking the thread is most of what the hold costs, so the lease is renewed as seldom as possible. A renewal may still be 250 ms late. */
+/**
+ * Waking the thread is the main cost of the kernel fallback, so the lease is renewed as rarely as possible. This
+ * interval still allows a renewal to be 250 ms late.
+ */
 export const RENEW_EVERY_MS = 200;
-/** A fence that has lost its lease takes it again only after it has been on time for this long, ms, because each lapse loses packets. */
+/**
+ * A fence that has lost its lease takes it back only after running without delays for this long, because each expiry
+ * loses packets.
+ */
 export const STEADY_MS = 3_000;
-/** How often a fence that runs but stays late reports that, ms. */
+/** How often a fence that is running but keeps lagging reports an absence. */
 const REPORT_EVERY_MS = 10_000;
-/** The kernel keeps the time of the last renewal in whole seconds. So a gap after another process that is shorter than this is no absence, ms. */
+/**
+ * The kernel stores the time of the last renewal in whole seconds. So a shorter gap than this after a previous process
+ * does not count as an absence.
+ */
 const NOTED_GAP_MS = 2_000;
 
-/** Calls `tick` every RENEW_EVERY_MS, until the function that it returns is called. */
+/** Calls `tick` every RENEW_EVERY_MS, until the returned function is called. */
 export type Renewals = (tick: () => void) => () => void;
 
-/** One timer serves all fences of a thread, so that it wakes once for them. */
+/** One timer serves all fences of a thread, so that the thread wakes only once for them. */
 export function createRenewals(timers: Timers): Renewals {
   const ticks = new Set<() => void>();
   let isRunning = false;
@@ -44,33 +53,39 @@ export interface LeaseOptions {
   readonly settings: HoldSettings;
   readonly renewals: Renewals;
   now(): number;
-  /** The time of the last renewal is stored by the wall clock, because the next process reads it. */
+  /** The time of the last renewal is stored as wall clock time, because the next process reads it. */
   wallNow(): number;
   rules(): FenceRules;
-  /** Whether gossip cannot pass the fence. It then lets its lease lapse, as if it were late, so that the kernel passes its members. */
+  /**
+   * Whether gossip is blocked from passing through the fence. The fence then lets its lease expire, so that the kernel
+   * fallback forwards the members' gossip.
+   */
   isBlocked(): boolean;
-  /** Called at each renewal with whether the kernel's rules have the hold. */
+  /** Called at each renewal, with whether the installed rules include the kernel fallback. */
   onRules(haveHold: boolean): void;
   onAbsence(absence: Absence): void;
-  /** Gets the members' addresses from which no marks have come, whenever they change. */
+  /** Receives the addresses of members from which no DSCP marks have arrived, whenever that list changes. */
   onUnmarked(addresses: readonly string[]): void;
 }
 
-/** Returns a function that stops the renewals. The lease then lapses by itself. */
+/** Starts renewing the lease, and returns a function that stops. The lease then expires automatically. */
 export function keepLease(options: LeaseOptions): () => void {
   const { channel, renewals, now, rules, onAbsence } = options;
   const sync = createKernelSync(channel, options.settings, options.onUnmarked);
   let tickMs = now();
   let lateMs = Number.NEGATIVE_INFINITY;
-  /** When this process last renewed the lease, or reported that it has lapsed. */
+  /** When this process last renewed the lease, or last reported an absence. */
   let accountedMs: number | undefined;
   let hasLapsed = true;
 
-  /** Sends an order that needs the fact `greeted`, and sets that fact first if it is missing. Returns false if the rules have no hold. */
+  /**
+   * Sends a command that requires the `greeted` flag, and sets that flag first if it is missing. Returns false if the
+   * rules lack the kernel fallback.
+   */
   const giveGreeted = (order: number, number?: number): boolean => {
     if (channel.give(order, number)) return true;
     if (!channel.give(factOrder('greeted', true))) return false;
-    // The rules are new to this process, so their facts and members must be sent again.
+    // This process has not used these rules before, so resend the flags and members.
     sync.forget();
     return channel.give(order, number);
   };
@@ -78,12 +93,13 @@ export function keepLease(options: LeaseOptions): () => void {
     const nowMs = now();
     if (nowMs - tickMs > LEASE_MS) lateMs = nowMs;
     tickMs = nowMs;
-    // A fence that is starting needs the lease, because it learns its stage from frames. Until then the kernel keeps the last process's facts and members.
+    // A starting fence needs the lease, because it learns its stage from frames. Until it has a stage, the kernel keeps
+    // the previous process's flags and members.
     const isSteady = (nowMs - lateMs >= STEADY_MS || rules().starting) && !options.isBlocked();
     hasLapsed ||= !isSteady || lateMs === nowMs;
     const aheadMs = wallAheadMs(options);
     const seconds = secondsOf(nowMs + aheadMs);
-    // After a lapse the note must be read before it is overwritten.
+    // After an expiry, do not overwrite `lastRenewal` yet, because `readAbsence` must read it first.
     const isTaken =
       hasLapsed || secondsOf(nowMs) === secondsOf(accountedMs ?? 0)
         ? giveGreeted(isSteady ? ORDER.renew : ORDER.testGreeted)
@@ -108,7 +124,10 @@ function secondsOf(ms: number): number {
   return Math.floor(ms / 1_000);
 }
 
-/** Undefined where no fence has run before, or where another process has only just handed over. */
+/**
+ * Returns the absence that has just ended. Undefined if no fence has run before, or if another process has only just
+ * handed over.
+ */
 function readAbsence(
   channel: HoldChannel,
   accountedMs: number | undefined,
@@ -123,11 +142,11 @@ function readAbsence(
   return sinceMs === 0 || isHandover ? undefined : { endMs: nowMs, ms: Math.max(0, nowMs - sinceMs), passed, dropped };
 }
 
-/** What a counter has counted since it was last read, by this process or an earlier one. */
+/** Returns how much a kernel counter has increased since this process or an earlier one last read it. */
 function takeCount(channel: HoldChannel, order: number, note: Note): number {
   channel.give(order);
   const [before, count] = [channel.read(note), channel.read('count')];
-  // The order itself is counted too.
+  // The command that reads the counter also increments it.
   channel.give(writeOrder(note), count + 1);
   return (count - before) >>> 0;
 }

@@ -1,9 +1,16 @@
 /**
- * The kernel rules that write and read the hold's DSCP marks.
+ * The kernel rules that write and read the DSCP marks of the kernel fallback.
  *
- * Datagrams, SYNs and SYN-ACKs for members carry a DSCP mark. An address that has sent marks must keep sending them, so the kernel can
- * recognise a new owner of the address without any lookup. The marks also tell the peers' kernels when the fence of an app without the label is away.
- * Those peers then bypass their own fences, which would add the label, and talk to that member directly.
+ * Datagrams, SYNs and SYN-ACKs to members carry a DSCP mark. An address that has sent marks must keep sending them, so
+ * the kernel can detect a new owner of the address without any lookup.
+ *
+ * The marks also signal to the peers' kernels that a fence is down and its app cannot set the label. Those peers then
+ * bypass their own fences, which would add the label, and talk to that member directly. Each peer's first datagram is
+ * lost, or its first connection waits for the fence.
+ *
+ * While this fence is down, a member that has stopped sending marks is mistaken for a new owner. That includes a member
+ * that stopped earlier but has sent this one nothing since, which can take 15 minutes in a quiet ring of 1,000. It also
+ * includes a member that was lowered to `observe` and has received nothing from this one for a minute.
  */
 import { kernelPathTagOf } from '../../../core/protocol/ring-tag.ts';
 import { markText } from '../kernel/layout.ts';
@@ -21,8 +28,9 @@ import {
 } from './rule-parts.ts';
 
 /**
- * DSCP values for local use (RFC 2474, pool 2). All say that the sender knows the receiver as a member. Linux takes a packet's queue from the second and third
- * lowest bits of its DSCP, and with both set that is the ordinary queue.
+ * DSCP values for local use (RFC 2474, pool 2). Each of them means that the sender knows the receiver as a member.
+ * Linux chooses a packet's queue by the second and third lowest bits of its DSCP. These values have both bits set,
+ * which selects the default queue.
  */
 export const DSCP = {
   /** Neither the sender's app nor its fence puts a label on the packet. */
@@ -31,11 +39,14 @@ export const DSCP = {
   translated: '0x17',
   /** The sender's app sets the label itself. */
   labelled: '0x1f',
-  /** The packet has passed no fence, so it has no label. */
+  /** The packet has bypassed the sender's fence, so it has no label. */
   direct: '0x27',
-  /** The sender's fence is away, and its app cannot set the label. */
+  /** The sender's fence is down, and its app cannot set the label. */
   away: '0x2f',
-  /** The packet comes from a fence that runs without its lease. It must not make the receiver think that the fence is back. */
+  /**
+   * The packet comes from a fence that is running without its lease. The receiver must not conclude that this fence has
+   * recovered.
+   */
   late: '0x0f',
 } as const;
 export const ANY_DSCP = `{ ${Object.values(DSCP).join(', ')} }`;
@@ -44,20 +55,22 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
   const is = (fact: string) => `${FACT} @${fact}_${port}`;
   const ofFamily = ({ ip, v }: Family) => {
     const note = (verb: string, name: string) => `${verb} @${name}${v}_${port} { ${ip} saddr }`;
-    // The connection loses its mark, so that no later SYN-ACK can complete it.
+    // Clear the connection mark, so that no later SYN-ACK can complete the connection.
     const newOwner = `ct mark ${heldMark(port)} ${is('holding')} ${ip} saddr @marking${v}_${port} ct mark set 0x0 drop`;
     return [
       chain(`marked${v}_${port}`, [
-        // Fences at `observe` answer with `plain`, so that mark asks for no answer.
+        // Fences at `observe` reply with `plain`, so that mark must not itself request marks in return.
         `${ip} dscp ${DSCP.plain} ${note('delete', 'needing_marks')}`,
         `${ip} dscp != ${DSCP.plain} ${note('update', 'needing_marks')}`,
-        // An app without the label cannot talk to this member directly, so their frames must wait for the fence.
+        // This member's app sets the label and ours cannot, so they cannot talk directly, and their frames must wait
+        // for the fence.
         `${is('translating')} ${ip} dscp ${DSCP.labelled} ${note('delete', 'marking')} ${note('delete', 'away_peers')} return`,
         note('update', 'marking'),
         `${ip} dscp ${DSCP.away} ${note('update', 'away_peers')} return`,
         `${ip} dscp != ${DSCP.late} ${note('delete', 'away_peers')}`,
       ]),
-      // The address has a new owner, or a fence that sends no marks any more. Only a running fence can tell which.
+      // Either the address has a new owner, or its fence has stopped sending marks. Only a running fence can determine
+      // which.
       chain(`unmarked${v}_${port}`, [
         note('delete', 'away_peers'),
         note('delete', 'needing_marks'),
@@ -81,7 +94,10 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
   ];
 }
 
-/** A SYN-ACK announces the ring's tag, or that of the kernel path while the path is open. A SYN announces the latter if it has taken that path. */
+/**
+ * A SYN-ACK announces the ring's tag, or the kernel path's tag while the path is open. A SYN announces the kernel
+ * path's tag if it took that path.
+ */
 function tagRules(port: number, ringTag: number): readonly string[] {
   const announce = (tag: number) => `tcp window > ${tag} tcp window set ${tag}`;
   return [
@@ -91,7 +107,7 @@ function tagRules(port: number, ringTag: number): readonly string[] {
   ];
 }
 
-/** Puts the DSCP marks and the tags on outbound packets. */
+/** Returns the chains that put the DSCP marks and the tags on outbound packets. */
 export function markingChains({ fences, uid, sendsDscp, marks }: HoldOptions): readonly string[] {
   if (!sendsDscp) return [];
   const ofFence = ({ port, ringTag }: HeldFence) =>

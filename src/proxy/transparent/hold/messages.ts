@@ -1,10 +1,14 @@
 /**
- * How a fence talks to the hold's kernel rules (rules.ts), although it lacks CAP_NET_ADMIN to change or read them. It sends commands, called orders, as
- * datagrams on lo, and the rules act on them. An order counts only with the fence's uid and a packet mark, so neither the app nor a peer can send one.
- * The rules have one bit to answer with: they drop the datagram, which the sender sees as EPERM. Such an order is "taken".
+ * The protocol between a fence and the kernel fallback's rules (rules.ts). The fence lacks CAP_NET_ADMIN, so it cannot
+ * read or change the rules. Instead it sends commands ("orders" in the code) as datagrams on lo, and the rules act on
+ * them. A command is accepted only with the fence's uid and a packet mark, so neither the app nor a peer can send one.
  *
- * The datagram holds MAGIC, the gossip port of its fence, the order, a spare byte, and a number. The number has a byte for each of its 32 bits, the lowest
- * first, because versions of nft disagree on the byte order when they copy a field between a packet and its mark.
+ * The rules can reply with one bit: they acknowledge a command by dropping its datagram, which the sender sees as
+ * EPERM. The code calls an acknowledged command "taken".
+ *
+ * A datagram contains MAGIC, the fence's gossip port, the command, a spare byte, and a number. The number is encoded as
+ * one byte for each of its 32 bits, lowest first, because nft versions disagree on the byte order when they copy a
+ * field between a packet and its mark.
  */
 
 /** "hold" in ASCII. */
@@ -15,32 +19,52 @@ export const NUMBER_AT = 8;
 export const NUMBER_BITS = 32;
 export const MESSAGE_BYTES = NUMBER_AT + NUMBER_BITS;
 
-/** A self-test (kernel/self-test.ts) begins with "selftest" in ASCII, and has MAGIC after that. Without MAGIC it is from an older fence, which keeps no lease. */
+/**
+ * A self-test datagram (kernel/self-test.ts) starts with "selftest" in ASCII, followed by MAGIC. A self-test without
+ * MAGIC comes from an older fence, which does not renew a lease.
+ */
 export const SELF_TEST_START = '0x73656c6674657374';
 export const SELF_TEST_MAGIC_AT = 8;
 
-/** Shorter than the 500 ms after which serf retries a failed ping indirectly and over TCP. */
+/**
+ * The duration of the lease. It is shorter than the 500 ms after which serf retries a failed ping indirectly and over
+ * TCP.
+ */
 export const LEASE_MS = 450;
 
-/** The kernel path closes by itself this long after its fence last opened it, so that it outlives no process, ms. */
+/**
+ * The kernel path closes automatically this long after the fence last opened it, so that it cannot outlive the process.
+ */
 export const KERNEL_PATH_MS = 2_000;
-/** One in this many of the app's connections goes through the fence although the kernel path is open. */
+/** While the kernel path is open, one in this many of the app's connections still goes through the fence. */
 export const SAMPLE_EVERY = 16;
 
 export const ORDER = {
-  /** Renews the lease. The rules take it only after the fact `greeted`, so the fence notices rules that were reinstalled or have served an older fence. */
+  /**
+   * Renews the lease. It is acknowledged only if the `greeted` flag is set, so the fence notices when the rules were
+   * reinstalled or were used by an older fence.
+   */
   renew: 1,
-  /** The next three are sent to the member's address. The rules always obey this one, but answer "taken" only if marks have come from that address. */
+  /**
+   * This command and the next two are sent to the member's address. The rules always add the member, but acknowledge
+   * the command only if DSCP marks have arrived from that address.
+   */
   addMember: 2,
   removeMember: 3,
-  /** For a member that no longer answers to its name: it stays only if its marks would reveal a new owner of its address. Answered as `addMember` is. */
+  /**
+   * For a member that no longer replies to pings by name. It is kept only if it has sent DSCP marks, which would reveal
+   * a new owner of its address. Acknowledged like `addMember`.
+   */
   doubtMember: 4,
-  /** These two write to the note `count` how many frames the rules have passed or dropped while the fence was away. */
+  /**
+   * These two commands write to the note `count` how many frames the rules have passed or dropped while the fence was
+   * down.
+   */
   countPassed: 5,
   countDropped: 6,
-  /** Acts as `renew`, and also writes its number to the note `lastRenewal`, which saves a datagram. */
+  /** Like `renew`, but also writes its number to the note `lastRenewal`, which saves a datagram. */
   renewAndNote: 7,
-  /** Answered as `renew` is, but renews nothing. */
+  /** Acknowledged like `renew`, but does not renew the lease. */
   testGreeted: 8,
   /** Opens the kernel path for KERNEL_PATH_MS. */
   openKernelPath: 9,
@@ -49,13 +73,16 @@ export const ORDER = {
   countInKernel: 11,
 } as const;
 
-/** Flags that a fence sets in the kernel to describe itself. In new rules all are off, except `observing` if the fence starts at `observe`. */
+/**
+ * Flags that a fence sets in the kernel to describe its state. In newly installed rules all are off, except `observing`
+ * if the fence starts at `observe`.
+ */
 export const FACTS = [
   /** A fence that renews a lease has contacted these rules. */
   'greeted',
-  /** Everybody passes while the fence is away, because the stage is `observe`. */
+  /** The stage is `observe`, so all traffic passes while the fence is down. */
   'observing',
-  /** Members pass while the fence is away. */
+  /** Members pass while the fence is down. */
   'holding',
   /** Members that have never sent DSCP marks pass too. */
   'trusting',
@@ -63,21 +90,27 @@ export const FACTS = [
   'sendingMarks',
   /** DSCP marks are sent, and the app sends no label. */
   'unlabelled',
-  /** As `unlabelled`, and the fence adds the label on the wire. */
+  /** DSCP marks are sent, the app sends no label, and the fence adds the label on the network. */
   'translating',
-  /** The fence has come down to `observe`. Marks go only to members that are still at a higher stage, whose hold would take it for a new owner without them. */
+  /**
+   * The fence was lowered to `observe`. It sends DSCP marks only to members whose marks of the last minute show a
+   * higher stage, because their kernel fallback would otherwise treat it as a new owner of its address.
+   */
   'answeringMarks',
 ] as const;
 export type Fact = (typeof FACTS)[number];
 
 export const factOrder = (fact: Fact, holds: boolean): number => (holds ? 40 : 60) + FACTS.indexOf(fact);
 
-/** Numbers that a fence stores in the kernel, for itself and for the next process. */
+/** Notes are numbers that a fence stores in the kernel, for itself and for the next process. */
 export const NOTES = ['lastRenewal', 'count', 'passedBefore', 'droppedBefore'] as const;
 export type Note = (typeof NOTES)[number];
 
 export const writeOrder = (note: Note): number => 20 + NOTES.indexOf(note);
-/** Taken only if the note and the order's number have a bit in common. This is how a note is read, bit by bit. */
+/**
+ * This command is acknowledged only if the note and the command's number have a bit in common. A note is read with it,
+ * one bit at a time.
+ */
 export const testOrder = (note: Note): number => 30 + NOTES.indexOf(note);
 
 export function encodeOrder(port: number, order: number, number = 0): Buffer {

@@ -1,4 +1,7 @@
-/** Warns a sidecar whose kernel rules work but have no hold. A gateway needs no warning, because it replaces such rules by itself. */
+/**
+ * Warns if a sidecar's kernel rules work but lack the kernel fallback. A gateway needs no warning, because it replaces
+ * such rules automatically.
+ */
 import type { Fault } from '../../contract.ts';
 import { LEASE_MS } from './messages.ts';
 
@@ -9,8 +12,9 @@ const HOLD_MISSING: Fault = {
 };
 
 /**
- * Returns the function to call after each self-test that passed, with the time at which the test began. It warns once. Rules that were installed a moment
- * ago have seen no lease renewal yet, so it warns only if they passed an earlier test too.
+ * Returns a function to call after each successful self-test, with the time at which the test began. It warns at most
+ * once. Rules that were just installed have not seen a lease renewal yet, so it warns only if the fallback was also
+ * missing at an earlier test.
  */
 export function watchForMissingHold(
   hasHold: () => boolean,

@@ -1,4 +1,4 @@
-/** The kernel rules that carry out a fence's orders (messages.ts). */
+/** The kernel rules that execute a fence's commands (messages.ts). */
 import {
   FACTS,
   factOrder,
@@ -14,7 +14,10 @@ import {
 } from './messages.ts';
 import { chain, FACT, FAMILIES, type Family, field, type HoldOptions, LASTING } from './rule-parts.ts';
 
-/** A fence lacks the capability to read nft's counters. So `numgen` counts instead: it writes its value into the mark of each packet that passes. */
+/**
+ * A fence lacks the capability to read nft counters, so these chains count with `numgen` instead. It writes its value
+ * into the mark of each packet that passes.
+ */
 export function counterChains(port: number): readonly string[] {
   return ['passed', 'dropped', 'in_kernel'].map((name) =>
     chain(`${name}_${port}`, ['meta mark set numgen inc mod 4294967295']),
@@ -29,7 +32,8 @@ export function orderChains(port: number): readonly string[] {
     const hasNoMarks = `${ip} daddr != @marking${v}_${port}`;
     return [
       on(ORDER.addMember, change('update', 'members')),
-      // Two members of a large ring may exchange nothing for longer than the kernel remembers their marks.
+      // Refresh the entry, because two members of a large ring may exchange no traffic for longer than the kernel
+      // remembers their marks.
       on(ORDER.addMember, `${ip} daddr @marking${v}_${port} ${change('update', 'marking')}`),
       on(ORDER.doubtMember, `${hasNoMarks} ${change('delete', 'members')}`),
       ...[ORDER.addMember, ORDER.doubtMember].map((order) => on(order, `${hasNoMarks} meta mark set 0x0 accept`)),
@@ -44,7 +48,7 @@ export function orderChains(port: number): readonly string[] {
     on(testOrder(note), 'accept'),
   ]);
   return [
-    // The most frequent orders come first.
+    // The most frequent commands come first.
     chain(`orders_${port}`, [
       on(ORDER.renew, `${FACT} @greeted_${port} ${fact('update', 'lease')} drop`),
       ...[ORDER.renew, ORDER.renewAndNote, ORDER.testGreeted].map((order) =>
@@ -65,7 +69,8 @@ export function orderChains(port: number): readonly string[] {
       ...notes,
       'drop',
     ]),
-    // A fence of an earlier release renews no lease. It gets one that lasts until it dies, and the facts that a newer fence has set are cleared.
+    // A fence of an earlier release does not renew the lease. Give it a lease that lasts until it dies, and clear the
+    // flags that a newer fence has set.
     chain(`older_fence_${port}`, [
       `update @lease_${port} { ${FACT} timeout ${LASTING} }`,
       ...FACTS.map((name) => fact('delete', name)),

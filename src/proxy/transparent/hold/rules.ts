@@ -1,7 +1,9 @@
 /**
- * The kernel rules of the hold, as text for the table of kernel/rules.ts. While a fence renews its lease (lease.ts), all gossip goes through it. Once the
- * lease has lapsed, the kernel passes the gossip of the members that the fence has listed, as far as the fence's facts (messages.ts) allow.
- * The fence's orders are carried out in order-rules.ts, and the DSCP marks are written and read in mark-rules.ts.
+ * The kernel fallback (called "hold" in the code), as text for the table in kernel/rules.ts. While a fence renews its
+ * lease (lease.ts), all gossip goes through the fence. Once the lease has expired, the kernel forwards the gossip of
+ * the members that the fence has listed, as far as the fence's flags (FACTS in messages.ts) allow.
+ *
+ * order-rules.ts executes the fence's commands, and mark-rules.ts writes and reads the DSCP marks.
  */
 import { markText } from '../kernel/layout.ts';
 import { kernelPathRules, kernelPathSets } from './kernel-path-rules.ts';
@@ -26,31 +28,41 @@ import {
   set,
 } from './rule-parts.ts';
 
-/** The conntrack mark of a connection from an unknown peer to a dead fence. The connection gets no further than the app's SYN-ACK. */
+/**
+ * The conntrack mark of a connection from an unknown peer to a dead fence. The connection gets no further than the
+ * app's SYN-ACK.
+ */
 const PROBED = heldMark(0);
 
-/** As MEMBER_TIMEOUT, for a member whose fence is away. Meanwhile the app's frames to it pass no fence, even if it has died. */
+/**
+ * How long the kernel remembers that a peer's fence is down. During that time the app's frames to the peer bypass both
+ * fences, even if the peer has died.
+ */
 const AWAY_TIMEOUT = '1m';
 /**
- * How long connections that bypass the fence may go on once it is back. memberlist ends its own within 10 s. Alertmanager's TLS connections never end, so
- * they are reset then, and the app dials again through the fence.
+ * How long connections that bypass the fence may continue after it has recovered. Each new such connection restarts
+ * this timer. memberlist closes its connections within 10 s. Alertmanager's TLS connections never close, so they are
+ * reset after this time, and the app reconnects through the fence.
  */
 const DRAIN_TIMEOUT = '30s';
-/** How the kernel shows a uid that the pod's user namespace does not have. */
+/** The uid that the kernel reports for a user that is not mapped in the pod's user namespace. */
 const OVERFLOW_UID = 65_534;
 
-/** The hold's own sets and chains, and the rules that jump to them. Each field goes to a different place in the main table. */
+/**
+ * The kernel fallback's sets and chains, and the rules that jump to them. Each field is inserted at a different place
+ * in the main table.
+ */
 export interface HoldRules {
   readonly sets: string;
   readonly chains: string;
-  /** Comes before connections are tracked. */
+  /** Inserted before connection tracking. */
   readonly untrackedOutput: readonly string[];
-  /** Comes before the fence's other datagrams are allowed out. */
+  /** Inserted before the rule that lets the fence's other datagrams out. */
   readonly orders: readonly string[];
-  /** These two come before the app's segments and datagrams are marked for the fence. */
+  /** These two are inserted before the app's segments and datagrams are marked for the fence. */
   readonly outputTcp: readonly string[];
   readonly outputUdp: readonly string[];
-  /** These two come before packets from the network are handed to the fence. */
+  /** These three are inserted before packets from the network are redirected to the fence. */
   readonly inputTcp: readonly string[];
   readonly inputUdp: readonly string[];
   readonly inputIcmp: readonly string[];
@@ -58,9 +70,11 @@ export interface HoldRules {
   readonly connectionMarks: readonly string[];
   /** The rules for gossip that is about to leave. */
   readonly leaving: readonly string[];
-  /** Comes after tproxy has found no socket. */
+  /** Inserted after tproxy, for packets for which it found no socket. */
   noSocket(port: number): readonly string[];
-  /** A condition that fails while the fence is at `observe`, where no rule may cut a connection or drop a packet. */
+  /**
+   * A condition that is false while the fence is at `observe`, where no rule may reset a connection or drop a packet.
+   */
   unlessObserving(port: number): string;
 }
 
@@ -119,7 +133,7 @@ export function holdRules(options: HoldOptions): HoldRules {
       ),
     ],
     outputTcp: [
-      // A new connection may get the ports, and so the mark, of one that has ended.
+      // A new connection may reuse the ports of a closed one, and would inherit its mark.
       `${IS_SYN} ${connectionMarks} ct mark set 0x0`,
       ...drain,
       `${connectionMarks} return`,
@@ -127,7 +141,7 @@ export function holdRules(options: HoldOptions): HoldRules {
       ...each(({ port, gossipPorts }) => `tcp dport ${gossipPorts} ${IS_SYN} jump hold_out_${port}`),
     ],
     outputUdp: [
-      // A gateway's self-test, whose uid the rules cannot see in a user namespace.
+      // This is a gateway's self-test. In a user namespace the rules cannot recognise it by its uid.
       `meta mark ${toFence} return`,
       ...each(({ port }) => `udp sport ${port} jump hold_out_${port}`),
       ...each(({ port, gossipPorts }) => `udp sport != ${port} udp dport ${gossipPorts} jump hold_out_${port}`),
@@ -152,8 +166,8 @@ export function holdRules(options: HoldOptions): HoldRules {
 }
 
 /**
- * The initial facts of new rules, as lines of an nftables file. They include a lease, so that no gossip bypasses a fence that is already
- * running.
+ * Returns the initial flags of new rules, as lines of an nftables file. They include a lease, so that no gossip
+ * bypasses a fence that is already running.
  */
 export function firstFacts(table: string, port: number, isObserving: boolean): readonly string[] {
   return ['lease', ...(isObserving ? ['observing'] : [])].map((name) => `add element ${table} ${name}_${port} { 0 }`);
@@ -175,7 +189,8 @@ function setsOf(port: number): readonly string[] {
     ...addresses('members', MEMBER_TIMEOUT),
     ...addresses('marking', MEMBER_TIMEOUT),
     ...addresses('away_peers', AWAY_TIMEOUT),
-    // These entries expire soon, so that a step down to `observe` also helps where the network has begun to drop marked packets.
+    // These entries expire quickly, so that lowering the stage to `observe` also helps if the network has started to
+    // drop marked packets.
     ...addresses('needing_marks', AWAY_TIMEOUT),
     set(`draining_${port}`, 'mark', expiring(DRAIN_TIMEOUT)),
     ...kernelPathSets(port),
@@ -187,11 +202,11 @@ function fallbackChains(fence: HeldFence, sendsDscp: boolean): readonly string[]
   return [...passingChains(fence, sendsDscp), ...directChains(port), ...noSocketChains(port), ...counterChains(port)];
 }
 
-/** Each of these chains accepts the packets that are to bypass the fence, and returns for the others. */
+/** Each of these chains accepts the packets that should bypass the fence, and returns for all others. */
 function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): readonly string[] {
   const is = (fact: string) => `${FACT} @${fact}_${port}`;
   const both = (rules: (family: Family) => readonly string[]) => FAMILIES.flatMap(rules);
-  // Without marks the peers would not learn that the app's frames come without the label.
+  // Without DSCP marks the peers would not learn that the app's frames arrive unlabelled.
   const unlessCutOff = sendsDscp ? [] : [`${is('translating')} return`];
   const everybody = `${failOpen ? '' : `${is('observing')} `}goto held_${port}`;
   return [
@@ -211,7 +226,8 @@ function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): reado
     ),
     chain(`hold_in_${port}`, [
       `${is('lease')} goto from_away_${port}`,
-      // The app would close a labelled connection, so it waits for the fence. The mark on its SYN-ACK makes the peer's next connections bypass the peer's fence.
+      // The app would close a labelled connection, so this one waits for the fence. The DSCP mark on its SYN-ACK makes
+      // the peer's next connections bypass the peer's fence.
       ...both(({ ip, v }) => [
         `${is('unlabelled')} meta l4proto tcp ${ip} dscp { ${DSCP.translated}, ${DSCP.late} } ${ip} saddr @members${v}_${port} return`,
       ]),
@@ -227,7 +243,8 @@ function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): reado
         `${ip} dscp != ${ANY_DSCP} ${FACT} != @trusting_${port} return`,
         `update @members${v}_${port} { ${ip} saddr }`,
       ]),
-      // The app would drop a labelled datagram. The error carries the mark that tells the sender's kernel to leave the label out.
+      // The app would drop a labelled datagram, so reject it. The ICMP error carries the DSCP mark that makes the
+      // sender's kernel omit the label.
       `${is('unlabelled')} meta l4proto udp ${field(0, 1)} ${LABEL_TYPE} reject with icmpx admin-prohibited`,
       `goto held_${port}`,
     ]),
@@ -253,25 +270,31 @@ function directChains(port: number): readonly string[] {
   ];
 }
 
-/** For a packet that tproxy could not hand to the fence: the fence is dead, the header is cut short, or the connection is the app's own. */
+/**
+ * Handles a packet that tproxy could not deliver to the fence. Either the fence is dead, the header is truncated, or
+ * the connection ends at the app itself.
+ */
 function noSocketChains(port: number): readonly string[] {
   return [
     chain(`no_socket_${port}`, [
-      // These rules read the last field of each header, so that no broken packet makes a running fence look dead.
+      // These rules read the last field of each header, so that a truncated packet cannot make a running fence look
+      // dead.
       `${IS_SYN} tcp urgptr 0-65535 ct state new goto dead_${port}`,
       `udp checksum 0-65535 iif "lo" goto dead_${port}`,
       `udp checksum 0-65535 udp dport ${port} goto dead_${port}`,
-      // A connection that is older than the rules goes on at `observe`. Later its peer must learn that it has ended, and dial again.
+      // At `observe`, a connection that predates the rules continues. At higher stages it is reset, so that its peer
+      // reconnects.
       `iif != "lo" meta l4proto tcp ${FACT} @observing_${port} goto direct_${port}`,
       `iif != "lo" ct mark != ${PROBED} meta l4proto tcp ${FACT} @greeted_${port} reject with tcp reset`,
     ]),
     chain(`dead_${port}`, [
-      // The fence has died, so its lease ends at once.
+      // The fence has died, so end its lease immediately.
       `delete @lease_${port} { ${FACT} }`,
       `iif != "lo" jump hold_in_${port}`,
       `jump dropped_${port}`,
       'meta mark set 0x0',
-      // A kubelet's probe of the gossip port succeeds with the SYN-ACK. The ACK is dropped, so the app never gets the connection.
+      // The SYN-ACK is enough for a kubelet's probe of the gossip port. The ACK is dropped, so the app never receives
+      // the connection.
       `iif != "lo" meta l4proto tcp ${FACT} @holding_${port} ct mark set ${PROBED} accept`,
     ]),
   ];

@@ -1,6 +1,7 @@
 /**
- * Reads how many packets the kernel dropped because the fence did not take them (the bypass counters of rules.ts). That needs nft and
- * NET_ADMIN, which a running fence does not need otherwise. Without them the numbers are unknown, not zero.
+ * Reads how many packets the kernel dropped because the fence did not receive them (the bypass counters in rules.ts).
+ * This needs nft and NET_ADMIN, which a running fence does not otherwise need. Without them the numbers are unknown,
+ * not zero.
  */
 import { execFile } from 'node:child_process';
 import type { BypassDropped } from '../../contract.ts';
@@ -16,8 +17,8 @@ interface NftCounters {
 }
 
 /**
- * Reads the answer of `nft -j list counters table inet ringfence` for the fence of gossip port `port`: where there are several fences, their
- * counters end in the port. Undefined when it does not hold both counters.
+ * Parses the output of `nft -j list counters table inet ringfence` for the fence of gossip port `port`. If there are
+ * several fences, the counter names end in the port. Returns undefined unless both counters are present.
  */
 export function parseCounters(json: string, port: number): BypassDropped | undefined {
   let answer: NftCounters | null;
@@ -33,12 +34,15 @@ export function parseCounters(json: string, port: number): BypassDropped | undef
 }
 
 export interface BypassWatch {
-  /** As last read; undefined while it cannot be read. */
+  /** Returns the last values read, or undefined while they cannot be read. */
   dropped(): BypassDropped | undefined;
   stop(): void;
 }
 
-/** Reads the counters of the fence of gossip port `port` every INTERVAL_MS, until nft turns out to be missing or to lack the capability. */
+/**
+ * Reads the counters for the fence of gossip port `port` every INTERVAL_MS. Stops if nft is missing or lacks the
+ * capability.
+ */
 export function watchBypass(port: number): BypassWatch {
   let last: BypassDropped | undefined;
   const bounds = { timeout: COMMAND_TIMEOUT_MS, maxBuffer: OUTPUT_MAX_BYTES };

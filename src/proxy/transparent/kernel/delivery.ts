@@ -1,6 +1,7 @@
 /**
- * Tests whether a host lets a fence carry its members' gossip. Other programs can prevent that at any time, and the self-test (self-test.ts) does not
- * notice: a firewall's rule against spoofing drops what the fence hands to the app, and br_netfilter keeps a bridge's packets from the fence.
+ * Tests whether a host lets the fence forward its members' gossip. Other programs can prevent that at any time, in ways
+ * that the self-test (self-test.ts) does not detect: an anti-spoofing firewall rule drops the packets that the fence
+ * delivers to the app, and br_netfilter keeps a bridge's packets from reaching the fence.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Clock, every } from '../../../base/process/clock.ts';
@@ -11,29 +12,39 @@ import { setTransparent } from '../sockets.ts';
 import { markSocket, SOCK_DGRAM, type Syscalls } from '../syscalls.ts';
 import { findBridgeClash, interfacesIn } from './host-clashes.ts';
 
-/** How often the test is made, ms. Consul declares a member dead some 5 s after its last answer. */
+/** The interval between tests. Consul declares a member dead about 5 s after its last response. */
 export const DELIVERY_TEST_MS = 1_000;
-/** How many members are tested at once, when the way of the last one is blocked. */
+/** How many members are tested at once if the test fails for the member that passed last. */
 export const TESTED_MAX = 8;
-/** A test datagram arrives at once, or not at all. It is sent several times, because a full conntrack table drops single ones. */
+/**
+ * A test datagram arrives immediately or not at all. It is retried, because a full conntrack table drops individual
+ * datagrams.
+ */
 const TRIES_MAX = 10;
 const RETRY_MS = 20;
 
 export interface DeliveryOptions {
   readonly clock: Clock;
+  /**
+   * The addresses to test: members from DNS or gossip, or after a boot from the state file. With `whenDown: closed`
+   * only the members that DNS lists are known.
+   */
   members(): readonly string[];
-  /** Resolves to what blocks the gossip of this member, if anything does. A rejection means that the test could not be made. */
+  /**
+   * Resolves to a description of what blocks this member's gossip, if anything does. Rejects if the test could not run.
+   */
   test(member: string): Promise<string | undefined>;
   onResult(blockage: string | undefined): void;
 }
 
 /**
- * Gossip counts as blocked only if it passes for none of the members tested. A rule about single addresses must not take the fence
- * out of the ring, and members relay probes for each other. Returns a function that stops the tests.
+ * Starts the periodic tests, and returns a function that stops them. Gossip counts as blocked only if the test fails
+ * for every tested member. A firewall rule for individual addresses must not take the fence out of service, and members
+ * relay probes for each other anyway.
  */
 export function watchDelivery({ clock, members, test, onResult }: DeliveryOptions): () => void {
   let turn = 0;
-  /** The member whose gossip passed last. While it does, no other is tested. */
+  /** The member that last passed the test. No other member is tested while it keeps passing. */
   let passing: string | undefined;
   let isTesting = false;
   const testAll = async (some: readonly string[]) => {
@@ -55,14 +66,18 @@ export function watchDelivery({ clock, members, test, onResult }: DeliveryOption
   });
 }
 
-/** Sends a datagram from the member's address to this host, as the fence does for the app. Nothing leaves the host. Rejects for the host's own address. */
+/**
+ * Sends a datagram from the member's address to this host, as the fence does when it delivers to the app. Nothing
+ * leaves the host. Rejects if `member` is the host's own address.
+ */
 export async function testDelivery(calls: Syscalls, member: string): Promise<string | undefined> {
   const peer = parseAddress(member) as Uint8Array;
   const family = isV4Mapped(peer) ? 4 : 6;
   const sockets: number[] = [];
   const open = () => sockets[sockets.push(calls.socket(family, SOCK_DGRAM)) - 1] as number;
   try {
-    // To connect only looks up the route, and so the address by which this host gossips with the member.
+    // Connecting a UDP socket only looks up the route. That reveals the local address that this host uses to gossip
+    // with the member.
     const route = open();
     if (calls.connect(route, sockaddr(peer, 1)) < 0) throw new Error(`there is no route to ${member}`);
     const own = boundAddress(calls, route).address;

@@ -1,4 +1,7 @@
-/** Checks whether rules may be installed here. Each check returns one sentence that says why not, or undefined. intercept.ts reads the facts. */
+/**
+ * Checks whether the rules may be installed here. Each check returns one sentence with the reason why not, or
+ * undefined. intercept.ts collects the inputs.
+ */
 import { isIP } from 'node:net';
 import { COMMENT_PREFIX } from './interception-rules.ts';
 import { POD_LAYOUT } from './layout.ts';
@@ -6,16 +9,19 @@ import { type FamilyFlag, type FencePorts, findClash, type InterceptOptions, RUL
 
 const { marks, table: ROUTE_TABLE, protocol: ROUTE_PROTOCOL } = POD_LAYOUT;
 
-/** Inode numbers of the initial network namespace: the fixed one since Linux 6.18, and the usual ones of earlier kernels. */
+/**
+ * Inode numbers of the initial network namespace: the fixed one since Linux 6.18, and the usual ones of earlier
+ * kernels.
+ */
 const INITIAL_NETNS_INODES: ReadonlySet<string> = new Set(['4026531833', '4026531840', '4026531956', '4026531992']);
 
-/** Istio's proxy runs under this uid, and its rules let it through. */
+/** Istio's proxy runs under this uid, and Istio's rules exempt its traffic. */
 const ISTIO_UID = 1337;
 
 const FENCE_NAME = /^[A-Za-z0-9._-]{1,64}$/;
 export const CAP_NET_RAW = 13;
 
-/** The comment of our own rules. */
+/** Matches the comment on Ringfence's own rules. */
 const OWN_COMMENT = new RegExp(`comment "${COMMENT_PREFIX}([^"]*)"`, 'g');
 
 /** An entry of `ip -j -N rule`. */
@@ -40,17 +46,17 @@ export interface IpRoute {
   readonly table?: string;
 }
 
-/** The kernel's table `local` and the route type `local`, as `ip -N` writes them. */
+/** The kernel's table `local` and the route type `local`, as `ip -N` prints them. */
 export const LOCAL_TABLE = '255';
 const LOCAL_TYPES = ['2', 'local'];
 
-/** The unicast addresses of the namespace. Local routes for a whole prefix are left out. */
+/** Returns the unicast addresses of the namespace, ignoring local routes for a whole prefix. */
 export function localAddressesIn(routes: readonly IpRoute[]): readonly string[] {
   const local = routes.filter(({ table, type = '' }) => table === LOCAL_TABLE && LOCAL_TYPES.includes(type));
   return local.map(({ dst = '' }) => dst).filter((dst) => isIP(dst) !== 0);
 }
 
-/** Refuses options that no rules can be made from. */
+/** Refuses options from which no valid rules can be generated. */
 export function refuseOptions({ fences, uid }: InterceptOptions): string | undefined {
   if (fences.length === 0) return 'there is no fence to make rules for';
   if (uid === ISTIO_UID) return `uid ${ISTIO_UID} belongs to Istio's proxy: run the fence under another`;
@@ -73,25 +79,28 @@ export function refuseOptions({ fences, uid }: InterceptOptions): string | undef
 export const NET_ADMIN_MISSING =
   'installing rules needs CAP_NET_ADMIN: run this as root with NET_ADMIN (an init container), not in the fence';
 
-/** Whether nft or ip says that it lacks CAP_NET_ADMIN. */
+/** Whether the error output of nft or ip shows that it lacks CAP_NET_ADMIN. */
 export function isRefused(stderr: string): boolean {
   return /Operation not permitted|Permission denied/.test(stderr);
 }
 
-/** What tells one network namespace from another. */
+/** The properties that distinguish the host's network namespace from a pod's. */
 export interface NamespaceFacts {
-  /** What /proc/thread-self/ns/net points to. */
+  /** The target of the link /proc/thread-self/ns/net. */
   readonly netns: string;
   /**
-   * Whether /proc/sys/net shows what Linux keeps for the initial namespace alone (net/core/sysctl_net_core.c `net_core_table`);
-   * undefined when it cannot be read.
+   * Whether /proc/sys/net contains the sysctls that only the initial namespace has (net/core/sysctl_net_core.c
+   * `net_core_table`). Undefined if it cannot be read.
    */
   readonly initialSysctls: boolean | undefined;
   /** Interfaces that are backed by a physical or paravirtual device. */
   readonly devices: readonly string[];
 }
 
-/** Refuses a pod's rules in the host's own namespace. Devices count only if the sysctls cannot be read: a pod may have one (SR-IOV), and /sys may show another namespace. */
+/**
+ * Refuses to install a pod's rules in the host's namespace. Devices are considered only if the sysctls cannot be read,
+ * because a pod may have a device (SR-IOV), and /sys may show another namespace.
+ */
 export function refuseHostNetwork({ netns, initialSysctls, devices }: NamespaceFacts): string | undefined {
   const inode = /\[(\d+)\]/.exec(netns)?.[1] ?? '';
   const why =
@@ -105,8 +114,9 @@ export function refuseHostNetwork({ netns, initialSysctls, devices }: NamespaceF
 }
 
 /**
- * `ruleset`: `nft list ruleset`. Our table may be replaced where it has a rule of one of `fences`: it is an earlier installation of the same
- * configuration, which may have had more fences or fewer.
+ * Refuses to replace a table that belongs to another installation. `ruleset` is the output of `nft list ruleset`. A
+ * table that has a rule of any of `fences` may be replaced: it is an earlier installation of the same configuration,
+ * which may have had more or fewer fences.
  */
 export function refuseOtherTable(ruleset: string, fences: readonly Pick<FencePorts, 'fence'>[]): string | undefined {
   const at = ruleset.indexOf(`table inet ${TABLE} {`);
@@ -120,7 +130,7 @@ export function refuseOtherTable(ruleset: string, fences: readonly Pick<FencePor
   return `this network namespace has rules of ${whose}: put all fences of a namespace into one configuration file, or remove those rules first`;
 }
 
-/** Whether the rule's condition on marks holds for `mark`, before any `not`. */
+/** Whether the rule's fwmark condition matches `mark`, ignoring any `not`. */
 export function selects({ fwmark, fwmask = '0xffffffff' }: IpRule, mark: number): boolean {
   return fwmark === undefined || ((mark ^ Number(fwmark)) & Number(fwmask)) === 0;
 }
@@ -144,7 +154,10 @@ export function isOwnRoute(route: IpRoute): boolean {
   return isRouteToLoopback(route) && route.protocol === `${ROUTE_PROTOCOL}`;
 }
 
-/** Refuses the rules of others that apply to our marks or would send unmarked packets by our route, and routes in table 100 that lead elsewhere than ours. */
+/**
+ * Refuses if another program's routing rule matches Ringfence's marks or sends unmarked packets to its table, or if
+ * table 100 has a route that does not lead to lo.
+ */
 export function refuseRouting(
   family: FamilyFlag,
   rules: readonly IpRule[],

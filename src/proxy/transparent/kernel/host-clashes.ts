@@ -1,4 +1,8 @@
-/** Finds what other programs of a host have set up that would clash with the rules. Each check returns one sentence that names it, or undefined. */
+/**
+ * Detects conflicts between the rules and the configuration of other programs on a host. Each check returns one
+ * sentence that describes the conflict, or undefined. The checks cannot see marks that a program sets on its own
+ * sockets or with eBPF, or iptables rules that `nft list ruleset` does not translate.
+ */
 import { existsSync, readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../../core/policy/admission.ts';
@@ -14,15 +18,17 @@ export function isOwnHostRule({ fwmark, fwmask, table }: IpRule): boolean {
   return Number(fwmark) === marks.toFence && fwmask === undefined && table === `${ROUTE_TABLE}`;
 }
 
-/** The first rule of another program that could route the app's marked packets past the fence. */
+/** Returns the first rule of another program that could route the app's marked packets past the fence. */
 function firstRival(rules: readonly IpRule[]): IpRule | undefined {
   const others = rules.filter((rule) => !isOwnHostRule(rule) && rule.table !== LOCAL_TABLE);
   return others.find((rule) => 'not' in rule || selects(rule, marks.toFence));
 }
 
 /**
- * The preference at which our routing rule comes before all rivals; undefined where it does already. It is as late as possible, because a rule that is
- * added without a preference, as wg-quick's are, takes the one before the earliest. Below ours there must be room for those to keep their order.
+ * Returns the preference that puts Ringfence's routing rule before all competing rules, or undefined if it is already
+ * ahead of them. It is the highest such number, because a rule that is added without a preference (as wg-quick does)
+ * gets the number just below the lowest one in use. There must be free numbers below Ringfence's rule for those rules
+ * to keep their order.
  */
 export function preferenceToTake(rules: readonly IpRule[]): number | undefined {
   const rival = firstRival(rules)?.priority ?? MAIN_PREFERENCE;
@@ -50,7 +56,10 @@ export function findRoutingClash(
   return `routing table ${ROUTE_TABLE} holds routes of another program (\`ip ${family} route show table ${ROUTE_TABLE}\`)`;
 }
 
-/** With br_netfilter, tproxy has no effect on packets from a bridge. `uplinks` are the interfaces that lead to the members. */
+/**
+ * With br_netfilter, tproxy has no effect on packets from a bridge. `uplinks` are the interfaces that lead to the
+ * members: those with a default route, or with an address in `admit.cidrs`.
+ */
 export function findBridgeClash(family: FamilyFlag, uplinks: readonly string[]): string | undefined {
   const sysctl = `net.bridge.bridge-nf-call-${family === '-4' ? 'iptables' : 'ip6tables'}`;
   const file = `/proc/sys/${sysctl.replaceAll('.', '/')}`;
@@ -59,13 +68,16 @@ export function findBridgeClash(family: FamilyFlag, uplinks: readonly string[]):
   return `this host's uplink ${bridge} is a bridge, and with ${sysctl}=1 the kernel cannot hand its packets to the fence: set that to 0 if no other program needs it`;
 }
 
-/** The interfaces with an address in one of `cidrs`. */
+/** Returns the interfaces that have an address in one of `cidrs`. */
 export function interfacesIn(cidrs: readonly Cidr[], all = networkInterfaces()): readonly string[] {
   const { admits } = createAdmission({ ...NO_ADMISSION_RULES, cidrs });
   return Object.keys(all).filter((name) => cidrs.length > 0 && all[name]?.some(({ address }) => admits(address)));
 }
 
-/** The rules of Tailscale and of wg-quick's full tunnel against spoofing: in nft's words, and in those of iptables. Each captures the VPN's interface. */
+/**
+ * The anti-spoofing rules of Tailscale and of wg-quick's full tunnel, in nft and in iptables syntax. Each pattern
+ * captures the VPN's interface.
+ */
 const DROPS_UNLESS_FROM_VPN = [
   /^(?=.*ip saddr 100\.64\.0\.0\/10 ).*iifname != "([^"*]+)\*?" .*\bdrop$/,
   /^-A ts-input -s 100\.64\.0\.0\/10 ! -i (\S+) -j DROP$/,
@@ -73,7 +85,10 @@ const DROPS_UNLESS_FROM_VPN = [
   /^-A PREROUTING -d \S+ ! -i (\S+) -m addrtype ! --src-type LOCAL -j DROP$/,
 ];
 
-/** The fence hands a peer's packets to the app over lo, and a VPN's firewall takes those for spoofed. `mayCarryRing` tells whether an interface may carry gossip. */
+/**
+ * The fence delivers a peer's packets to the app over lo, and a VPN's firewall drops them as spoofed. `mayCarryRing`
+ * returns whether an interface may carry gossip.
+ */
 export function findVpnClash(rulesets: readonly string[], mayCarryRing: (name: string) => boolean): string | undefined {
   for (const rule of rulesets.flatMap((text) => text.split('\n')).map((line) => line.trim())) {
     const name = DROPS_UNLESS_FROM_VPN.map((pattern) => pattern.exec(rule)?.[1]).find(Boolean);
@@ -88,13 +103,13 @@ const OUR_MARK = new RegExp(
     .map((mark) => mark.toString(16))
     .join('|')})\\b`,
 );
-/** Rules without a condition, other than being TCP, that overwrite the whole connection mark: in nft's words, and in those of iptables. */
+/** Rules that overwrite the whole connection mark, unconditionally or for all TCP, in nft and in iptables syntax. */
 const SAVES_EVERY_MARK = [
   /^(meta l4proto tcp )?(counter packets \d+ bytes \d+ )?ct mark set (meta )?mark$/,
   /^-A (PREROUTING|INPUT|OUTPUT|POSTROUTING) (-p tcp )?-j CONNMARK --save-mark --nfmask 0xffffffff --ctmask 0xffffffff$/,
 ];
 
-/** `rulesets`: the listings of nftables and of legacy iptables, without comments. */
+/** `rulesets` are the listings of nftables and of legacy iptables, without comments. */
 export function findMarkClash(rulesets: readonly string[]): string | undefined {
   let [table, chain, isHooked] = ['', '', true];
   for (const line of rulesets.flatMap((text) => text.split('\n'))) {
@@ -111,7 +126,7 @@ export function findMarkClash(rulesets: readonly string[]): string | undefined {
   return undefined;
 }
 
-/** A comment may contain text that looks like a rule. */
+/** Removes rule comments, because a comment may contain text that looks like a rule. */
 export function withoutComments(ruleset: string): string {
   return ruleset.replace(/ (-m comment --)?comment ("[^"]*"|\S+)/g, '');
 }

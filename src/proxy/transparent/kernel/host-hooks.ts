@@ -1,8 +1,10 @@
 /**
- * The chains that the kernel calls on a host. They pass to the chains of interception-rules.ts what goes to or comes from a gossip port of the
- * host's own addresses, and what the app or the fence sends to a gossip port elsewhere. Unlike those of a pod, they need nft_fib_inet and nft_socket.
+ * The base chains on a host. They pass two kinds of traffic to the chains in interception-rules.ts: traffic to or from
+ * a gossip port on one of the host's own addresses, and traffic from the app or the fence to a remote gossip port.
+ * Unlike a pod's chains, they need nft_fib_inet and nft_socket.
  *
- * Gossip stays tracked here, unlike in a pod: NAT must tell a container's datagrams from the host's, and a stateful firewall must recognise answers.
+ * Also unlike in a pod, gossip keeps connection tracking. NAT must distinguish a container's datagrams from the host's,
+ * and a stateful firewall must recognise replies.
  */
 import { chain, hookChain, IS_SYN, portSet } from '../hold/rule-parts.ts';
 import type { HoldRules } from '../hold/rules.ts';
@@ -13,10 +15,13 @@ export interface HostFence extends Ports {
   readonly appUid?: number | undefined;
 }
 
-/** Where an ICMP error has the destination port of the packet that caused it, in bits: after its own header, an IP header and the source port. */
+/**
+ * The bit offset of the original packet's destination port in an ICMP error. It follows the ICMP header, an IP header
+ * and the source port.
+ */
 const QUOTED_PORT_AT = { icmp: 8 * (8 + 20 + 2), icmpv6: 8 * (8 + 40 + 2) } as const;
 
-/** `uid` is the fence's. */
+/** `uid` is the fence's uid. */
 export function hostHooks(fences: readonly HostFence[], uid: number, hold: HoldRules): string {
   const { toFence, asPeer, fence } = markTexts(HOST_LAYOUT.marks);
   const own = ownPorts(fences);
@@ -31,26 +36,29 @@ export function hostHooks(fences: readonly HostFence[], uid: number, hold: HoldR
     ...fromApps.map((fromApp) => `${TCP_OR_UDP} ${fromApp}`),
     `tcp dport ${all} ${hasOurMark}`,
   ];
-  // wg-quick and others replace the mark of an arriving packet by that of its connection. But only a marked packet gets to lo with a remote destination.
+  // wg-quick and others replace an arriving packet's mark with its connection's mark, so accept several marks here.
+  // That is safe, because only a packet marked for the fence reaches lo with a remote destination.
   const isFromApp = `iif "lo" meta mark { 0x0, ${toFence}, ${asPeer} } fib daddr type != local`;
   const errors = fences.flatMap(({ port }) =>
     Object.entries(QUOTED_PORT_AT).map(([icmp, at]) => `${icmp} type destination-unreachable @th,${at},16 ${port}`),
   );
   return [
     hookChain('host_untracked', 'filter hook output priority raw', hold.untrackedOutput),
-    // This runs after NAT and the firewall. So they see the app's packets as they would without a fence, and cannot overwrite the mark.
+    // This chain runs after NAT and the firewall, so they see the app's packets as they would without a fence, and
+    // cannot overwrite the mark.
     hookChain('host_out', 'route hook output priority filter + 20', [
-      // A new connection may get the ports, and so the mark, of one that has ended.
+      // A new connection may reuse the ports of a closed one, and would inherit its mark.
       `tcp dport ${all} ${IS_SYN} ${hasOurMark} ct mark set 0x0`,
-      // The last segments of the app's connection have no uid.
+      // The last segments of the app's connection have no uid, so mark the connection at its SYN.
       ...fromApps.map((fromApp) => `${IS_SYN} ${fromApp} ct mark set ${toFence}`),
       // A rule that restores packet marks from connection marks may have cleared the socket's mark.
       `tcp dport ${own} meta skuid ${uid} fib saddr type != local meta mark set ${asPeer}`,
       ...outbound.map((match) => `${match} goto host_outbound`),
     ]),
     chain('host_outbound', ['meta l4proto udp goto out_udp', 'meta l4proto tcp goto out_tcp']),
-    // This runs after DNAT, so packets for a container's published port, and answers to a masqueraded container, have its address by then. It also runs
-    // after firewalld's reverse-path filter, which on newer kernels drops a packet on lo once tproxy has given it a socket.
+    // This chain runs after DNAT, so packets for a container's published port, and replies to a masqueraded container,
+    // already have the container's address. It also runs after firewalld's reverse-path filter, which on newer kernels
+    // drops a packet on lo once tproxy has assigned it a socket.
     hookChain('host_in', 'filter hook prerouting priority filter + 20', [
       ...[`sport ${own}`, `dport ${all}`].map(
         (port) => `${TCP_OR_UDP} th ${port} ${isFromApp} meta mark set ${toFence} goto from_app`,
@@ -65,8 +73,9 @@ export function hostHooks(fences: readonly HostFence[], uid: number, hold: HoldR
       'fib daddr type local goto from_peer',
       'fib daddr type { broadcast, anycast, multicast } goto not_unicast',
     ]),
-    // With br_netfilter, a packet from a bridge loses the socket that tproxy gave it, and would reach the app unfenced. These two drop such a datagram.
-    // Such a connection is never completed, because the app's answer goes to the fence.
+    // With br_netfilter, a packet from a bridge loses the socket that tproxy assigned, and would reach the app
+    // unfiltered. The next two chains drop such a datagram. A TCP connection of that kind never completes, because the
+    // app's SYN-ACK goes to the fence.
     hookChain('host_bridged', 'filter hook prerouting priority filter + 21', [
       `udp dport ${own} meta iifkind "bridge" socket transparent 1 meta mark set ${fence}`,
     ]),

@@ -1,4 +1,6 @@
-/** Installs and removes the kernel rules (rules.ts) of a network namespace. Its tools, nft and ip, need NET_ADMIN. */
+/**
+ * Installs and removes the kernel rules (rules.ts) of a network namespace. It runs nft and ip, which need NET_ADMIN.
+ */
 import { existsSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { hasIpv6 } from '../../addresses.ts';
 import { StartError } from '../../contract.ts';
@@ -50,38 +52,42 @@ import {
 import { type RunTool, runTool, type ToolResult } from './tools.ts';
 
 export interface InterceptResult {
-  /** What was done, in one line each for the operator. */
+  /** What was done, as one line of output per action. */
   readonly done: readonly string[];
-  /** Those of the lines that tell of something that was installed or removed. */
+  /** The lines of `done` that report an actual installation or removal. */
   readonly changes: readonly string[];
-  /** On a host: why legacy iptables could not be searched for clashes. */
+  /** On a host, the reason why legacy iptables could not be checked for conflicts. */
   readonly unchecked?: string | undefined;
-  /** What the hold cannot do in this namespace, and why. */
+  /** Describes any part of the kernel fallback that is unavailable in this namespace, and why. */
   readonly limit?: string | undefined;
-  /** On a host: a clash with another program that has come since the rules were first installed. */
+  /** On a host, a conflict with another program that has appeared since the rules were first installed. */
   readonly clash?: string | undefined;
-  /** Whether the member may depend on the rules already, so that a clash is no reason to refuse them. */
+  /** Whether the member may already depend on the rules, in which case a conflict is only a warning. */
   readonly isNeeded?: boolean;
 }
 
 /** The network namespace whose rules are changed. */
 export interface RulesPlace {
-  /** Runs `work` in the namespace, synchronously, and returns its result. Files are read from /proc/thread-self, because /proc/self is the main thread's. */
+  /**
+   * Runs `work` synchronously in the namespace, and returns its result. `work` must read from /proc/thread-self,
+   * because /proc/self refers to the main thread.
+   */
   inside<T>(work: () => T): T;
-  /** Runs a tool there, with NET_ADMIN. */
+  /** Runs a tool in the namespace, with NET_ADMIN. */
   readonly run: RunTool;
 }
 
 const HERE: RulesPlace = { inside: (work) => work(), run: runTool };
 
-/** Installs the rules, or replaces those of the same configuration; installing twice gives the same. Rejects with a StartError. */
+/** Installs the rules, or replaces those of the same configuration. Idempotent. Rejects with a StartError. */
 export async function installRules(options: InterceptOptions, place = HERE): Promise<InterceptResult> {
   refuse('options_invalid', refuseOptions(options));
   const layout = layoutOf(options);
   const state = await readHost(place, layout);
   refuse('other_fence', refuseOtherTable(state.ruleset, options.fences));
   const clash = layout === HOST_LAYOUT ? checkHost(state, options) : checkPod(state);
-  // The nftables table comes last: it is one transaction, and without it the routes have no effect. So no gossip is lost between two steps, or where one fails.
+  // Install the nftables table last. It is one transaction, and the routes have no effect without it, so no gossip is
+  // lost between the steps or if one fails.
   const routes = (await Promise.all(state.routing.map((routing) => addRouting(place, layout, routing)))).flat();
   const wasInstalled = isInstalled(options, state);
   let limit: string | undefined;
@@ -90,7 +96,7 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
     if (!wasInstalled) limit = await installTables(options, podAddresses(state, layout), place);
     else if (stages !== '') await run(place, 'nft', ['-f', '-'], stages);
   } catch (error) {
-    // The routes stay where a table may need them: an earlier one, or one that a slow nft did install.
+    // Keep the routes if a table may need them: either an earlier table, or one that nft installed despite timing out.
     if ((error as StartError).code === 'kernel_lacks' && !hasOwnTable(state))
       await removeRules(options.fences, place, { layout });
     throw error;
@@ -112,24 +118,31 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
   };
 }
 
-/** Takes a pod's installed rules out of the way of its gossip. They go on watching who takes the gossip ports. Rejects with a StartError. */
+/**
+ * Reduces a pod's installed rules to those that detect another program on the gossip ports, so that gossip is no longer
+ * intercepted. Rejects with a StartError.
+ */
 export async function leaveOnlyWatch(fences: readonly FencePorts[], place: RulesPlace): Promise<void> {
   const state = await readHost(place, POD_LAYOUT);
   refuse('other_fence', refuseOtherTable(state.ruleset, fences));
   await run(place, 'nft', ['-f', '-'], renderWatchOnly(fences, podAddresses(state, POD_LAYOUT)));
 }
 
-/** The rules of a host need no list of its addresses. */
+/** A host's rules need no list of its addresses. */
 function podAddresses({ routing }: HostState, layout: Layout): readonly string[] {
   return layout === HOST_LAYOUT ? [] : routing.flatMap(({ localAddresses }) => localAddresses);
 }
 
-/** Throws a StartError where the rules would clash with others in a pod. */
+/** Throws a StartError if the rules would conflict with other routing rules in a pod. */
 function checkPod({ routing }: HostState): undefined {
   for (const { family, rules, routes } of routing) refuse('routing_clash', refuseRouting(family, rules, routes));
 }
 
-/** The same on a host. Once a part of the rules is there, or a fence is above `observe`, it returns the clash instead: the member could be lost without the rules. */
+/**
+ * Throws a StartError if the rules would conflict with another program on a host. If some of the rules are already
+ * installed, or a fence is above `observe`, it returns the conflict instead, because the member could be cut off
+ * without the rules.
+ */
 function checkHost(state: HostState, options: InterceptOptions): string | undefined {
   const clash = hostClashIn(state, options);
   if (!isNeeded(state, options)) refuse('host_clash', clash);
@@ -141,7 +154,7 @@ function isNeeded(state: HostState, options: InterceptOptions): boolean {
   return isInUse || (layoutOf(options) === HOST_LAYOUT && options.fences.some(({ isAdvanced }) => isAdvanced));
 }
 
-/** Looks for a clash with other programs of this host, and changes nothing. Rejects with a StartError. */
+/** Checks for a conflict with other programs on this host, and changes nothing. Rejects with a StartError. */
 export async function findHostClash(options: InterceptOptions): Promise<string | undefined> {
   return hostClashIn(await readHost(HERE, HOST_LAYOUT), options);
 }
@@ -159,8 +172,9 @@ function hostClashIn(state: HostState, { fences }: InterceptOptions): string | u
 }
 
 /**
- * Removes all that installRules made for these fences, and only that; removing twice is no error. Rejects with a StartError. With `needsTable`,
- * nothing is removed unless the nftables table exists. Only the table names an owner, so routes without it may belong to an installation in progress.
+ * Removes exactly what `installRules` created for these fences. Idempotent. Rejects with a StartError. With
+ * `needsTable`, nothing is removed unless the nftables table exists: only the table identifies its owner, so routes
+ * without a table may belong to an installation in progress.
  */
 export async function removeRules(
   fences: readonly Pick<FencePorts, 'fence'>[],
@@ -171,7 +185,7 @@ export async function removeRules(
   if (needsTable && !hasOwnTable(state)) return { done: [], changes: [] };
   refuse('other_fence', refuseOtherTable(state.ruleset, fences));
   const done: string[] = [];
-  // The table goes first, because the packets that it marks would be lost without the routes.
+  // Remove the table first, because the packets that it marks would be lost without the routes.
   if (hasOwnTable(state)) {
     await run(place, 'nft', ['-f', '-'], renderRemoval());
     done.push(`removed table inet ${TABLE}`);
@@ -191,7 +205,9 @@ function isInstalled(options: InterceptOptions, { ruleset }: HostState): boolean
   return [options, { ...options, without: 'marks' } as const].some((rules) => ruleset.includes(signatureOf(rules)));
 }
 
-/** Installs the table, with as much of the hold as the kernel supports. Resolves to InterceptResult.limit. */
+/**
+ * Installs the table, with as much of the kernel fallback as the kernel supports. Resolves to InterceptResult.limit.
+ */
 async function installTables(
   options: InterceptOptions,
   addresses: readonly string[],
@@ -203,7 +219,7 @@ async function installTables(
   } catch (error) {
     const { code, message } = error as StartError;
     if (code === 'no_net_admin' && options.without === undefined) {
-      // Newer kernels let no rule change a packet in a pod with a user namespace of its own.
+      // Newer kernels do not allow rules to modify packets in a pod with its own user namespace.
       const limit = await installTables({ ...options, without: 'marks' }, addresses, place);
       return (
         limit ?? 'the hold sends no DSCP marks, because the kernel lets no rule change packets in a user namespace'
@@ -235,7 +251,7 @@ interface HostState {
 interface Routing {
   readonly family: FamilyFlag;
   readonly rules: readonly IpRule[];
-  /** The routes in our table. */
+  /** The routes in Ringfence's routing table. */
   readonly routes: readonly IpRoute[];
   readonly ownRules: readonly IpRule[];
   /** Earlier releases gave a pod's route no metric, so there may be two. */
@@ -263,7 +279,7 @@ async function readHost(place: RulesPlace, layout: Layout): Promise<HostState> {
 }
 
 async function readRouting(place: RulesPlace, layout: Layout, family: FamilyFlag): Promise<Routing> {
-  // `show table 100` fails when the table does not exist; a listing of all tables does not.
+  // `show table 100` fails if the table does not exist, so list all tables.
   const answer = await runIp(place, family, [['rule'], ['route', 'show', 'table', 'all']], '-j', '-N');
   const [rules, routes] = answer
     .split('\n')
@@ -297,7 +313,10 @@ function parseList(text: string): unknown[] {
   throw new StartError('ip_unreadable', IP_UNREADABLE);
 }
 
-/** Adds what is missing, and moves a host's rule before those of others. Resolves to a line that says so, or to none. */
+/**
+ * Adds the routing rule and route if they are missing, and moves a host's rule ahead of other programs' rules. Resolves
+ * to one line of output, or none if nothing changed.
+ */
 async function addRouting(place: RulesPlace, layout: Layout, routing: Routing): Promise<readonly string[]> {
   const { family, rules, ownRules, ownRoutes } = routing;
   const hasOwnRoute = ownRoutes.some(({ metric }) => layout === HOST_LAYOUT || metric === ROUTE_METRIC);
@@ -306,7 +325,8 @@ async function addRouting(place: RulesPlace, layout: Layout, routing: Routing): 
   try {
     await runIp(place, family, routingCommands(layout, moveTo ?? ownRules[0]?.priority));
   } catch (error) {
-    // Only the rule, which comes last, can exist: the route alone was missing, or another process has just installed the same.
+    // Only the last command, which adds the rule, can fail with this error. Either only the route was missing, or
+    // another process has just installed the same rule.
     if (!(error as Error).message.endsWith('File exists')) throw error;
   }
   const overtaken = moveTo === undefined ? [] : ownRules.map(({ priority }) => ruleDelete(layout, priority));
@@ -348,7 +368,9 @@ async function runIp(
   );
 }
 
-/** Runs a command and resolves to its stdout. Rejects with a StartError. `shown`: how an error names it. */
+/**
+ * Runs a command and resolves to its stdout. Rejects with a StartError, whose message refers to the command as `shown`.
+ */
 async function run(
   place: RulesPlace,
   command: string,
@@ -367,13 +389,13 @@ function failure(
   result: Exclude<ToolResult, { outcome: 'done' }>,
   input: string,
 ): StartError {
-  // Alpine's own ip is BusyBox's, which cannot do this.
+  // Alpine's default ip is BusyBox, which lacks the required features.
   if (result.outcome === 'missing' || result.why.includes('BusyBox')) {
     const tool = command === 'ip' ? 'ip (iproute2)' : command === 'nft' ? 'nft (nftables)' : command;
     return new StartError('tool_missing', `${tool} is not installed, and interception needs it`);
   }
   const { why } = result;
-  // Go by the tool's own error, because a file capability may give it CAP_NET_ADMIN although this process lacks it.
+  // Rely on the tool's own error, because a file capability may give it CAP_NET_ADMIN although this process lacks it.
   if (isRefused(why)) return new StartError('no_net_admin', NET_ADMIN_MISSING);
   const missing = command === 'ip' ? missingForIp(why) : missingForNft(why, input);
   if (missing !== undefined) return new StartError('kernel_lacks', missing);
@@ -386,7 +408,7 @@ async function readLegacy(place: RulesPlace, save: string): Promise<{ rules?: st
     return { rules: await run(place, save, []) };
   } catch (error) {
     const { code, message } = error as StartError;
-    // Unlike nft, it asks the kernel through a raw socket.
+    // Unlike nft, legacy iptables queries the kernel through a raw socket.
     if (code === 'no_net_admin') return { why: `${save} needs root with NET_RAW` };
     return { why: code === 'tool_missing' ? `${save} (iptables) is not installed` : message };
   }
@@ -398,8 +420,9 @@ const LEGACY = [
 ] as const;
 
 /**
- * Whether legacy iptables may have rules here. Newer kernels list a table once somebody used it in this namespace, older ones always; without legacy
- * iptables there is no such file, and only root may read it.
+ * Whether legacy iptables may have rules here. Newer kernels list a table in the file `names` once it has been used in
+ * this namespace, and older kernels always list it. The file does not exist without legacy iptables, and only root may
+ * read it.
  */
 function mayHoldTables(names: string): boolean {
   try {

@@ -1,6 +1,11 @@
 /**
  * The chains that redirect gossip to the fence, in a pod and on a host. They have no hooks: pod-hooks.ts and
  * host-hooks.ts select the packets for them. docs/design/kernel.md has a diagram.
+ *
+ * They need nftables' `tproxy`, which continues with the next rule if it finds no transparent socket. The rules rely on
+ * that to detect a dead fence immediately, to answer the kubelet's probes meanwhile, and to leave existing connections
+ * intact at `observe`. iptables' TPROXY target drops such a packet instead. It would also need one more table per IP
+ * family, so the rules could not be replaced in one transaction.
  */
 import { chain } from '../hold/rule-parts.ts';
 import type { HoldRules } from '../hold/rules.ts';
@@ -8,7 +13,7 @@ import { HOST_LAYOUT, markTexts, POD_LAYOUT } from './layout.ts';
 import { IS_PROBE, IS_TAKEN } from './port-watch-rules.ts';
 import { countAndDrop, gossipPorts, type Ports, TCP_OR_UDP } from './ports.ts';
 
-/** Begins the comment of a fence's rules; its name follows. */
+/** The start of the comment on a fence's rules. The fence's name follows it. */
 export const COMMENT_PREFIX = 'ringfence fence=';
 
 export interface InterceptedFence extends Ports {
@@ -40,7 +45,7 @@ export function interceptionChains(options: Interception): string {
   ].join('');
 }
 
-/** Packets from the network to a local address. */
+/** Returns the chains for packets from the network to a local address. */
 function fromPeerChains(options: Interception): readonly string[] {
   const { fences, hold } = options;
   const each = (rule: (fence: Ports, drop: string) => string) =>
@@ -73,14 +78,14 @@ function marksOf({ isHost }: Interception): ReturnType<typeof markTexts> {
 }
 
 /**
- * The route to a local address leads to lo. A host's chains run after NAT, where `oif` is still the interface for the
- * original destination, so they look up the new one.
+ * Returns a rule that skips packets for a local address. In a pod those are routed to lo. A host's chains run after
+ * NAT, where `oif` is still the interface of the original destination, so they look up the new destination instead.
  */
 function returnIfLocal({ isHost }: Interception): string {
   return isHost ? 'fib daddr type local return' : 'oif "lo" return';
 }
 
-/** In a pod, TCP is not redirected while another program takes the gossip port. */
+/** In a pod, TCP is not redirected while another program intercepts the gossip port. */
 function returnIfPortTaken({ isHost }: Interception): readonly string[] {
   return isHost ? [] : IS_TAKEN.map((isTaken) => `${isTaken} return`);
 }
@@ -89,8 +94,8 @@ function outboundUdpChain(options: Interception): string {
   const { fences, uid, hold } = options;
   const marks = marksOf(options);
   return chain('out_udp', [
-    // On kernels before 6.9, a reassembled datagram of the fence's raw socket has no owner. So it is recognised by its
-    // mark.
+    // On kernels before 6.9, a reassembled datagram from the fence's raw socket has no owner, so it is recognised by
+    // its mark.
     `meta mark ${marks.fence} return`,
     ...hold.orders,
     `meta skuid ${uid} return`,
@@ -111,14 +116,14 @@ function outboundTcpChain(options: Interception): string {
   const ports = gossipPorts(fences);
   const ofFence = (isFence: string) => [
     `${isFence} meta mark ${asPeer} ct mark set ${asPeer} return`,
-    // Only connections that the fence dials get this mark. The app's connections, which the fence answers, must not.
+    // Only connections that the fence dials get this mark. The app's connections, which the fence accepts, must not.
     `${isFence} ct direction original tcp dport ${ports} ct mark set ${fence} return`,
     `${isFence} return`,
   ];
   return chain('out_tcp', [
     ...ofFence(`meta skuid ${uid}`),
     ...(marksSockets ? ofFence(`meta mark ${asPeer}-${fence}`) : []),
-    // The app's answers to a connection that carries the peer's address go back to the fence.
+    // On a connection that the fence opened from a peer's address, the app's replies go back to the fence.
     `ct mark ${asPeer} ct direction reply meta mark set ${toFence} return`,
     `tcp flags & (syn | ack) == syn ct mark { ${asPeer}, ${fence} } ct mark set 0x0`,
     `ct mark ${fence} ct direction original return`,
@@ -127,7 +132,7 @@ function outboundTcpChain(options: Interception): string {
     ...returnIfPortTaken(options),
     ...hold.outputTcp,
     `tcp dport ${ports} meta mark set ${toFence}`,
-    // Anything else from the gossip port belongs to a connection that is older than the rules, or has lost its mark.
+    // Anything else from the gossip port belongs to a connection that predates the rules, or has lost its mark.
     ...fences.map(
       ({ port }) => `tcp sport ${port} meta skuid != ${uid} ${hold.unlessObserving(port)}meta mark set ${toFence}`,
     ),
@@ -150,8 +155,8 @@ function fenceChain({ fences, hold }: Interception, fence: InterceptedFence): st
 }
 
 /**
- * Packets that were marked for the fence and are about to leave, because the routing rule that should send them to lo
- * is gone.
+ * Handles packets that were marked for the fence but are about to leave the namespace, because the routing rule that
+ * should send them to lo is missing.
  */
 function leakedChain({ fences, hold }: Interception): string {
   const drop = (fence: Ports) => `${hold.unlessObserving(fence.port)}${countAndDrop(fences, fence, 'out')}`;
@@ -162,8 +167,8 @@ function leakedChain({ fences, hold }: Interception): string {
 }
 
 /**
- * Rules that apply the action of the right fence to a packet of the app. They find the fence by the source port, or
- * else by the destination port.
+ * Returns rules that apply the right fence's action to a packet from the app. They identify the fence by the source
+ * port, or else by the destination port.
  */
 function byFence(
   fences: readonly InterceptedFence[],

@@ -1,18 +1,30 @@
-/** The packet marks and the routing table that the kernel rules use. A pod has its namespace to itself. On a host they must avoid those of other programs. */
+/**
+ * The packet marks and the routing table that the kernel rules use. A pod has its network namespace to itself, but on a
+ * host they must not collide with those of other programs.
+ */
 
 /**
- * Packet marks (fwmark). TCP connections get `asPeer` and `fence` as conntrack marks too, because segments of TIME_WAIT and LAST-ACK have no socket whose
- * uid could be tested. UDP never gets a connection mark: the app's datagrams and the fence's copies of them have the same addresses and ports, so the
- * kernel keeps them as one connection, and a mark set by the fence would let the app's next datagram out unfenced.
+ * Packet marks (fwmark). TCP connections also get `asPeer` and `fence` as conntrack marks, because segments in
+ * TIME_WAIT and LAST-ACK have no socket whose uid could be tested.
+ *
+ * UDP never gets a conntrack mark. The app's datagrams and the fence's copies of them have the same addresses and
+ * ports, so the kernel tracks them as one connection. A mark set by the fence would then let the app's next datagram
+ * out unfiltered.
  */
 export interface Marks {
-  /** The packet must go to the fence: it is routed to lo, where tproxy takes it. */
+  /** The packet must go to the fence. It is routed to lo, where tproxy picks it up. */
   readonly toFence: number;
   /** The fence's own connection to the app, from the peer's address. */
   readonly asPeer: number;
-  /** The fence's own datagrams, and everything else that a gateway sends. It is `asPeer` + 1, because the rules match both as a range. */
+  /**
+   * The fence's own datagrams, and everything else that a gateway sends. It is `asPeer` + 1, because the rules match
+   * both as a range.
+   */
   readonly fence: number;
-  /** The hold's orders that are not about a member (hold/messages.ts). Rules without a hold do not redirect such datagrams to the fence. */
+  /**
+   * Commands to the kernel fallback that are not about a member (hold/messages.ts). Rules without the fallback do not
+   * redirect datagrams with this mark to the fence.
+   */
   readonly toRules: number;
 }
 
@@ -20,7 +32,7 @@ export interface Layout {
   readonly marks: Marks;
   /** The routing table that leads to lo. */
   readonly table: number;
-  /** The `protocol` of the routing rule and the route. In a pod it tells them from those of others. */
+  /** The `protocol` of the routing rule and the route. In a pod it distinguishes them from those of other programs. */
   readonly protocol: number;
 }
 
@@ -37,8 +49,11 @@ export const POD_LAYOUT: Layout = {
 export const UNKNOWN_ADDRESS_MARK = 0x7275_0000;
 
 /**
- * Hand-written rules often have mark 0x1 and table 100, and the bits from 0x80 upwards belong to Cilium, kube-proxy, Calico and Tailscale.
- * Protocol 2 is the kernel's, because systemd-networkd deletes the routing rules and routes of any other when it restarts.
+ * Hand-written rules often use mark 0x1 and table 100, so a host avoids them. The marks also avoid the bits of Cilium
+ * (0xf00, 0x80), kube-proxy (0xc000), Tailscale (0xff0000) and Calico (0xffff0000), and wg-quick's mark 51820.
+ *
+ * Protocol 2 means "kernel". When systemd-networkd restarts, it deletes the routing rules and routes of any other
+ * protocol.
  */
 export const HOST_LAYOUT: Layout = {
   marks: { toFence: 0x70, asPeer: 0x73, fence: 0x74, toRules: 0x77 },
@@ -46,7 +61,7 @@ export const HOST_LAYOUT: Layout = {
   protocol: 2,
 };
 
-/** A mark as nft and ip write it. */
+/** Formats a mark as nft and ip print it. */
 export const markText = (mark: number): string => `0x${mark.toString(16)}`;
 
 export function markTexts({ toFence, asPeer, fence, toRules }: Marks): Readonly<Record<keyof Marks, string>> {

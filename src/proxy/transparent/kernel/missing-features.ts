@@ -1,8 +1,11 @@
-/** Names what a kernel lacks, from the errors of nft and ip: the kernel itself only says "No such file or directory". */
+/**
+ * Identifies missing kernel features from the errors of nft and ip. The kernel itself only reports "No such file or
+ * directory".
+ */
 
 const UNSUPPORTED = /No such file or directory|not supported/i;
 
-/** The words in our rules (rules.ts) that need a module, and that module. */
+/** The keywords in the rules (rules.ts) that need a kernel module, each with its module. */
 const MODULES: readonly (readonly [RegExp, string])[] = [
   [/\bfib /, 'nft_fib_inet'],
   [/\btproxy /, 'nft_tproxy'],
@@ -14,13 +17,16 @@ const MODULES: readonly (readonly [RegExp, string])[] = [
 
 const OTHERWISE = 'use another kernel or node image, or a listen fence, which needs no kernel rules';
 
-/** Returns one sentence that names the module and the remedy, or undefined where `stderr` shows nothing missing. `input` is the file that nft was given. */
+/**
+ * Returns one sentence with the missing module and the fix, or undefined if `stderr` shows nothing missing. `input` is
+ * the file that was passed to nft.
+ */
 export function missingForNft(stderr: string, input: string): string | undefined {
   const lines = input.split('\n');
   const refused = [...stderr.matchAll(/^\S+?:(\d+):[\d-]+: Error: (.*)/gm)]
     .filter(([, , why = '']) => UNSUPPORTED.test(why))
     .map(([, line]) => lines[Number(line) - 1]?.trim() ?? '');
-  // Without its table every rule fails, whatever it needs.
+  // If the table cannot be created, every rule fails, whichever modules it needs.
   const hasNoTables =
     refused[0]?.startsWith('table ') ??
     /(Netlink socket|cache initialization failed): (Invalid|.*not supported)/.test(stderr);
@@ -36,7 +42,7 @@ function modulesFor(rules: string): readonly string[] {
   return MODULES.filter(([word]) => word.test(rules)).map(([, name]) => name);
 }
 
-/** A refused rule may need several modules. If one of them is certainly missing, the others may well be there. */
+/** A failed rule may need several modules. If one of them is known to be missing, the others are not blamed for it. */
 function modulesToBlame(refusedRules: readonly string[]): readonly string[] {
   const needs = refusedRules.map(modulesFor);
   const certain = needs.filter((modules) => modules.length === 1).flat();
@@ -49,7 +55,9 @@ function lacks(modules: readonly string[], options = modules.map((name) => `CONF
   return `${what}: run \`modprobe -a ${modules.join(' ')}\` on the host. If the kernel was built without ${options.join(', ')}, ${OTHERWISE}`;
 }
 
-/** The same for ip. */
+/**
+ * Returns one sentence with the missing kernel feature for an error from ip, or undefined if it shows nothing missing.
+ */
 export function missingForIp(stderr: string): string | undefined {
   if (!/not supported/.test(stderr)) return undefined;
   return `the kernel lacks policy routing (CONFIG_IP_MULTIPLE_TABLES, CONFIG_IPV6_MULTIPLE_TABLES): ${OTHERWISE}`;

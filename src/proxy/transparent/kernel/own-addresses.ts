@@ -1,6 +1,6 @@
 /**
- * The nftables sets of a pod's own addresses. pod-hooks.ts explains why they exist, and adds addresses that are
- * missing.
+ * The nftables sets of a pod's own addresses. pod-hooks.ts explains why they exist, and adds missing addresses. An
+ * address stays in its set until the rules are replaced. `intercept --print` leaves the sets empty.
  */
 import { FAMILIES } from '../hold/rule-parts.ts';
 
@@ -15,7 +15,9 @@ export const IS_FOR_POD = [
   ...FAMILIES.map(({ ip, v }) => `${ip} daddr @own${v}`),
 ];
 
-/** Lines of an nftables file that fill the sets. Without them, the first packet for each address is dropped. */
+/**
+ * Returns the lines of an nftables file that fill the sets. Without them, the first packet for each address is dropped.
+ */
 export function addOwnAddresses(table: string, addresses: readonly string[]): readonly string[] {
   return addresses.map((address) => `add element ${table} own${address.includes(':') ? 6 : 4} { ${address} }`);
 }

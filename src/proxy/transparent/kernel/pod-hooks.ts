@@ -1,10 +1,12 @@
 /**
- * The chains that the kernel calls in a pod. They select gossip by its ports, and pass it to the chains of
- * interception-rules.ts.
+ * The base chains in a pod. They select gossip by port, and pass it to the chains in interception-rules.ts.
  *
- * Many node images lack the FIB modules, so these rules cannot ask the kernel whether a destination is local. They use
- * a set of the pod's addresses instead. The set may be out of date, so the input hook, which only local packets reach,
- * drops gossip for any other address and adds that address to the set.
+ * Many node images lack the FIB modules, so these rules cannot query the kernel for whether a destination is local.
+ * They use a set of the pod's addresses instead. The set may be stale, so the input hook, which only local packets
+ * reach, drops gossip for any other address and adds that address to the set.
+ *
+ * Cilium and Calico verify the source address of packets that leave a pod, and netkit clears packet marks there. So the
+ * rules must use peers' addresses only on the pod's loopback interface, and marks only inside the pod.
  */
 import { chain, FAMILIES, hookChain, portSet } from '../hold/rule-parts.ts';
 import type { HoldRules } from '../hold/rules.ts';
@@ -31,7 +33,7 @@ export function podHooks(options: PodHookOptions, hold: HoldRules): string {
   ].join('');
 }
 
-/** Conditions for packets from the network that the rules must see. */
+/** Returns the conditions that match the inbound packets that the rules must handle. */
 function isInboundGossip(fences: readonly Ports[]): readonly string[] {
   return [
     `udp dport ${listeningPorts(fences)}`,
@@ -42,8 +44,8 @@ function isInboundGossip(fences: readonly Ports[]): readonly string[] {
 }
 
 /**
- * Only TCP needs connection tracking. For UDP it would take a tenth of a datagram's time, and a table entry for each
- * peer.
+ * Only TCP needs connection tracking. For UDP it would cost a tenth of a datagram's processing time, and a table entry
+ * for each peer.
  */
 function untracked(sourcePorts: string, destinationPorts: string): readonly string[] {
   return [`udp dport ${destinationPorts} notrack accept`, `udp sport ${sourcePorts} notrack accept`];
@@ -53,8 +55,8 @@ function inboundHooks({ fences, marksSockets, isTrial }: PodHookOptions): readon
   const own = ownPorts(fences);
   const toFence = markText(POD_LAYOUT.marks.toFence);
   const trialLimit = isTrial ? ['iif != "lo" return'] : [];
-  // Only a gateway's proof (proof.ts) dials the app from the proxy port. An answer that the rules failed to mark must
-  // not reach it.
+  // Only a gateway's rule test (proof.ts) dials the app from the proxy port. A reply that the rules failed to mark must
+  // not reach that test.
   const proxyPorts = portSet(fences.map(({ proxyPort }) => proxyPort));
   const unmarkedAnswers = marksSockets ? [`tcp sport ${own} tcp dport ${proxyPorts} drop`] : [];
   return [
@@ -69,7 +71,7 @@ function inboundHooks({ fences, marksSockets, isTrial }: PodHookOptions): readon
     chain('from_lo', [`meta mark ${toFence} goto from_app`, ...unmarkedAnswers]),
     chain('from_network', [
       ...FAMILIES.map(({ ip, v }) => `${ip} daddr @own${v} goto from_peer`),
-      // The pod forwards this packet, or else `pod_delivered` drops it. Another program's mark is not overwritten.
+      // Either the pod forwards this packet, or `pod_delivered` drops it. Another program's mark is not overwritten.
       `meta mark 0x0 meta mark set ${markText(UNKNOWN_ADDRESS_MARK)}`,
     ]),
   ];
@@ -92,7 +94,7 @@ function outboundHooks({ fences, isTrial }: PodHookOptions, hold: HoldRules): re
   ];
 }
 
-/** It runs after the mangle chains of other programs, so that they cannot overwrite the DSCP marks. */
+/** This chain runs after the mangle chains of other programs, so that they cannot overwrite the DSCP marks. */
 function leavingHook(hold: HoldRules): string {
   return hookChain('pod_post', 'filter hook postrouting priority mangle + 1', [
     'oif "lo" return',
@@ -103,7 +105,11 @@ function leavingHook(hold: HoldRules): string {
 
 /**
  * Drops gossip that is about to reach the app although `from_network` did not recognise its destination. That includes
- * broadcast and multicast.
+ * broadcast and multicast. For a new unicast address the packet is dropped unless the stage is `observe`, even while
+ * the fence is down with `whenDown: open`. If it is a SYN, the connection takes a second longer.
+ *
+ * The rules cannot distinguish a new address from an IPv6 anycast address, or from a subnet's broadcast address in a
+ * unicast frame. After one such packet they treat that address as the pod's own, so the fence filters its traffic.
  */
 function unknownAddressGuard(fences: readonly Ports[], hold: HoldRules): readonly string[] {
   const dropUnlessObserving = fences.flatMap((fence) => {

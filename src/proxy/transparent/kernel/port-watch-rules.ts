@@ -1,32 +1,42 @@
 /**
- * The kernel rules that notice when another program, such as a mesh's proxy, takes the gossip port. They look at new connections after NAT, so it does not
- * matter which tool wrote the other rules, or when. A connection cannot pass both that program and the fence, so in a pod the fence's rules then leave TCP
- * alone, also while no fence runs. port-watch.ts sends the probes and asks the questions.
+ * The kernel rules that detect when another program, such as a mesh's proxy, intercepts the gossip port. They examine
+ * new connections after NAT, so it does not matter which tool installed the other rules, or when. A connection cannot
+ * pass through both that program and the fence, so in a pod the fence's rules then stop intercepting TCP, even while no
+ * fence is running. Open connections may break at that moment. port-watch.ts sends the probes and the queries.
  */
 import { chain, expiring, FACT, field, hookChain, IS_SYN, set } from '../hold/rule-parts.ts';
 import { IS_FOR_POD } from './own-addresses.ts';
 import { gossipPorts, ownPorts, type Ports } from './ports.ts';
 
-/** The sequence numbers of the SYNs that are probes. The rules drop `nat` right after NAT, and `exit` when it is about to leave. */
+/**
+ * The sequence numbers that identify probe SYNs. The rules drop `nat` right after NAT, and `exit` just before it would
+ * leave the namespace.
+ */
 export const PROBE = { nat: 0x7266_6e61, exit: 0x7266_6578 } as const;
 export const PROBE_SOURCE_PORT = 1;
 
-/** Each question is a datagram of eight bytes on lo, which the rules drop if the answer is yes. */
+/** Each query is an eight-byte datagram on lo, which the rules drop if the answer is yes. */
 export const QUESTION = { isTaken: 'rf:taken', isFree: 'rf:free?', hasExited: 'rf:exit?' } as const;
 
-/** How often the probes are sent, ms. */
+/** The interval between probes. */
 export const PROBE_EVERY_MS = 5_000;
-/** Probes miss a rule that goes by the app's user or by an interface. What gossip has shown must then last from one push/pull to the next. */
+/**
+ * Probes miss a rule that matches on the app's user or on an interface. In that case only real gossip reveals the
+ * interception, so the result must last from one push/pull to the next.
+ */
 const GOSSIP_TIMEOUT = '5m';
 
 const isProbe = (sequence: number | string): string => `tcp sport ${PROBE_SOURCE_PORT} tcp sequence ${sequence}`;
 export const IS_PROBE = isProbe(`{ ${PROBE.exit}, ${PROBE.nat} }`);
-/** The port is taken while either of these conditions holds. */
+/** The port counts as intercepted while either of these conditions is true. */
 export const IS_TAKEN = [`${FACT} @probe_taken`, `${FACT} @gossip_taken`] as const;
 
 const AFTER_NAT = 'ct status dnat jump after_nat';
 
-/** Only tproxy gives a probe a socket before it is routed, and only a packet with a socket has a uid. This test needs no module, unlike `socket`. */
+/**
+ * Only tproxy assigns a socket to a probe before it is routed, and only a packet with a socket has a uid. Unlike
+ * `socket`, this test needs no kernel module.
+ */
 const HAS_SOCKET = 'meta skuid >= 0';
 
 export const PORT_WATCH_SETS = [
@@ -57,17 +67,18 @@ export function portWatchChains(fences: readonly Ports[], isHost: boolean): stri
       ...ofGossip(gossipPorts(fences)),
     ]),
     chain('watch_syn_in', [`iif "lo" ${IS_PROBE} goto probe_in`, ...ofGossip(ownPorts(fences))]),
-    // The fence's own rules give a probe no socket, so one that it has comes from the tproxy rule of another program.
+    // The fence's own rules never assign a socket to a probe, so a probe with a socket has hit another program's tproxy
+    // rule.
     chain('probe_in', [AFTER_NAT, `${HAS_SOCKET} goto probe_was_taken`, 'drop']),
     chain(
       'after_nat',
       isLocal.map((condition) => `${condition} goto redirected`),
     ),
     chain('redirected', [`${IS_PROBE} goto probe_was_taken`, 'goto gossip_was_taken']),
-    // Probes will also show when the port is free again, which is sooner than the timeout of gossip.
+    // Probes will also detect when the port is free again, sooner than GOSSIP_TIMEOUT, so clear `gossip_taken`.
     chain('probe_was_taken', [`update @probe_taken { ${FACT} }`, `delete @gossip_taken { ${FACT} }`, 'drop']),
     chain('gossip_was_taken', [
-      // The first SYN is on its way to the fence already. Its sender repeats it after a second.
+      // The first SYN has already been redirected to the fence, so drop it. Its sender retransmits it after a second.
       `${isFree} update @gossip_taken { ${FACT} } drop`,
       `${FACT} != @probe_taken update @gossip_taken { ${FACT} }`,
     ]),

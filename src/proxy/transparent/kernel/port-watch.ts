@@ -1,6 +1,7 @@
 /**
- * Finds out whether another program takes the gossip port, with the help of the rules in port-watch-rules.ts. Its probes are SYNs to and from another
- * address. They pass the other programs' rules as gossip does, and our rules drop them before they reach anybody. It needs NET_RAW.
+ * Detects whether another program intercepts the gossip port, using the rules in port-watch-rules.ts. The probes are
+ * SYNs to and from a neighbouring address. They traverse other programs' rules as gossip does, and Ringfence's rules
+ * drop them before they are delivered. Needs NET_RAW.
  */
 import { networkInterfaces } from 'node:os';
 import { parseAddress } from '../../../core/protocol/address.ts';
@@ -15,7 +16,7 @@ export interface OwnAddress {
   readonly bytes: Uint8Array;
 }
 
-/** One address of the namespace for each of `families` in which it has one. */
+/** Returns one address of the namespace for each of `families`, if it has one. */
 export function ownAddresses(calls: Syscalls, families: readonly Family[]): readonly OwnAddress[] {
   const all = Object.values(calls.inside(networkInterfaces)).flatMap((rows = []) => rows);
   const usable = all.filter(({ internal, address }) => !internal && !address.startsWith('fe80:'));
@@ -29,7 +30,7 @@ export function neighbourOf(address: Uint8Array): Uint8Array {
   return address.map((byte, i) => (i === address.length - 1 ? byte ^ 1 : byte));
 }
 
-/** The cause and its remedy, for a fence that knows nothing of the mesh. */
+/** Returns a message with the problem and its fix, for a fence that does not know which mesh is involved. */
 export function takenText(ports: readonly number[]): string {
   return `another program, such as a mesh's proxy, takes the connections of gossip port ${ports.join(' or ')}: exclude the port from the mesh in both directions (docs/install/networks.md#service-meshes)`;
 }
@@ -40,7 +41,7 @@ export class PortWatch {
   #addresses: readonly OwnAddress[] = [];
   #isTaken: boolean | undefined;
   #questions: number | undefined;
-  /** It stays open, because closing a packet socket blocks for milliseconds. */
+  /** The packet socket for inbound probes. It stays open, because closing a packet socket blocks for milliseconds. */
   #arrivals: number | undefined;
 
   constructor(calls: Syscalls, ports: readonly number[]) {
@@ -48,12 +49,15 @@ export class PortWatch {
     this.#ports = ports;
   }
 
-  /** Sends the probes, and asks the rules. Undefined where they do not answer: they are missing, or from an earlier release. */
+  /**
+   * Sends the probes, and queries the rules for the result. Returns undefined if the rules do not respond, because they
+   * are missing or from an earlier release.
+   */
   isTaken(): boolean | undefined {
     try {
       this.#isTaken = this.#hasRules() ? this.#probe() : undefined;
     } catch {
-      // A process that cannot open a socket has learnt nothing new.
+      // If no socket can be opened, keep the previous result.
     }
     return this.#isTaken;
   }
@@ -70,7 +74,10 @@ export class PortWatch {
     return this.#ask(QUESTION.isTaken);
   }
 
-  /** Whether a pod's firewall lets the fence's connections to `peer` out. Undefined as for `isTaken`. Throws a SystemError. */
+  /**
+   * Whether the pod's firewall allows the fence's connections to `peer`. Undefined if the rules do not respond. Throws
+   * a SystemError.
+   */
   canDial({ family, bytes }: OwnAddress, peer: Uint8Array): boolean | undefined {
     if (!this.#hasRules()) return undefined;
     return this.#ports.every((port) => {
@@ -84,7 +91,10 @@ export class PortWatch {
     [this.#questions, this.#arrivals] = [undefined, undefined];
   }
 
-  /** Without our rules a probe would leave. The firewall of another program drops both of these questions, or neither. */
+  /**
+   * Whether Ringfence's rules are installed. Without them a probe would leave the namespace. They drop exactly one of
+   * these two queries, whereas another program's firewall drops both or neither.
+   */
   #hasRules(): boolean {
     return this.#ask(QUESTION.isTaken) !== this.#ask(QUESTION.isFree);
   }
@@ -94,7 +104,7 @@ export class PortWatch {
     if (this.#questions === undefined) {
       const loopback = parseAddress(LOOPBACK[4]) as Uint8Array;
       const fd = calls.socket(4, SOCK_DGRAM);
-      // The first call gives the socket its port. It fails while lo is down, as in a namespace that has just been made.
+      // The first connect assigns the socket's port. It fails while lo is down, as in a newly created namespace.
       if (calls.connect(fd, sockaddr(loopback, 1)) < 0) {
         calls.close(fd);
         return false;
@@ -123,7 +133,8 @@ export class PortWatch {
     try {
       this.#arrivals ??= this.#calls.packetSocket();
     } catch {
-      // A sandbox may forbid packet sockets. In a pod the first connection of a peer shows the same.
+      // A sandbox may forbid packet sockets. In a pod, the first connection from a peer reveals the interception
+      // anyway.
       return;
     }
     arriveOnLoopback(this.#calls, this.#arrivals, syn);

@@ -4,7 +4,7 @@ import { portSet } from '../hold/rule-parts.ts';
 export interface Ports {
   /** The gossip port. */
   readonly port: number;
-  /** Further gossip ports of peers, TCP and UDP, outbound. */
+  /** Additional gossip ports of peers, which are intercepted outbound on TCP and UDP. */
   readonly peerPorts: readonly number[];
   readonly proxyPort: number;
 }

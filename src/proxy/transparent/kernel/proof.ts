@@ -1,8 +1,10 @@
 /**
- * Tests each path that gossip takes through a gateway's rules in a pod. The self-test (self-test.ts) covers only the datagrams that go to the fence.
+ * Tests each path that gossip takes through a gateway's rules in a pod. The self-test (self-test.ts) covers only the
+ * datagrams that go to the fence.
  *
- * No probe and no answer leaves the pod: a probe goes to the pod's own address, or the rules drop it at the last moment (port-watch.ts).
- * The kernel answers all probes by itself, so it does not matter how busy the fence or the app is.
+ * No probe or reply leaves the pod: a probe either goes to the pod's own address, or the rules drop it at the last
+ * moment (port-watch.ts). The kernel itself replies to all probes, so it does not matter how busy the fence or the app
+ * is.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseAddress } from '../../../core/protocol/address.ts';
@@ -17,32 +19,44 @@ import { neighbourOf, type OwnAddress, ownAddresses, PortWatch } from './port-wa
 import { LOOPBACK, mtuOf, TEST_ADDRESSES } from './self-test.ts';
 import { IPPROTO_TCP, sendSynProbe } from './syn-probe.ts';
 
-/** Answers are there at once, unless the kernel defers its work. The wait is counted in polls, so that time without a CPU does not count. */
+/**
+ * Replies arrive immediately, unless the kernel defers its work. The timeout is a number of polls, so that time in
+ * which the process gets no CPU does not count.
+ */
 const POLLS_MAX = 15;
 const POLL_MS = 20;
-/** The way to and from other pods is blocked only if it is so for this many members, or for all. A rule about one address must not cost the fence. */
+/**
+ * Traffic to and from other pods counts as blocked only if it is blocked for this many members, or for all. A firewall
+ * rule for one address must not disable the fence.
+ */
 const PEERS_MAX = 4;
 
 export interface ProofOptions extends Pick<TransparentOptions, 'port' | 'proxyPort' | 'tcpSource'> {
-  /** The calls of the pod's network namespace. They open sockets only before `proveRules` returns its promise. */
+  /**
+   * The system calls for the pod's network namespace. They are used to open sockets only before `proveRules` returns
+   * its promise.
+   */
   readonly calls: Syscalls;
   /** The families that the fence listens on. */
   readonly families: readonly Family[];
-  /** The families that are tested. A firewall often closes a family that the app does not gossip in. */
+  /** The families to test. A firewall often blocks a family that the app does not gossip in. */
   readonly gossipFamilies: readonly Family[];
   /** The addresses of the ring's members. */
   readonly members: readonly string[];
-  /** Runs the fence's self-test, and gives the problem of each family that has one. */
+  /** Runs the fence's self-test, and resolves to the problem of each family that failed. */
   selfTest(): Promise<ReadonlyMap<Family, string>>;
 }
 
 interface Probe {
-  /** What it means when the probe is lost. */
+  /** The problem to report if the probe is lost. */
   readonly problem: string;
   hasArrived(): boolean;
 }
 
-/** Resolves to what does not get through, or to undefined when everything does. Rejects where the test cannot be made, or would prove nothing. */
+/**
+ * Resolves to a description of the traffic that does not get through, or to undefined if everything does. Rejects if
+ * the test cannot run, or would be inconclusive.
+ */
 export async function proveRules(options: ProofOptions): Promise<string | undefined> {
   const { calls, families, gossipFamilies } = options;
   refuseUnclearTest(options);
@@ -68,14 +82,17 @@ export function hasSecondGateway({
   return (listenersOn(calls, proxyPort) ?? []).length > families.length;
 }
 
-/** Throws where a probe could be lost although the rules work. */
+/** Throws if a probe could be lost although the rules work. */
 function refuseUnclearTest(options: ProofOptions): void {
   if (hasSecondGateway(options)) throw new Error('another gateway has the same ports open');
   const listeners = [options.port, options.proxyPort].flatMap((port) => listenersOn(options.calls, port) ?? []);
   if (listeners.some(({ isFull }) => isFull)) throw new Error('a queue of new connections is full');
 }
 
-/** Looks up the routes to a neighbour and to a distant host. The app's marked traffic must go to lo, and the fence's must go where unmarked traffic goes. */
+/**
+ * Checks the routes to a neighbour and to a distant host. The app's marked traffic must be routed to lo, and the
+ * fence's traffic must take the same route as unmarked traffic.
+ */
 function routeProblem(calls: Syscalls, { family, bytes }: OwnAddress): string | undefined {
   const mtuTo = (address: Uint8Array, mark: number) => mtuOf(calls, family, sockaddr(address, 1), mark);
   const ofLoopback = mtuTo(parseAddress(LOOPBACK[family]) as Uint8Array, 0);
@@ -113,7 +130,7 @@ function canDialAny(watch: PortWatch, own: OwnAddress, peers: readonly Uint8Arra
   }
 }
 
-/** Adds each socket that it opens to `sockets`. Throws a SystemError. */
+/** Sends the probes for one address, and adds each socket that it opens to `sockets`. Throws a SystemError. */
 function sendProbes(
   { calls, port, proxyPort, tcpSource, members }: ProofOptions,
   { family, bytes }: OwnAddress,
@@ -130,7 +147,7 @@ function sendProbes(
   const portOf = (fd: number): number => boundAddress(calls, fd).port;
   /** The stream socket only reserves a free source port. */
   const sendSyn = (mark: number, sourcePort = portOf(open(SOCK_STREAM, 0))): Probe['hasArrived'] => {
-    // Where the app does not listen yet, the kernel's reset comes back the same way as the app's answer would.
+    // If the app is not listening yet, the kernel's reset takes the same path back as the app's reply would.
     const mayBeRefused = mark !== calls.marks.toFence;
     return sendSynProbe(calls, open(SOCK_RAW, mark), { family, address: bytes, sourcePort, port, mayBeRefused });
   };
@@ -146,7 +163,8 @@ function sendProbes(
     ["the fence's streams do not get through", sendSyn(calls.marks.fence)],
   ];
   if (tcpSource !== 'pod') {
-    // The rules drop an answer to the proxy port unless they have marked it for the fence, as they must when it goes to a peer's address.
+    // The rules drop a reply to the proxy port unless they have marked it for the fence, as they must for a reply to a
+    // peer's address.
     probes.push(["the app's answers to streams do not come back to the fence", sendSyn(calls.marks.asPeer, proxyPort)]);
   }
   const peers = members

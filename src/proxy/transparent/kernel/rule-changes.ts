@@ -1,4 +1,7 @@
-/** Tells when a program has added or deleted a routing rule, by the kernel's netlink notifications. That needs no capability. */
+/**
+ * Detects when a program adds or deletes a routing rule, using the kernel's netlink notifications. This needs no
+ * capability.
+ */
 import type { Syscalls } from '../syscalls.ts';
 
 const NETLINK_ROUTE = 0;
@@ -8,7 +11,10 @@ const GROUPS = [8, 19] as const;
 /** The most notifications that one call discards. The next call finds the rest. */
 const READS_MAX = 256;
 
-/** Returns a function that says whether a rule has changed since its last call. The socket lasts as long as the process. Throws a SystemError. */
+/**
+ * Returns a function that reports whether a rule has changed since its last call. The socket stays open for the life of
+ * the process. Throws a SystemError.
+ */
 export function watchRoutingRules(calls: Syscalls): () => boolean {
   const fd = calls.netlink(NETLINK_ROUTE);
   // sockaddr_nl: family u16, padding u16, port u32, groups u32.

@@ -1,7 +1,8 @@
 /**
- * The kernel rules that bring the gossip port's traffic to the fence, as text: one nftables table, one routing rule and one route
- * for each family. intercept.ts installs them, and layout.ts explains their packet marks. This file assembles the table from the hooks
- * (pod-hooks.ts or host-hooks.ts), interception-rules.ts, the kernel fallback (hold/rules.ts) and port-watch-rules.ts.
+ * Generates the kernel rules that redirect the gossip port's traffic to the fence: one nftables table, plus one routing
+ * rule and one route for each family. intercept.ts installs them, and layout.ts explains their packet marks. This file
+ * assembles the table from the hooks (pod-hooks.ts or host-hooks.ts), interception-rules.ts, the kernel fallback
+ * (hold/rules.ts) and port-watch-rules.ts.
  */
 
 import { hash } from 'node:crypto';
@@ -17,42 +18,58 @@ import { podHooks } from './pod-hooks.ts';
 import { PORT_WATCH_SETS, portWatchChains } from './port-watch-rules.ts';
 import { counterOf, gossipPorts, type Ports } from './ports.ts';
 
-/** What the rules need to know of one fence. */
+/** The settings of one fence that the rules depend on. */
 export interface FencePorts extends Ports {
-  /** The fence's name: the rules carry it, so that those of another installation are told apart. */
+  /** The fence's name. It is stored in the rules, to distinguish them from those of another installation. */
   readonly fence: string;
-  /** With `open` everybody passes while the fence is away, whatever facts it has set (hold/messages.ts). The other values act through those facts. */
+  /**
+   * With `open`, all traffic passes while the fence is down, whatever flags it has set (hold/messages.ts). The other
+   * values take effect through those flags.
+   */
   readonly whenDown?: HoldSettings['whenDown'];
-  /** Lets everybody pass while the fence is away, until it tells the hold that it has left `observe`. */
+  /**
+   * If set, all traffic passes while the fence is down, until the fence reports to the kernel that it has left
+   * `observe`.
+   */
   readonly isObserving?: boolean;
-  /** What SYN-ACKs for members announce (protocol/ring-tag.ts). */
+  /** The tag that SYN-ACKs to members announce (protocol/ring-tag.ts). */
   readonly ringTag?: number | undefined;
   /** On a host, the user id of the app. Either all fences of a namespace have one, or none has. */
   readonly appUid?: number | undefined;
-  /** On a host, the networks that the fence admits. They tell which interfaces carry the ring's gossip. */
+  /** On a host, the networks on the fence's allowlist. They identify the interfaces that carry the ring's gossip. */
   readonly cidrs?: readonly Cidr[];
-  /** Set above `observe`, where the member may depend on its fence. A clash on a host is then no reason to refuse the rules. */
+  /** Set above `observe`, where the member may depend on its fence. A conflict on a host is then only a warning. */
   readonly isAdvanced?: boolean;
 }
 
-/** The rules of one network namespace: all its fences run in one process. */
+/** The options for the rules of one network namespace. All of its fences run in one process. */
 export interface InterceptOptions {
-  /** At least one; no two have a port in common (`findClash`). */
+  /** At least one fence. No two may share a port (`findClash`). */
   readonly fences: readonly FencePorts[];
   /** The user id that the process runs under. */
   readonly uid: number;
   /**
-   * The process marks all of its sockets, and is known by that mark as well. A gateway needs this in pods with `hostUsers: false`, where the kernel maps
-   * every uid through the pod's user namespace, which has none for the gateway.
+   * Whether the process marks all of its sockets, so that the rules can also recognise it by that mark. A gateway needs
+   * this in pods with `hostUsers: false`: the kernel maps every uid through the pod's user namespace, which has no
+   * mapping for the gateway's uid.
    */
   readonly marksSockets?: boolean;
-  /** For a kernel that does not support the whole hold: the part that is left out. */
+  /**
+   * The part to omit, for a kernel that does not support all of the kernel fallback: the DSCP marks, or the whole
+   * fallback.
+   */
   readonly without?: 'marks' | 'hold';
-  /** Apply only to traffic that stays in the namespace. Such rules can be tested (proof.ts), while gossip passes as if they were not there. */
+  /**
+   * If set, the rules apply only to traffic that stays in the namespace. They can then be tested (proof.ts) without
+   * affecting gossip.
+   */
   readonly isTrial?: boolean;
 }
 
-/** A port setting that another fence of the namespace uses too. The rules could not tell whose traffic it is. */
+/**
+ * A port setting that another fence in the namespace also uses. The rules could not determine which fence the traffic
+ * belongs to.
+ */
 export interface Clash {
   readonly setting: 'port' | 'peerPorts' | 'proxyPort';
   readonly why: string;
@@ -75,13 +92,16 @@ export function findClash(fence: Omit<FencePorts, 'fence'>, others: readonly Fen
 }
 
 export const TABLE = 'ringfence';
-/** Earlier releases made these tables for --fail-open. */
+/** Earlier releases created tables with this name for --fail-open. */
 export const OPEN_TABLE = 'ringfence_open';
 
 /** The preference of a pod's routing rule. On a host it depends on the other rules (host-clashes.ts). */
 export const RULE_PREFERENCE = 100;
 
-/** The metric of a pod's route. Istio's ambient mode writes the same route into the same table without one, and deletes it when the pod leaves the mesh. */
+/**
+ * The metric of a pod's route. Istio's ambient mode adds the same route to the same table without a metric, and deletes
+ * it when the pod leaves the mesh.
+ */
 export const ROUTE_METRIC = 7946;
 
 export function layoutOf({ fences }: Pick<InterceptOptions, 'fences'>): Layout {
@@ -92,7 +112,10 @@ export function layoutOf({ fences }: Pick<InterceptOptions, 'fences'>): Layout {
 export const FAMILY_FLAGS = ['-4', '-6'] as const;
 export type FamilyFlag = (typeof FAMILY_FLAGS)[number];
 
-/** Without a preference the kernel puts a rule before all others. `iif lo` keeps a host's rule from applying to forwarded packets. */
+/**
+ * Without a preference the kernel puts a rule before all others. `iif lo` keeps a host's rule from applying to
+ * forwarded packets.
+ */
 const ruleOf = (layout: Layout, preference: number | undefined) => [
   ...(preference === undefined ? [] : ['pref', `${preference}`]),
   ...(layout === HOST_LAYOUT ? ['iif', 'lo'] : []),
@@ -100,7 +123,10 @@ const ruleOf = (layout: Layout, preference: number | undefined) => [
 ];
 const routeOf = ({ table }: Layout) => ['local', 'default', 'dev', 'lo', 'table', `${table}`];
 
-/** What `ip` does for each family. A namespace that has just been made has lo down, and a route needs it. */
+/**
+ * Returns the `ip` commands to run for each family. In a newly created namespace lo is down, and the route needs it to
+ * be up.
+ */
 export const routingCommands = (
   layout = POD_LAYOUT,
   preference = layout === POD_LAYOUT ? RULE_PREFERENCE : undefined,
@@ -128,7 +154,7 @@ export const routeDelete = (layout: Layout) => [
   ...(layout === POD_LAYOUT ? ['proto', `${layout.protocol}`] : []),
 ];
 
-/** What an installation does, as a shell script: for `--print` and for reading. */
+/** Returns the installation as a shell script, for `--print`. */
 export function renderRules(options: InterceptOptions): string {
   const commands = FAMILY_FLAGS.flatMap((family) =>
     routingCommands(layoutOf(options)).map((command) => [family, ...command]),
@@ -142,7 +168,10 @@ export function renderRules(options: InterceptOptions): string {
   ].join('\n');
 }
 
-/** The nftables file. It replaces an earlier installation in one transaction, so that nothing gets through meanwhile. */
+/**
+ * Returns the nftables file. It replaces an earlier installation in one transaction, so that no traffic slips through
+ * in between.
+ */
 export function renderTables(options: InterceptOptions, podAddresses: readonly string[] = []): string {
   const table = `inet ${TABLE}`;
   const signature = `table ${table} {\n  chain signature {\n    ${signatureOf(options)}\n  }\n}`;
@@ -155,25 +184,37 @@ export function renderTables(options: InterceptOptions, podAddresses: readonly s
   ].join('\n');
 }
 
-/** A rule without effect by which exactly these rules are recognised. Rules with a hold are not reinstalled, because that would empty their sets. */
+/**
+ * Returns a no-op rule whose comment identifies exactly this rule set. Identical rules with the kernel fallback are not
+ * reinstalled, because that would empty their sets.
+ */
 export function signatureOf(options: InterceptOptions): string {
   const settings = options.fences.map(({ whenDown }) => whenDown);
   return `return comment "rules ${hash('sha256', `${mainTable(options)}${settings}`).slice(0, 16)}"`;
 }
 
-/** An nftables file for rules that are installed already. It clears the fact `observing` of each fence that does not start at `observe`, and may be empty. */
+/**
+ * Returns an nftables file for rules that are already installed. It clears the `observing` flag of each fence that does
+ * not start at `observe`, and may be empty.
+ */
 export function renderStages({ fences }: InterceptOptions): string {
   return fences.flatMap(({ port, isObserving }) => (isObserving ? [] : endObserving(`inet ${TABLE}`, port))).join('\n');
 }
 
-/** An nftables file that removes all our tables. It declares each one first, because deleting a table that does not exist fails. */
+/**
+ * Returns an nftables file that removes all of Ringfence's tables. It declares each one first, because deleting a table
+ * that does not exist fails.
+ */
 export function renderRemoval(): string {
   return [`inet ${TABLE}`, `ip ${OPEN_TABLE}`, `ip6 ${OPEN_TABLE}`]
     .map((table) => `table ${table} { }\ndelete table ${table}`)
     .join('\n');
 }
 
-/** An nftables file for installed rules. It leaves only those that watch the gossip ports, and what they have found. All gossip then passes. */
+/**
+ * Returns an nftables file that reduces the installed rules to those that watch the gossip ports, and keeps their
+ * current results. All gossip then passes.
+ */
 export function renderWatchOnly(fences: readonly FencePorts[], podAddresses: readonly string[]): string {
   const table = `inet ${TABLE}`;
   const owners = chain(
@@ -187,7 +228,7 @@ export function renderWatchOnly(fences: readonly FencePorts[], podAddresses: rea
   ].join('\n');
 }
 
-/** The chains are in the order in which a packet meets them. */
+/** The chains are listed in the order in which a packet traverses them. */
 function mainTable(options: InterceptOptions): string {
   const { fences, uid, marksSockets = false } = options;
   const isHost = layoutOf(options) === HOST_LAYOUT;

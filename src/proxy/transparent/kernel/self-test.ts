@@ -1,6 +1,7 @@
 /**
- * Tests whether the kernel rules are in place, because a fence lacks the capability to read them. It sends a datagram over lo, with the mark of intercepted
- * traffic, to a documentation address. The rules must bring it to the proxy socket, with that destination. It never leaves lo.
+ * Tests whether the kernel rules are in place, since a fence lacks the capability to read them. It sends a datagram
+ * with the mark of intercepted traffic over lo to a documentation address. The rules must deliver it to the proxy
+ * socket with that destination. It never leaves lo.
  */
 import { randomFillSync } from 'node:crypto';
 import { parseAddress } from '../../../core/protocol/address.ts';
@@ -16,16 +17,19 @@ export const TEST_ADDRESSES = { 4: '192.0.2.1', 6: '2001:db8::1' } as const;
 
 export const LOOPBACK = { 4: '127.0.0.1', 6: '::1' } as const;
 
-/** The length of a nonce: long enough that no gossip frame is taken for one. */
+/** The length of a nonce. It is long enough that no gossip frame is mistaken for one. */
 export const NONCE_BYTES = 24;
 /** The first bytes of every nonce. */
 const MARK = new TextEncoder().encode('selftest');
-/** The first bytes of a nonce are the same in all tests of a fence. */
+/** This many leading bytes of a nonce are the same in all tests of one fence. */
 const FENCE_BYTES = 16;
-/** How many test datagrams of another process are sent again between two tests of this one. It is bounded, because that process may have ended. */
+/**
+ * How many of another process's test datagrams are resent between two tests of this process. There is a limit because
+ * the other process may have exited.
+ */
 export const RESENDS_MAX = 64;
 
-/** Makes the nonces of one fence's tests: a new one at each call. */
+/** Returns a function that generates a new nonce for each test of one fence. */
 export function createNonces(): () => Uint8Array {
   const fence = randomFillSync(Buffer.alloc(FENCE_BYTES));
   fence.set(MARK);
@@ -37,21 +41,21 @@ export function createNonces(): () => Uint8Array {
   };
 }
 
-/** The result of a test for one family: its datagram came back, or `problem` says why it cannot. */
+/** The result of a test for one family. Either its datagram came back, or `problem` explains why it did not. */
 export interface TestResult {
   readonly family: 4 | 6;
   readonly nonce: Uint8Array;
   readonly problem?: string;
 }
 
-/** The tests of one fence, in the engine's thread. */
+/** Runs the tests of one fence, in the engine thread. */
 export class SelfTests {
   readonly #send: (family: 4 | 6, nonce: Uint8Array) => string | undefined;
   readonly #tell: (result: TestResult) => void;
   #latest: Uint8Array | undefined;
   #resends = 0;
 
-  /** `send` sends a test datagram (sendSelfTest). `tell` gets each result. */
+  /** `send` sends a test datagram (sendSelfTest). `tell` receives each result. */
   constructor(send: (family: 4 | 6, nonce: Uint8Array) => string | undefined, tell: (result: TestResult) => void) {
     this.#send = send;
     this.#tell = tell;
@@ -67,9 +71,12 @@ export class SelfTests {
   }
 
   /**
-   * Takes a datagram of NONCE_BYTES to a test address. Returns false when it is no test, but gossip to judge. On a starved machine a datagram may
-   * come back after the next test has begun. It is reported too, and its nonce tells it apart. While a gateway takes over from another, the datagram may be the
-   * other process's. It is then sent again from another port, so that the kernel chooses between the two processes anew.
+   * Handles a datagram of NONCE_BYTES to a test address. Returns false if it is not a test, so that it must be
+   * evaluated as gossip.
+   *
+   * On an overloaded machine a datagram may come back after the next test has begun. It is reported too, and its nonce
+   * identifies its test. While one gateway takes over from another, the datagram may belong to the other process. It is
+   * then resent from another port, so that the kernel chooses between the two processes again.
    */
   take(family: 4 | 6, payload: Uint8Array): boolean {
     if (!sameBytes(payload.subarray(0, MARK.length), MARK)) return false;
@@ -83,14 +90,15 @@ export class SelfTests {
   }
 }
 
-/** Sends a test datagram. If it is certain already that it cannot come back, returns why. */
+/** Sends a test datagram. If it is already certain that the datagram cannot come back, returns the reason. */
 export function sendSelfTest(calls: Syscalls, family: 4 | 6, port: number, nonce: Uint8Array): string | undefined {
   const address = parseAddress(TEST_ADDRESSES[family]) as Uint8Array;
   const to = sockaddr(address, port);
   let fd = -1;
   try {
     const reference = mtuOf(calls, family, sockaddr(parseAddress(LOOPBACK[family]) as Uint8Array, port), 0);
-    // No other link has the MTU of lo, so it shows that marked traffic is routed there. The test datagram cannot show it: its socket is bound to lo.
+    // No other link has the MTU of lo, so the MTU shows whether marked traffic is routed there. The test datagram
+    // cannot show that, because its socket is bound to lo.
     if (mtuOf(calls, family, to, calls.marks.toFence) !== reference)
       return `the routing rule for fwmark ${markText(calls.marks.toFence)} is missing`;
     fd = calls.socket(family, SOCK_DGRAM);
@@ -106,11 +114,15 @@ export function sendSelfTest(calls: Syscalls, family: 4 | 6, port: number, nonce
   }
 }
 
-/** The MTU of the route to `to` for traffic with `mark`, as a connected UDP socket tells it; undefined without a route. Sends nothing. */
+/**
+ * Returns the MTU of the route to `to` for traffic with `mark`, or undefined if there is no route. It connects a UDP
+ * socket, and sends nothing.
+ */
 export function mtuOf(calls: Syscalls, family: 4 | 6, to: Uint8Array, mark: number): number | undefined {
   const fd = calls.socket(family, SOCK_DGRAM);
   try {
-    // On a local route the destination, which is not ours, becomes the source too. IPv4 refuses that without IP_TRANSPARENT.
+    // On a local route the kernel also uses the destination as the source address. It is not a local address, so IPv4
+    // refuses that without IP_TRANSPARENT.
     setTransparent(calls, fd, family);
     markSocket(calls, fd, mark);
     return calls.connect(fd, to) < 0 ? undefined : routeMtu(calls, fd, family);

@@ -1,4 +1,7 @@
-/** Sends single TCP SYNs through raw sockets. No socket completes such a handshake: the kernel resets it, and the listener never accepts a connection. */
+/**
+ * Sends single TCP SYNs through raw sockets. No socket completes the handshake: the kernel resets it, so the listener
+ * never accepts a connection.
+ */
 import { randomInt } from 'node:crypto';
 import { attachFilter, BPF, BpfProgram } from '../../flood/bpf.ts';
 import { sockaddr } from '../sockaddr.ts';
@@ -18,7 +21,7 @@ const SYN = 0x02;
 const RST = 0x04;
 const ACK = 0x10;
 
-/** More segments than a socket's receive buffer holds. */
+/** The limit on discarded segments. It is more than a socket's receive buffer holds. */
 const DISCARDS_MAX = 4_096;
 const scratch = Buffer.alloc(64);
 
@@ -39,22 +42,28 @@ export interface SynProbe {
   readonly address: Uint8Array;
   readonly sourcePort: number;
   readonly port: number;
-  /** Whether a reset is an answer too. */
+  /** Whether a reset also counts as a reply. */
   readonly mayBeRefused: boolean;
 }
 
-/** `fd` is a raw socket of IPPROTO_TCP that is bound to the address. Returns a function that says whether the answer has come. Throws a SystemError. */
+/**
+ * Sends the probe on `fd`, a raw IPPROTO_TCP socket that is bound to the address. Returns a function that reports
+ * whether the reply has arrived. Throws a SystemError.
+ */
 export function sendSynProbe(calls: Syscalls, fd: number, options: SynProbe): () => boolean {
   const refusal = attachFilter(calls, fd, answerFilter(options));
   if (refusal !== undefined) throw new SystemError('socket filter', refusal);
-  // Before the filter, the socket got a copy of every segment in the namespace.
+  // Until the filter was attached, the socket received a copy of every segment in the namespace. Discard those.
   for (let i = 0; i < DISCARDS_MAX; i++) if (calls.recv(fd, calls.address(scratch), scratch.length) < 0) break;
   const syn = synOf({ ...options, from: options.address, to: options.address, sequence: randomInt(2 ** 32) });
   calls.sendto(fd, syn, TCP_HEADER_BYTES, sockaddr(options.address, 0));
   return () => calls.peek(fd) > 0;
 }
 
-/** `fd` is a packet socket. The SYN passes no output chain, so the kernel treats it as a new connection from outside. */
+/**
+ * Injects a SYN on lo through the packet socket `fd`. It traverses no output chain, so the kernel treats it as a new
+ * connection from outside.
+ */
 export function arriveOnLoopback(calls: Syscalls, fd: number, syn: Syn): void {
   // sockaddr_ll: family u16, protocol u16 (network order), interface i32, and a link address, which is all zeros on lo.
   const link = Buffer.alloc(20);
@@ -65,7 +74,7 @@ export function arriveOnLoopback(calls: Syscalls, fd: number, syn: Syn): void {
   calls.sendto(fd, packet, packet.length, link);
 }
 
-/** RFC 791, 3.1 and RFC 8200, 3. */
+/** Builds the IP header for a SYN (RFC 791, 3.1 and RFC 8200, 3). */
 function ipHeaderOf(syn: Syn): Buffer {
   if (syn.family === 6)
     return Buffer.of(0x60, 0, 0, 0, 0, TCP_HEADER_BYTES, IPPROTO_TCP, HOP_LIMIT, ...addressesOf(syn));
@@ -99,7 +108,7 @@ export function synOf({ sourcePort, port, sequence, ...ends }: Syn): Buffer {
   return syn;
 }
 
-/** Lets only the answer through. A raw socket sees the IP header of IPv4, but not that of IPv6. */
+/** Returns a filter that passes only the reply. A raw socket sees the IP header for IPv4, but not for IPv6. */
 function answerFilter({ family, sourcePort, port, mayBeRefused }: SynProbe): Buffer {
   const tcpAt = family === 4 ? IPV4_HEADER_BYTES : 0;
   const program = new BpfProgram();

@@ -1,25 +1,25 @@
 /** Runs the tools that read and change kernel rules: nft, ip and iptables. */
 import { execFile } from 'node:child_process';
 
-/** How long one command may take, ms. They need a few, unless the kernel's lock is held. */
+/** The timeout of one command. Commands normally take a few milliseconds, unless they wait for a kernel lock. */
 export const TOOL_TIMEOUT_MS = 15_000;
-/** The ruleset of a busy pod has some KiB. It is read whole, so it needs a bound. */
+/** A command's output is buffered completely, so it needs a limit. The ruleset of a busy pod has only a few KiB. */
 export const TOOL_OUTPUT_MAX_BYTES = 32 * 1024 * 1024;
-/** Where the tools are; the PATH of a container often lacks these folders. */
+/** The directories that contain the tools. A container's PATH often lacks them. */
 const SYSTEM_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 
 export type ToolResult =
   | { readonly outcome: 'done'; readonly stdout: string }
   | { readonly outcome: 'missing' }
-  /** `why`: what the tool wrote to stderr, or else how it ended. */
+  /** `why` is the tool's stderr, or else a description of how it exited. */
   | { readonly outcome: 'failed'; readonly why: string };
 
-/** Ends within a bound, and never rejects. */
+/** Runs a tool with a timeout. Never rejects. */
 export type RunTool = (command: string, args: readonly string[], input: string) => Promise<ToolResult>;
 
-/** The tools' messages are matched in English. */
+/** Returns the environment for the tools. It sets the C locale, because their messages are matched in English. */
 export function toolEnv(): NodeJS.ProcessEnv {
-  // Leave no empty part in it: that would mean the current directory.
+  // Avoid an empty PATH entry, which would mean the current directory.
   const path = [process.env['PATH'], SYSTEM_PATH].filter(Boolean).join(':');
   return { ...process.env, PATH: path, LC_ALL: 'C' };
 }

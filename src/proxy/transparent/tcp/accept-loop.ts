@@ -5,23 +5,26 @@ import { readSockaddr, SOCKADDR_MAX_BYTES } from '../sockaddr.ts';
 import { AF_INET, EPOLLIN, SystemError } from '../syscalls.ts';
 import { type RawIo, RawSocket } from './raw-socket.ts';
 
-/** Connections that the kernel keeps until they are accepted. */
+/** How many connections the kernel queues until they are accepted. */
 export const BACKLOG = 1_024;
-/** Connections accepted before other sockets are served. */
+/** How many connections are accepted before other sockets are served. */
 const ACCEPTS_MAX = 32;
-/** How long nothing is accepted after descriptors or memory ran out, ms; connections wait in the backlog. */
+/** How long accepting pauses after file descriptors or memory ran out. Connections wait in the backlog meanwhile. */
 const EXHAUSTED_WAIT_MS = 50;
 
 const EXHAUSTED: ReadonlySet<string> = new Set(['EMFILE', 'ENFILE', 'ENOBUFS', 'ENOMEM']);
 
 export interface AcceptEvents {
-  /** `destination`: where the connection was dialled to before tproxy. The socket is paused, and nothing of it is read yet. */
+  /**
+   * `destination` is the connection's original destination, before tproxy. The socket is paused, and nothing has been
+   * read from it.
+   */
   onStream(socket: RawSocket, source: Endpoint, destination: Endpoint): void;
-  /** Nothing can be accepted for now, for example because no descriptor is left. May come often. */
+  /** Called when nothing can be accepted for now, for example because no descriptor is left. It may be called often. */
   onFault(error: SystemError): void;
 }
 
-/** Listens on `fd`, a bound TCP socket that it owns from here on, until `close`. Throws a SystemError. */
+/** Takes ownership of the bound TCP socket `fd`, and listens on it until `close`. Throws a SystemError. */
 export function acceptStreams(io: RawIo, fd: number, events: AcceptEvents): { close(): void } {
   const { calls, loop } = io;
   const readEndpoint = createEndpointReader();
@@ -47,9 +50,9 @@ export function acceptStreams(io: RawIo, fd: number, events: AcceptEvents): { cl
       }
       const code = io.failure();
       if (code === undefined) return;
-      // Every other failure is of one connection, which ended before it was accepted.
+      // Any other error concerns a single connection that closed before it was accepted.
       if (!EXHAUSTED.has(code)) continue;
-      // The loop would report the listener again at once, so it is not watched for a while.
+      // epoll would report the listener again immediately, so stop watching it for a while.
       loop.change(fd, 0);
       loop.timers.set(EXHAUSTED_WAIT_MS, () => {
         if (!closed) loop.change(fd, EPOLLIN);
@@ -68,10 +71,13 @@ export function acceptStreams(io: RawIo, fd: number, events: AcceptEvents): { cl
   return { close };
 }
 
-/** IPv4 addresses that a listener remembers as text; the cache is emptied when it is full. */
+/** How many IPv4 addresses a listener caches as text. The cache is cleared when it is full. */
 const TEXTS_MAX = 1_024;
 
-/** Reads sockaddrs. Peers connect again and again, so the text of each IPv4 address is cached. */
+/**
+ * Returns a function that parses sockaddrs. The same peers connect repeatedly, so the text of each IPv4 address is
+ * cached.
+ */
 function createEndpointReader(): (name: Buffer) => Endpoint | undefined {
   const texts = new Map<number, string>();
   return (name) => {

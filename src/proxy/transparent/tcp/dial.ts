@@ -6,11 +6,11 @@ import type { PeerBinder } from '../sockets.ts';
 import { type Family, IP_BIND_ADDRESS_NO_PORT, SOCK_STREAM, SOL_IP, type Syscalls, SystemError } from '../syscalls.ts';
 import { type RawIo, RawSocket } from './raw-socket.ts';
 
-/** Both return a socket that is connecting. It reports every failure as an error event. */
+/** Both methods return a socket that is still connecting, and that reports any failure as an error event. */
 export interface Diallers<S extends Resettable> {
-  /** `from`: the local address to use; undefined: the kernel chooses. */
+  /** `from` is the local address to use. If it is undefined, the kernel chooses one. */
   plain(to: Endpoint, from?: string): S;
-  /** Connects to the app from the address of `peer`. `busy` says whether the peer itself uses a source port now. */
+  /** Connects to the app from the address of `peer`. `busy` returns whether the peer itself is using a source port. */
   asPeer(peer: string, app: Endpoint, busy: (port: number) => boolean): S;
 }
 
@@ -34,7 +34,8 @@ export function rawDiallers(io: RawIo, calls: Syscalls, bindPeer: PeerBinder): D
     const fd = calls.socket(family, SOCK_STREAM);
     if (from === undefined) return fd;
     try {
-      // Leaves the choice of a source port to connect, which knows the destination: as many connections to each as there are ports.
+      // Let connect choose the source port. It knows the destination, so the whole port range is available for each
+      // destination.
       calls.setInt(fd, SOL_IP, IP_BIND_ADDRESS_NO_PORT, 1);
       calls.bind(fd, numeric(from, 0, 'bind'));
       return fd;
@@ -49,7 +50,7 @@ export function rawDiallers(io: RawIo, calls: Syscalls, bindPeer: PeerBinder): D
   };
 }
 
-/** The sockaddr of an address. If it is no IP address, throws the error that `call` would fail with. */
+/** Returns the sockaddr of an address. If it is not an IP address, throws the error that `call` would fail with. */
 function numeric(address: string, port: number, call: string): Uint8Array {
   const bytes = cachedSockaddr(address, port);
   if (bytes === undefined) throw new SystemError(call, 'EADDRNOTAVAIL');

@@ -1,4 +1,7 @@
-/** Intercepted connections that the main thread carries, because they need node's sockets: TLS that ends here, and Alertmanager's. */
+/**
+ * Intercepted connections that the main thread handles, because they need Node.js sockets: TLS that the fence
+ * terminates, and Alertmanager's connections.
+ */
 import net from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { createLocalAddresses, endpointOf } from '../../addresses.ts';
@@ -13,7 +16,7 @@ import { BACKLOG } from './accept-loop.ts';
 import type { Diallers } from './dial.ts';
 import { type ConnectionHandler, createConnectionHandler, type OpenStreams, withListeners } from './streams.ts';
 
-/** Listens on the proxy port. Rejects with a StartError; then nothing stays open. */
+/** Listens on the proxy port. On failure it closes everything and rejects with a StartError. */
 export async function openNodeStreams(
   context: FenceContext,
   options: TransparentOptions,
@@ -42,13 +45,13 @@ export async function openNodeStreams(
   return open;
 }
 
-/** Listens on `fd`, a bound TCP socket that the server owns from here on. */
+/** Listens on the bound TCP socket `fd`. The server takes ownership of it. */
 function listen(fd: number, proxyPort: number, onStream: ConnectionHandler<net.Socket>): Promise<net.Server> {
   const server = net.createServer({ allowHalfOpen: true, pauseOnConnect: true }, (socket) => {
     const { localAddress, localPort, remoteAddress, remotePort } = socket;
     // Undefined when the connection was reset before it was accepted.
     if (!localAddress || !localPort || !remoteAddress || !remotePort) return void socket.destroy();
-    // Without a listener a reset would end the process.
+    // Without an `error` listener a reset would crash the process.
     socket.on('error', () => undefined);
     const source = endpointOf(remoteAddress, remotePort);
     // tproxy leaves the original destination as the local address.
@@ -63,7 +66,7 @@ function listen(fd: number, proxyPort: number, onStream: ConnectionHandler<net.S
     });
     server.listen({ fd, backlog: BACKLOG }, () => {
       server.removeAllListeners('error');
-      // For example, no descriptor is left: the connection is lost, the listener stays.
+      // An accept error, such as running out of descriptors, loses that connection but must not stop the listener.
       server.on('error', () => undefined);
       resolve(server);
     });

@@ -1,9 +1,11 @@
 /**
- * A TCP connection in the engine's loop: a StreamSocket (socket.ts) over a descriptor and epoll. epoll reports each change once (edge-triggered), so
- * pausing and resuming need no system call. A socket is registered only when it has to wait, and most short connections end before that.
+ * A TCP connection in the engine's loop: a StreamSocket (socket.ts) on a file descriptor and epoll. epoll is
+ * edge-triggered, so pausing and resuming need no system call. A socket is registered with epoll only when it has to
+ * wait, and most short connections end before that.
  *
- * `onEnd` means a FIN and never a reset. Bytes that arrived before a reset are delivered before the error, even if a write met the reset first.
- * Only `written` may be called before `write` returns; all else is called from the loop.
+ * `onEnd` always means a FIN, never a reset. Bytes that arrived before a reset are delivered before the error, even if
+ * a write hit the reset first. Only the `written` callback may run before `write` returns. All other callbacks run from
+ * the loop.
  */
 import { getSystemErrorName } from 'node:util';
 import type { SocketOwner, StreamSocket } from '../../tcp/socket.ts';
@@ -27,7 +29,7 @@ import type { Deferred, Loop, Watched } from '../thread/loop.ts';
 
 const ENDED = EPOLLRDHUP | EPOLLHUP | EPOLLERR;
 
-/** With this many unsent bytes or more, `write` tells the caller to wait. */
+/** At this many unsent bytes, `write` returns false to signal backpressure. */
 const HIGH_WATER_BYTES = 64 * 1024;
 
 type Written = (error?: Error | null) => void;
@@ -48,32 +50,35 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   writableEnded = false;
   writableFinished = false;
   readonly #io: RawIo;
-  /** The events registered with epoll; 0: the socket is not registered. */
+  /** The events registered with epoll, or 0 if the socket is not registered. */
   #watched = 0;
   #paused: boolean;
-  /** There may be something to read. */
+  /** Whether there may be data to read. */
   #readable: boolean;
-  /** epoll has reported an end or an error, which it does once. */
+  /** Whether epoll has reported an end or an error. It reports that only once. */
   #endNear = false;
   #isDeferred = false;
-  /** What `later` has to do besides closing a destroyed socket: the first write of a socket that dials, and a read. */
+  /**
+   * The work that `later` has to do, besides closing a destroyed socket: the first write of a dialling socket, and a
+   * read.
+   */
   #firstWrites: boolean;
   #reads = false;
-  /** Writes that the kernel has not taken whole, in order. */
+  /** The writes that the kernel has not fully accepted yet, in order. */
   #unsent: Unsent[] = [];
   #unsentBytes = 0;
   #needsDrain = false;
   #writes = 0;
   #closesAfterWrite = false;
   #moving: { readonly to: RawSocket; onMoved(bytes: number): void } | undefined;
-  /** Why nothing can be written any more. */
+  /** The error that prevents further writes. */
   #fault: Error | undefined;
-  /** Why it was destroyed. */
+  /** The error that the socket was destroyed with. */
   #error: Error | undefined;
 
   /**
-   * Owns `fd`, a non-blocking TCP socket: one just accepted, which starts paused, or one whose connect has begun. With `failed` it could not be
-   * opened (`fd` is -1), and reports that as an error.
+   * Takes ownership of `fd`, a non-blocking TCP socket. It is either newly accepted, and then starts paused, or it is
+   * connecting. If `failed` is given, the socket could not be opened (`fd` is -1), and reports that error.
    */
   constructor(io: RawIo, fd: number, connecting: boolean, failed?: Error) {
     this.#io = io;
@@ -169,7 +174,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     if ((events & EPOLLOUT) !== 0 && this.#unsent.length > 0) this.#flush();
   }
 
-  /** Called by the loop to do what was deferred. */
+  /** Called by the loop to run the deferred work. */
   later(): void {
     this.#isDeferred = false;
     if (!this.destroyed && this.#reads) this.#readNow();
@@ -184,7 +189,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     else this.#io.loop.defer(this);
   }
 
-  /** Registers with epoll for bytes, ends and `more`. */
+  /** Registers with epoll for data, the end of the stream, and the events in `more`. */
   #watch(more: number): void {
     if (this.destroyed) return;
     const events = EPOLLIN | EPOLLRDHUP | EPOLLET | this.#watched | more;
@@ -199,14 +204,18 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     }
   }
 
-  /** On one machine a connection is established when connect returns, although connect does not say so: try to write at once. */
+  /**
+   * A connection within one machine is established when connect returns, although connect does not report that. So try
+   * to write immediately.
+   */
   #firstWrite(): void {
     this.#firstWrites = false;
     if (!this.connecting) return;
     if (this.#unsent.length === 0) this.#watch(EPOLLOUT);
     else this.#flush();
     if (this.connecting) return;
-    // Most peers answer, or close, before the next turn is over: read then, and register only if nothing came.
+    // Most peers respond or close before the next loop iteration ends. Read then, and register with epoll only if
+    // nothing has arrived.
     this.#readable = true;
     this.#readLater(true);
   }
@@ -238,11 +247,11 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     this.#reads = false;
     if (this.#wantsRead()) this.#read();
     else if (this.#fault !== undefined) this.#reportFailure();
-    // After the end only a write can have to wait.
+    // After the end of the stream, only a write may still need epoll.
     if (!this.readableEnded) this.#watch(0);
   }
 
-  /** Reads what there is, but at most 64 KiB in a turn: then other sockets are served. */
+  /** Reads the available data, but at most 64 KiB per loop iteration, so that other sockets are served too. */
   #read(): void {
     if (this.#move()) return;
     const { calls, memory, memoryAt } = this.#io;
@@ -253,7 +262,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
         return;
       }
       this.owner?.onData(this, Buffer.from(memory.subarray(0, length)));
-      // Paused: #readable stays set, so `resume` reads on.
+      // The owner has paused the socket. #readable stays set, so `resume` continues reading.
       if (!this.#wantsRead()) return;
       const more = this.#watched === 0 || this.#endNear || this.#fault !== undefined;
       if (length < memory.length && !more) {
@@ -264,7 +273,10 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     this.#readLater(true);
   }
 
-  /** Moves bytes to the other socket inside the kernel. Returns false if the rest of this turn is for recv, which also finds the end. */
+  /**
+   * Moves bytes to the other socket inside the kernel (splice). Returns false if the caller should continue with recv,
+   * which also detects the end of the stream.
+   */
   #move(): boolean {
     if (this.#moving === undefined) return false;
     const { to, onMoved } = this.#moving;
@@ -275,7 +287,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
       const length = calls.splice(this.fd, pipe.writeFd, READ_BYTES);
       if (length <= 0) {
         const code = length < 0 ? this.#io.failure() : undefined;
-        // The kernel reports a broken connection only once, and recv would then take it for an orderly end.
+        // The kernel reports a broken connection only once, so a following recv would see an orderly end.
         const isBroken = code !== undefined && !SPLICE_REFUSALS.has(code);
         if (isBroken) this.#endRead(length, code);
         return isBroken;
@@ -284,7 +296,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
       const moved = calls.splice(pipe.readFd, to.fd, length);
       if (moved > 0) onMoved(moved);
       if (moved === length) continue;
-      // All sockets share the pipe, so it must be left empty. The next write meets the cause again.
+      // All sockets share the pipe, so it must be left empty. The next write will hit the same error or full buffer
+      // again.
       const rest = Buffer.allocUnsafeSlow(length - Math.max(0, moved));
       calls.read(pipe.readFd, rest);
       this.owner?.onData(this, rest);
@@ -304,12 +317,18 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     );
   }
 
-  /** Nagle's algorithm holds back only a write that follows another, and most sockets get one at most. */
+  /**
+   * Disables Nagle's algorithm at the second write. It only delays a write that follows another, and most sockets write
+   * at most once.
+   */
   #countWrite(): void {
     if (++this.#writes === 2) this.#io.calls.setInt(this.fd, SOL_TCP, TCP_NODELAY, 1);
   }
 
-  /** `length` is what recv returned: 0 is the end; -1 is a failure for the reason `code`, or nothing to read yet. */
+  /**
+   * `length` is the result of recv: 0 at the end of the stream, or -1 on the error `code` or if there is nothing to
+   * read yet.
+   */
   #endRead(length: number, code: string | undefined): void {
     this.#readable = false;
     if (this.#fault !== undefined) this.destroy(this.#fault);
@@ -322,7 +341,10 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     }
   }
 
-  /** The connection failed while nobody reads. Reports that now, unless there are bytes to read before. */
+  /**
+   * Handles a connection that failed while it was not being read. Reports the error now, unless there are bytes to read
+   * first.
+   */
   #reportFailure(): void {
     if (this.destroyed) return;
     const waits = this.readableEnded ? -1 : this.#io.calls.peek(this.fd);
@@ -334,7 +356,9 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     this.destroy(this.#fault ?? new SystemError('read', code ?? 'ECONNRESET'));
   }
 
-  /** Writes as many of the queued bytes as the kernel takes, and then the FIN or `onDrain`. */
+  /**
+   * Writes as many of the queued bytes as the kernel accepts. If that is all of them, sends the FIN or calls `onDrain`.
+   */
   #flush(): void {
     for (;;) {
       const [first] = this.#unsent;
@@ -345,7 +369,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
         if (this.#mayRetry()) this.#watch(EPOLLOUT);
         return;
       }
-      // The kernel takes bytes, so the connection is established.
+      // The kernel accepted bytes, so the connection is established.
       if (this.connecting) this.#connected();
       this.#unsentBytes -= sent;
       if (sent < bytes.length) {
@@ -365,7 +389,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     }
   }
 
-  /** The kernel has every byte: sends the FIN. */
+  /** Sends the FIN, once the kernel has all bytes. */
   #finish(): void {
     this.writableFinished = true;
     // Closing sends the FIN as well.
@@ -373,7 +397,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     else if (this.#io.calls.shutdown(this.fd) < 0) this.#breakWriting(this.#io.failure() ?? 'ENOTCONN');
   }
 
-  /** Whether the last send would only have blocked; otherwise nothing more can be written. */
+  /** Whether the last send failed only because it would have blocked. Any other error ends writing. */
   #mayRetry(): boolean {
     const code = this.#io.failure();
     if (code === undefined) return true;
@@ -382,7 +406,9 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     return false;
   }
 
-  /** Nothing can be written any more, for the reason `code`. What has arrived is still read before the error is reported. */
+  /**
+   * Ends writing because of the error `code`. Data that has already arrived is still read before the error is reported.
+   */
   #breakWriting(code: string): void {
     this.#fault = new SystemError('write', code);
     this.#failWrites(this.#fault);
@@ -392,12 +418,12 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   #refuse(written: Written | undefined): false {
     const error = this.#fault ?? new SystemError('write', this.destroyed ? 'ECANCELED' : 'EPIPE');
     written?.(error);
-    // As node does after a write that follows the end.
+    // Node.js also destroys a socket on a write after `end`.
     if (this.writableEnded) this.destroy(error);
     return false;
   }
 
-  /** Gives up all that waits to be written, and reports `error` for each write. */
+  /** Discards all queued writes, and reports `error` to each. */
   #failWrites(error: Error): void {
     const unsent = this.#unsent;
     this.#unsent = [];
@@ -409,7 +435,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   #close(): void {
     const { owner } = this;
     const error = this.#error;
-    // Most connections end with nothing left to write: spare them an error, whose stack trace is expensive.
+    // Most connections end with nothing left to write. Avoid creating an error for them, because its stack trace is
+    // expensive.
     if (this.#unsent.length > 0) this.#failWrites(error ?? new SystemError('write', 'ECANCELED'));
     if (error !== undefined) owner?.onError(this, error);
     this.closed = true;
@@ -418,22 +445,25 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   }
 }
 
-/** The most that one read takes. */
+/** The maximum size of one read. */
 const READ_BYTES = 64 * 1024;
 
-/** Moves of READ_BYTES before other sockets are served. They cost less than one read that copies. */
+/**
+ * How many splices of READ_BYTES are made before other sockets are served. Together they cost less than one copying
+ * read.
+ */
 const MOVES_MAX = 4;
-/** What splice fails with where a sandbox forbids it, or memory is short. The connection is intact then. */
+/** The errors of splice if a sandbox forbids it or memory is short. The connection is still intact after them. */
 const SPLICE_REFUSALS: ReadonlySet<string> = new Set(['EINVAL', 'ENOSYS', 'EPERM', 'EACCES', 'ENOMEM']);
 
-/** Where struct tcp_info has tcpi_snd_wnd, since Linux 5.4. */
+/** The offset of tcpi_snd_wnd in struct tcp_info, since Linux 5.4. */
 const SEND_WINDOW_AT = 228;
 
-/** What all raw sockets of one loop share. */
+/** The resources that all raw sockets of one loop share. */
 export class RawIo {
   readonly loop: Loop;
   readonly calls: Syscalls;
-  /** All sockets read into this memory, and copy what they read at once. */
+  /** All sockets read into this buffer, and immediately copy what they read. */
   readonly memory = Buffer.from(new ArrayBuffer(READ_BYTES));
   readonly memoryAt: number;
   readonly tcpInfo = Buffer.alloc(SEND_WINDOW_AT + 4);
@@ -445,19 +475,22 @@ export class RawIo {
     this.memoryAt = calls.address(this.memory);
   }
 
-  /** The pipe through which all sockets move bytes. It is opened when it is first needed, and is undefined while that fails. */
+  /**
+   * Returns the pipe through which all sockets splice bytes. It is opened on first use, and is undefined while that
+   * fails.
+   */
   pipe(): Pipe | undefined {
     this.#pipe ??= this.calls.pipe();
     return this.#pipe;
   }
 
-  /** Why the last call failed; undefined if it would only have blocked. */
+  /** Returns the errno of the last call, or undefined if the call would only have blocked. */
   failure(): string | undefined {
     const code = this.calls.errno();
     return code === 'EAGAIN' ? undefined : code;
   }
 
-  /** Why the connection failed; undefined if it did not. The kernel says it only once. */
+  /** Returns the connection's pending error, if any. The kernel reports it only once. */
   pendingError(fd: number): string | undefined {
     const errno = this.calls.getInt(fd, SOL_SOCKET, SO_ERROR) ?? 0;
     return errno === 0 ? undefined : getSystemErrorName(-errno);

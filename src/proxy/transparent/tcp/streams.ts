@@ -1,4 +1,4 @@
-/** Carries the connections that the kernel rules bring to the proxy port. */
+/** Handles the connections that the kernel rules redirect to the proxy port. */
 import { networkInterfaces } from 'node:os';
 import { createLocalAddresses, type LocalAddresses } from '../../addresses.ts';
 import { createAppHealth } from '../../app.ts';
@@ -13,13 +13,13 @@ import type { WorkerFence } from '../thread/worker-fence.ts';
 import { type AcceptEvents, acceptStreams } from './accept-loop.ts';
 import { type Diallers, rawDiallers } from './dial.ts';
 
-/** Failures to accept that are reported: one at once, then one a second. */
+/** The rate limit on reports of failed accepts. */
 const FAULT_BURST = 1;
 const FAULTS_PER_SECOND = 1;
 
 export type OpenStreams = Pick<Streams, 'counts' | 'stop'>;
 
-/** The same streams, whose `stop` also closes their `listeners`. */
+/** Wraps `streams` so that `stop` also closes `listeners`. */
 export function withListeners(streams: OpenStreams, listeners: readonly { close(): unknown }[]): OpenStreams {
   return {
     counts: streams.counts,
@@ -30,7 +30,10 @@ export function withListeners(streams: OpenStreams, listeners: readonly { close(
   };
 }
 
-/** Accepts and forwards the connections in the engine's thread. Throws a StartError or a SystemError; then nothing stays open. */
+/**
+ * Accepts and forwards the connections in the engine thread. On failure it closes everything and throws a StartError or
+ * a SystemError.
+ */
 export function openRawStreams({ thread, start, context, status }: WorkerFence, settings: StreamSettings): OpenStreams {
   const { io, calls, loop } = thread;
   const health = createAppHealth(context, status.flag(STATUS.appUp));
@@ -43,7 +46,7 @@ export function openRawStreams({ thread, start, context, status }: WorkerFence, 
   try {
     for (const family of start.families) {
       const fd = openStreamSocket(calls, family, start.proxyPort);
-      // The dialler always speaks first, so wait for its first bytes.
+      // The client always sends first, so wait for its first bytes.
       calls.handshakeWithData(fd);
       const faults = createTokenBucket(FAULT_BURST, FAULTS_PER_SECOND);
       const onFault = ({ message }: Error) => {
@@ -59,10 +62,13 @@ export function openRawStreams({ thread, start, context, status }: WorkerFence, 
   return open;
 }
 
-/** Takes an accepted connection. `destination`: where it was dialled to before tproxy. */
+/** Handles an accepted connection. `destination` is its original destination, before tproxy. */
 export type ConnectionHandler<S extends Resettable> = (socket: S, source: Endpoint, destination: Endpoint) => void;
 
-/** Finds out the direction of each connection, and hands it to `streams` with a way to dial its other side. */
+/**
+ * Returns a handler that determines each connection's direction, and passes the connection to `streams` with a function
+ * that dials its other side.
+ */
 export function createConnectionHandler<S extends Resettable>(
   context: FenceContext,
   options: {
@@ -75,11 +81,12 @@ export function createConnectionHandler<S extends Resettable>(
 ): ConnectionHandler<S> {
   const { proxyPort, tcpSource, local, diallers, streams } = options;
   /**
-   * How many streams are open from each `address port` of a peer: the fence dials the app from the peer's address, and must not take a port that the
-   * peer uses. There may be two, when the peer uses a port again before the app's side of the former stream has closed.
+   * The number of open streams from each `address port` of a peer. The fence dials the app from the peer's address, so
+   * it must avoid the ports that the peer is using. The count can be two, if the peer reuses a port before the app's
+   * side of the previous stream has closed.
    */
   const portsInUse = new Map<string, number>();
-  /** Returns the function that ends the use. */
+  /** Marks a port as in use, and returns a function that releases it. */
   const notePort = (key: string): (() => void) => {
     portsInUse.set(key, (portsInUse.get(key) ?? 0) + 1);
     return () => {
@@ -89,7 +96,7 @@ export function createConnectionHandler<S extends Resettable>(
     };
   };
   const dialApp = (peer: Endpoint, app: Endpoint): S => {
-    // The app has dialled itself: there is no peer's address to keep.
+    // If the app has dialled itself, there is no peer address to preserve.
     if (tcpSource === 'pod' || local.has(peer.address)) return diallers.plain(app);
     return diallers.asPeer(
       peer.address,
@@ -111,7 +118,8 @@ export function createConnectionHandler<S extends Resettable>(
       return;
     }
     const family = destination.address.includes(':') ? 'IPv6' : 'IPv4';
-    // With several addresses, the kernel might not choose the one that the app dialled from, by which its peers know it.
+    // With several local addresses, the kernel might choose a different one than the app dialled from, and peers know
+    // the app by that address.
     const from = local.several(family) ? source.address : undefined;
     const dial = (to: Endpoint = destination) => diallers.plain(to, from);
     streams.accept(socket, { direction: 'outbound', peer: destination, from: source.address, dial });

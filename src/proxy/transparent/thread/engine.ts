@@ -1,6 +1,6 @@
 /**
- * The main thread's side of the engine's thread (worker.ts): one thread for all transparent fences of the process. The first fence starts it,
- * and it ends after the last one.
+ * The main thread's interface to the engine thread (worker.ts). One engine thread serves all transparent fences of the
+ * process. It starts with the first fence, and stops after the last one.
  */
 import { closeSync, existsSync, writeSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
@@ -21,15 +21,18 @@ import type { FenceStart, FromFence, FromWorker, ToFence, ToWorker } from './mes
 
 export interface LinuxEngine {
   /**
-   * Starts the thread if need be. Resolves once it is known whether this process can have the engine: to undefined, or to the reason why it cannot (platform,
-   * architecture, koffi). A thread without fences does not keep the process alive.
+   * Starts the thread if necessary. Resolves to undefined if the engine is available in this process, or to the reason
+   * why it is not (platform, architecture, koffi). A thread without fences does not keep the process alive.
    */
   load(): Promise<StartError | undefined>;
-  /** Opens a fence in the thread; its `ready` tells whether that worked. The thread keeps a copy of `pods`. */
+  /**
+   * Opens a fence in the thread. Call `ready` on the result to learn whether that succeeded. The thread keeps a copy of
+   * `pods`.
+   */
   open(events: EngineFenceEvents, start: FenceStart, pods?: PodDirectory): EngineFence;
 }
 
-/** Makes the engine; nothing is started yet. */
+/** Creates the engine, without starting its thread. */
 export function createLinuxEngine(): LinuxEngine {
   let thread: EngineThread | undefined;
   const fences = new Map<number, EngineFence>();
@@ -39,7 +42,8 @@ export function createLinuxEngine(): LinuxEngine {
   const copyPods = (pods: PodDirectory, to: EngineThread): void => {
     copying?.stop();
     to.post({ type: 'pods', changes: { changed: [...pods.all()], forgotten: [] } });
-    // The fences watch the pods too, and their exceptions for a new pod must reach the thread before that pod does.
+    // Defer the message with a microtask. The fences also watch the pods, and their exceptions for a new pod must reach
+    // the thread before the pod does.
     copying = { to, stop: pods.watch((changes) => queueMicrotask(() => to.post({ type: 'pods', changes }))) };
   };
 
@@ -67,7 +71,7 @@ export function createLinuxEngine(): LinuxEngine {
       starting.keepAlive(true);
       const problem = await starting.up;
       if (fences.size === 0) starting.keepAlive(false);
-      // The next load tries again.
+      // Forget the failed thread, so that the next `load` retries.
       if (problem !== undefined && thread === starting) thread = undefined;
       return problem;
     },
@@ -84,7 +88,7 @@ export function createLinuxEngine(): LinuxEngine {
   };
 }
 
-/** What a fence in the engine's thread reports to the main thread. */
+/** The events that a fence in the engine thread reports to the main thread. */
 export interface EngineFenceEvents
   extends Pick<FenceContext, 'onRejection' | 'onLabelOverMtu' | 'onFailedDial' | 'onFault'> {
   onAbsence?(absence: Absence): void;
@@ -93,33 +97,33 @@ export interface EngineFenceEvents
   onRingKey(key: Uint8Array): void;
   /** Queued frames should be inspected soon. */
   onInspect(): void;
-  /** A frame waits until this unknown peer has been looked up. */
+  /** A frame is waiting for a lookup of this peer. */
   onUnclearPeer(peer: UnclearPeer): void;
-  /** The thread ended without having been told to. `why`: one line. Called once. */
+  /** The thread exited unexpectedly. `why` is one line. Called once. */
   onDeath(why: string): void;
 }
 
 interface FenceHome {
   readonly thread: Pick<EngineThread, 'up' | 'running'>;
   post(message: ToFence): void;
-  /** The fence is closed. Resolves when the thread has ended, if this was its last fence. */
+  /** Signals that the fence is closed. If it was the last one, resolves when the thread has exited. */
   closed(): Promise<void>;
 }
 
-/** How long the sockets of a fence may take to open, ms. */
+/** How long a fence's sockets may take to open. */
 const OPEN_TIMEOUT_MS = 15_000;
 const CLOSE_TIMEOUT_MS = 1_000;
-/** After this time the thread is asked whether a self-test's datagrams have arrived, ms. */
+/** After this time, the main thread queries the engine thread for the result of a self-test that has not finished. */
 const SELF_TEST_OVERDUE_MS = 1_000;
-/** How long new rules may take to be in force, ms; a healthy thread needs a few. */
+/** How long new rules may take to be applied. A healthy thread needs a few milliseconds. */
 const RULES_TIMEOUT_MS = 1_000;
 
 const NOTHING_CUT: Cut = { streams: 0, sessions: 0 };
 
-/** What is wrong with the kernel rules of each IP family. A family whose rules work has no entry. */
+/** The problem with the kernel rules of each IP family. A family whose rules work has no entry. */
 type RuleProblems = ReadonlyMap<Family, string>;
 
-/** The main thread's handle on a fence in the engine's thread. */
+/** The main thread's handle on a fence in the engine thread. */
 export class EngineFence {
   readonly #home: FenceHome;
   readonly #events: EngineFenceEvents;
@@ -129,7 +133,9 @@ export class EngineFence {
   #started = false;
   #stopping = false;
   #dead = false;
-  /** The number of the last lookup request that has arrived. An answer given now does not cover later requests. */
+  /**
+   * The sequence number of the last lookup request received. A result that is sent now does not cover later requests.
+   */
   #asked = 0;
   #revision = 0;
   readonly #nonces = createNonces();
@@ -142,25 +148,29 @@ export class EngineFence {
     this.#opened = new Promise((resolve, reject) => {
       this.#settle = (problem) => (problem === undefined ? resolve() : reject(problem));
     });
-    // `ready` gives the rejection to its callers. Until one calls it, an unhandled rejection must not end the process.
+    // `ready` passes the rejection on to its callers. Until it is called, an unhandled rejection must not crash the
+    // process.
     this.#opened.catch(() => undefined);
     home.post({ type: 'open', start });
     void home.thread.up.then((problem) => problem !== undefined && this.#settle(problem));
   }
 
-  /** Resolves when its sockets are open. Rejects with a StartError. */
+  /** Resolves when the fence's sockets are open. Rejects with a StartError. */
   async ready(): Promise<void> {
     const message = `the engine's thread took over ${OPEN_TIMEOUT_MS} ms to open the sockets`;
     const timer = setTimeout(() => this.#settle(new StartError('worker_failed', message)), OPEN_TIMEOUT_MS);
     await this.#opened.finally(() => clearTimeout(timer));
   }
 
-  /** Tells the thread that the lookups requested so far are done: those of `address`, or all of them. */
+  /** Notifies the thread that the lookups requested so far have finished: those of `address`, or all of them. */
   answered(address?: string): void {
     this.#post({ type: 'answered', address, upTo: this.#asked });
   }
 
-  /** Resolves once the thread decides by these rules. Where it does not confirm that within RULES_TIMEOUT_MS, it reports a fault and resolves too. */
+  /**
+   * Resolves once the thread has applied these rules. If it does not confirm that within RULES_TIMEOUT_MS, this reports
+   * a fault and resolves anyway.
+   */
   async takeRules(rules: FenceRules): Promise<void> {
     const revision = ++this.#revision;
     const inForce = this.#until(
@@ -168,7 +178,7 @@ export class EngineFence {
       (message) => message.type === 'rules' && message.revision >= revision,
     );
     this.#post({ type: 'rules', revision, rules });
-    // A fence that is still opening its sockets takes the rules right after that.
+    // A fence that is still opening its sockets applies the rules right afterwards.
     if ((await inForce) || this.#stopping || this.#dead || !this.#started) return;
     const message = `the engine's thread has not applied the new settings within ${RULES_TIMEOUT_MS} ms`;
     this.#events.onFault({ code: 'worker_slow', message });
@@ -179,8 +189,9 @@ export class EngineFence {
   }
 
   /**
-   * Tests the kernel rules: a test datagram of each family must come back. Only the thread can tell that one did not, so this waits for as long as the
-   * thread gets no CPU, and never resolves once the fence is closed. Calls that overlap share one test.
+   * Tests the kernel rules: a test datagram of each family must come back. Only the engine thread can determine that
+   * one did not, so this waits as long as that thread gets no CPU, and never resolves once the fence is closed.
+   * Concurrent calls share one test.
    */
   selfTest(families: readonly Family[]): Promise<RuleProblems> {
     this.#testing ??= this.#test(families).finally(() => {
@@ -189,7 +200,7 @@ export class EngineFence {
     return this.#testing;
   }
 
-  /** Closes its sockets, and resolves to the number of streams and sessions that this cut off. */
+  /** Closes the fence's sockets, and resolves to the number of streams and sessions that were still open. */
   async stop(): Promise<Cut> {
     if (this.#stopping) return NOTHING_CUT;
     let cut = NOTHING_CUT;
@@ -248,7 +259,7 @@ export class EngineFence {
     }
   }
 
-  /** The thread ended without having been told to. */
+  /** Handles an unexpected exit of the thread. */
   died(why: string): void {
     this.#dead = true;
     this.#settle(new StartError('worker_failed', `the engine's thread died: ${why}`));
@@ -283,7 +294,7 @@ export class EngineFence {
     if (!this.#stopping && !this.#dead) this.#home.post(message);
   }
 
-  /** Resolves to whether a message for which `ends` returns true came within `waitMs`. */
+  /** Resolves to whether a message that matches `ends` arrived within `waitMs`. */
   #until(waitMs: number, ends: (message: FromFence) => boolean): Promise<boolean> {
     return new Promise((resolve) => {
       const finish = (came: boolean) => {
@@ -294,7 +305,8 @@ export class EngineFence {
       const listener = (message: FromFence) => {
         if (ends(message)) finish(true);
       };
-      // When this thread itself is late, the message may have arrived: node then reads it after the timer, so wait for that.
+      // If this thread was itself delayed, the message may have arrived already. Node.js then delivers it after the
+      // timer, so wait for that.
       const timer = setTimeout(() => setImmediate(finish, false), waitMs);
       this.#listeners.add(listener);
     });
@@ -302,36 +314,40 @@ export class EngineFence {
 }
 
 interface EngineThread {
-  /** Resolves once it is known whether this process can have the engine: undefined, or why not. */
+  /** Resolves to undefined if the engine is available in this process, or to the reason why it is not. */
   readonly up: Promise<StartError | undefined>;
-  /** Whether it has come up and not ended since. */
+  /** Whether the thread has started and has not exited since. */
   running(): boolean;
-  /** Does nothing once the thread has ended, or was told to. */
+  /** Does nothing once the thread has exited or is stopping. */
   post(message: ToWorker): void;
-  /** Whether the thread keeps the process alive. At first it does not. */
+  /** Sets whether the thread keeps the process alive. Initially it does not. */
   keepAlive(isKept: boolean): void;
-  /** Resolves when the thread has ended. */
+  /** Stops the thread, and resolves when it has exited. */
   stop(): Promise<void>;
 }
 
 interface ThreadEvents {
   onMessage(fence: number, message: FromFence): void;
-  /** A thread that was up ended without having been told to. `why`: one line. Called once. */
+  /** A running thread exited unexpectedly. `why` is one line. Called once. */
   onDeath(why: string): void;
 }
 
-/** How long the thread may take to come up, ms: a tenth of a second to load its code, longer on a starved machine. */
+/**
+ * How long the thread may take to start. Loading its code takes a tenth of a second, or longer on an overloaded
+ * machine.
+ */
 const START_TIMEOUT_MS = 15_000;
-/** How long the thread may take to stop, ms. It needs one turn of its loop. */
+/** How long the thread may take to stop. It needs one iteration of its loop. */
 const STOP_TIMEOUT_MS = 1_000;
 
 /**
- * The size of the thread's young generation, MB, which is three times a semi-space. It grows to this only when streams come. Their sockets live for a
- * whole exchange, and a young generation as small as the main thread's would copy them again and again.
+ * The maximum size of the thread's young generation, which is three times a semi-space. It only grows to this size when
+ * there are streams. Their sockets live for a whole exchange, and a young generation as small as the main thread's
+ * would copy them repeatedly.
  */
 const YOUNG_MB = 12;
 
-/** What is written to an eventfd: one, as a u64. */
+/** The value that is written to an eventfd: 1, as a u64. */
 const ONE = Buffer.from(new BigUint64Array([1n]).buffer);
 
 /** Starts the thread. Throws a StartError when its code is missing. */
@@ -367,7 +383,8 @@ export function startThread(events: ThreadEvents): EngineThread {
     worker.once('exit', () => {
       const died = state === 'up';
       state = 'ending';
-      // The thread must not close it: its number may then belong to another file while `post` still writes to it.
+      // The engine thread must not close this descriptor, because its number could be reused while `post` still writes
+      // to it.
       if (wakeFd !== undefined) closeSync(wakeFd);
       settle(failed(`failed to start: ${why}`));
       resolve();
@@ -377,7 +394,8 @@ export function startThread(events: ThreadEvents): EngineThread {
   const post = (message: ToWorker) => {
     if (state === 'ending') return;
     worker.postMessage(message);
-    // Never blocks. An asynchronous write would wait for node's thread pool, which may be busy with names that do not resolve.
+    // This never blocks. An asynchronous write would wait for the Node.js thread pool, which may be busy with slow DNS
+    // lookups.
     if (wakeFd !== undefined) writeSync(wakeFd, ONE);
   };
   return {
@@ -399,7 +417,10 @@ function failed(what: string): StartError {
   return new StartError('worker_failed', `the engine's thread ${what}`);
 }
 
-/** The thread's code: beside this file in the sources; in dist/, where this file may be in dist/chunks/. */
+/**
+ * Returns the thread's entry file. In the sources it is next to this file. In a build it is in dist/, and this file may
+ * be in dist/chunks/.
+ */
 function workerFile(): URL {
   if (import.meta.url.endsWith('.ts')) return new URL('./worker.ts', import.meta.url);
   const candidates = ['./engine-worker.js', '../engine-worker.js'].map((at) => new URL(at, import.meta.url));

@@ -1,4 +1,6 @@
-/** Opens and closes the sockets of a fence in the engine's thread: for datagrams, for streams and for the hold. */
+/**
+ * Opens and closes the sockets of a fence in the engine thread: for datagrams, for streams and for the kernel fallback.
+ */
 
 import type { Cut, HoldSettings } from '../../contract.ts';
 import { openHoldChannel } from '../hold/channel.ts';
@@ -14,14 +16,15 @@ export interface FenceSockets {
   endSelfTest(nonce: Uint8Array): void;
   /** Writes the number of open streams to the shared status. */
   publish(): void;
-  /** Closes all sockets, and returns the number of streams that this cut off. */
+  /** Closes all sockets, and returns the number of streams that were still open. */
   stop(): Cut;
 }
 
-/** Opens the sockets of a fence. Throws a StartError or a SystemError; then nothing stays open. */
+/** Opens the sockets of a fence. On failure it closes everything and throws a StartError or a SystemError. */
 export function openSockets(fence: WorkerFence): FenceSockets {
   const { start, status } = fence;
-  // UDP before TCP: an app that joins over TCP announces itself over UDP for half a second, and that gossip would be lost.
+  // Open UDP before TCP. An app that joins over TCP then announces itself over UDP for half a second, and that gossip
+  // would otherwise be lost.
   const packets = openPackets(fence);
   let streams: OpenStreams | undefined;
   let endHold = () => {};
@@ -52,7 +55,7 @@ export function openSockets(fence: WorkerFence): FenceSockets {
   };
 }
 
-/** Starts to renew the lease and the kernel path, and returns a function that stops that. Throws a SystemError. */
+/** Starts renewing the lease and the kernel path, and returns a function that stops both. Throws a SystemError. */
 function openHold({ thread, start, context, rules, post, status }: WorkerFence, settings: HoldSettings): () => void {
   const channel = openHoldChannel(thread.calls, start.port, start.families);
   const endLease = keepLease({

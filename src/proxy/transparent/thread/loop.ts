@@ -1,20 +1,24 @@
 /**
- * The event loop of the engine's thread: one epoll for the sockets of all fences, and timers. It blocks in the kernel, where node's own
- * timers, promises and sockets do not run, so code in this thread uses these instead.
+ * The event loop of the engine thread: one epoll for the sockets of all fences, plus timers. It blocks in the kernel,
+ * so Node.js timers, promises and sockets do not run, and code in this thread must use this loop instead. A "turn" is
+ * one iteration of the loop.
  */
 import { createTimerQueue } from '../../timers.ts';
 import { EPOLL_DATA_AT, EPOLL_EVENT_BYTES, type Syscalls } from '../syscalls.ts';
 
 /** The most events that one wait returns. */
 const EVENTS_MAX = 256;
-/** The size of an event, and where its data is, in 32-bit words. */
+/** The size of an event and the offset of its data, in 32-bit words. */
 const EVENT_WORDS = EPOLL_EVENT_BYTES / 4;
 const DATA_WORD = EPOLL_DATA_AT / 4;
-/** How often deferred calls may defer further ones in one turn. */
+/** How many rounds of deferred calls run in one turn. Each round may defer further calls. */
 const DEFER_ROUNDS_MAX = 8;
 
 export interface Watched {
-  /** Called when the descriptor is ready. `events`: EPOLLIN, EPOLLOUT, EPOLLERR, EPOLLHUP, EPOLLRDHUP. Must not throw. */
+  /**
+   * Called when the descriptor is ready. `events` combines EPOLLIN, EPOLLOUT, EPOLLERR, EPOLLHUP and EPOLLRDHUP. Must
+   * not throw.
+   */
   ready(events: number): void;
 }
 
@@ -25,7 +29,7 @@ export interface Deferred {
 
 interface Entry {
   readonly watched: Watched;
-  /** Tells a descriptor from an earlier one of the same number, whose event may have been read already. */
+  /** Distinguishes this descriptor from an earlier one with the same number, whose event may already have been read. */
   readonly generation: number;
   events: number;
 }
@@ -50,14 +54,14 @@ export class Loop {
     this.#eventsAt = calls.address(this.#events);
   }
 
-  /** When the events of this turn were read, by performance.now(). */
+  /** Returns the performance.now() time at which the events of this turn were read. */
   now(): number {
     return this.#nowMs;
   }
 
   /**
-   * Watches `fd` for `events`, level-triggered unless EPOLLET is one of them. Call `unwatch` before `fd` is closed. Throws a SystemError (no
-   * memory, too many watches).
+   * Watches `fd` for `events`, level-triggered unless EPOLLET is one of them. Call `unwatch` before `fd` is closed.
+   * Throws a SystemError (no memory, too many watches).
    */
   watch(fd: number, events: number, watched: Watched): void {
     this.#generation = (this.#generation + 1) | 0;
@@ -66,7 +70,7 @@ export class Loop {
     this.#entries[fd] = { watched, generation, events };
   }
 
-  /** Changes the events that `fd` is watched for. 0: only errors and hang-ups are reported. */
+  /** Changes the events that `fd` is watched for. With 0, only errors and hang-ups are reported. */
   change(fd: number, events: number): void {
     const entry = this.#entries[fd];
     if (entry === undefined || entry.events === events) return;
@@ -74,17 +78,23 @@ export class Loop {
     this.#calls.epollChange(this.#epoll, fd, events, fd, entry.generation);
   }
 
-  /** Reports nothing about `fd` any more, not even events that were read already. The caller closes it now, which ends the kernel's watch. */
+  /**
+   * Stops reporting events for `fd`, including those that were already read. The caller must close `fd` now, which
+   * removes it from epoll.
+   */
   unwatch(fd: number): void {
     this.#entries[fd] = undefined;
   }
 
-  /** Calls `later` of `deferred` once, after the events of this turn and before a wait that blocks. */
+  /** Calls `deferred.later()` once, after the events of this turn and before the loop blocks again. */
   defer(deferred: Deferred): void {
     this.#deferred.push(deferred);
   }
 
-  /** Calls it at the end of the next turn, which does not wait. Whoever was written to in this turn may have answered by then. */
+  /**
+   * Calls `deferred.later()` at the end of the next turn, which does not block. A peer that was written to in this turn
+   * may have responded by then.
+   */
   deferToNext(deferred: Deferred): void {
     this.#toNext.push(deferred);
   }

@@ -1,6 +1,6 @@
 /**
- * What the main thread and the engine's thread tell each other: messages, which are plain values because they are cloned, and the status of
- * each fence in shared memory. Messages name a fence by its number.
+ * Communication between the main thread and the engine thread. They exchange messages, which must be plain values
+ * because they are cloned, and share each fence's status in shared memory. Messages identify a fence by its number.
  */
 import type { PodChanges } from '../../../core/gossip/merge/pod-directory.ts';
 import { COUNTER_BYTES } from '../../../core/policy/counters.ts';
@@ -22,51 +22,51 @@ import type { TestResult } from '../kernel/self-test.ts';
 import type { TransparentOptions } from '../options.ts';
 import type { Family } from '../syscalls.ts';
 
-/** What the thread needs to open a fence. */
+/** The data that the engine thread needs to open a fence. */
 export interface FenceStart
   extends SharedMemory,
     Pick<WorkerOptions, 'label' | 'queues' | 'peersBuffer' | 'peers' | 'waits' | 'floodPacketsPerSecond'>,
     Pick<TransparentOptions, 'proxyPort' | 'port' | 'tcpSource' | 'hold' | 'marks'> {
   readonly name: string;
-  /** The file descriptor of the app's network namespace; undefined: this process's own. */
+  /** The file descriptor of the app's network namespace. Undefined for this process's own namespace. */
   readonly namespace?: number | undefined;
   readonly rules: FenceRules;
   readonly payload: PayloadRules;
-  /** How the thread treats streams; undefined: the main thread carries them. */
+  /** The settings for streams. Undefined if the main thread handles them. */
   readonly streams: StreamSettings | undefined;
   readonly families: readonly Family[];
-  /** FenceContext.now() less monotonicMs(), which is the same in every thread. */
+  /** FenceContext.now() minus monotonicMs(). The offset is the same in every thread. */
   readonly clockOffsetMs: number;
 }
 
-/** What the main thread tells one fence of the thread. */
+/** Messages from the main thread to one fence in the engine thread. */
 export type ToFence =
-  /** Answered by `ready` or `failed`. */
+  /** The reply is `ready` or `failed`. */
   | { readonly type: 'open'; readonly start: FenceStart }
-  /** Answered by `rules` of the same revision once they are in force. */
+  /** The reply is `rules` with the same revision, once they have been applied. */
   | { readonly type: 'rules'; readonly revision: number; readonly rules: FenceRules }
-  /** The lookups of `address`, or of all addresses if it is undefined, are done, up to the request with the number `upTo`. */
+  /** The lookups of `address`, or of all addresses if it is undefined, have finished, up to request number `upTo`. */
   | { readonly type: 'answered'; readonly address: string | undefined; readonly upTo: number }
   | { readonly type: 'payload'; readonly payload: PayloadRules }
   | { readonly type: 'self_test'; readonly nonce: Uint8Array }
-  /** Datagrams of the test are overdue. The fence answers with a result for each family. */
+  /** The test's datagrams are overdue. The fence replies with a result for each family. */
   | { readonly type: 'self_test_overdue'; readonly nonce: Uint8Array }
-  /** Answered by `closed`. */
+  /** The reply is `closed`. */
   | { readonly type: 'close' };
 
 export type ToWorker =
   | (ToFence & { readonly fence: number })
   | { readonly type: 'pods'; readonly changes: PodChanges }
-  /** Closes all fences and ends the thread. */
+  /** Closes all fences and stops the thread. */
   | { readonly type: 'stop' };
 
-/** What a fence of the thread tells the main thread. */
+/** Messages from a fence in the engine thread to the main thread. */
 export type FromFence =
-  /** Its sockets are open. */
+  /** The fence's sockets are open. */
   | { readonly type: 'ready' }
   | { readonly type: 'failed'; readonly code: string; readonly message: string }
   | { readonly type: 'rules'; readonly revision: number }
-  /** A frame waits until this unknown peer has been looked up. `question` numbers these requests from 1. */
+  /** A frame is waiting for a lookup of this peer. `question` is a sequence number that starts at 1. */
   | { readonly type: 'unclear_peer'; readonly peer: UnclearPeer; readonly question: number }
   | { readonly type: 'rejection'; readonly rejection: Rejection }
   | { readonly type: 'failed_dial'; readonly dial: FailedDial }
@@ -74,22 +74,22 @@ export type FromFence =
   | { readonly type: 'absence'; readonly absence: Absence }
   | { readonly type: 'unmarked'; readonly addresses: readonly string[] }
   | { readonly type: 'fault'; readonly fault: Fault }
-  /** Frames of this fence or of another wait to be inspected soon. */
+  /** Queued frames of this fence or another one should be inspected soon. */
   | { readonly type: 'inspect' }
-  /** The members encrypt with this key of PayloadRules.keys from now on, as their streams show. */
+  /** The members' streams show that they now encrypt with this key from PayloadRules.keys. */
   | { readonly type: 'ring_key'; readonly key: Uint8Array }
   | ({ readonly type: 'self_test' } & TestResult)
-  /** Its sockets are closed. */
+  /** The fence's sockets are closed. */
   | { readonly type: 'closed'; readonly cut: Cut };
 
 export type FromWorker =
   | (FromFence & { readonly fence: number })
   /**
-   * The system calls are loaded. `wakeFd`: an eventfd that ends the thread's wait. The main thread writes to it after each message, and
-   * closes it after the thread's end.
+   * The system calls are loaded. `wakeFd` is an eventfd that wakes the thread. The main thread writes to it after each
+   * message, and closes it after the thread has exited.
    */
   | { readonly type: 'up'; readonly wakeFd: number }
-  /** This process cannot have the engine, and the thread ends. */
+  /** The engine is unavailable in this process, and the thread exits. */
   | { readonly type: 'unavailable'; readonly code: string; readonly message: string };
 
 /** CLOCK_MONOTONIC in ms, the same in every thread. */
@@ -98,16 +98,16 @@ export function monotonicMs(): number {
   return seconds * 1_000 + nanoseconds / 1e6;
 }
 
-/** FenceContext.now() in another thread, from FenceStart.clockOffsetMs. */
+/** Recreates FenceContext.now() in another thread, from FenceStart.clockOffsetMs. */
 export function clockFrom(offsetMs: number): () => number {
   // performance.now() counts from the thread's start, and unlike process.hrtime() it allocates nothing.
   const startMs = offsetMs + (monotonicMs() - performance.now());
   return () => startMs + performance.now();
 }
 
-/** Memory of one fence that both threads use, beside its peer table and its inspection queues. */
+/** The memory of one fence that both threads use, in addition to its peer table and inspection queues. */
 export interface SharedMemory {
-  /** The counters of the engine's thread (counters.ts). */
+  /** The counters of the engine thread (counters.ts). */
   readonly counterBuffer: SharedArrayBuffer;
   readonly statusBuffer: SharedArrayBuffer;
 }
@@ -118,20 +118,20 @@ export function createSharedMemory(): SharedMemory {
 
 /** The index of each number in a fence's shared status. */
 export const STATUS = {
-  /** Frames that wait until their peer has been looked up. */
+  /** The number of frames that wait for a lookup of their peer. */
   waitingFrames: 0,
-  /** Open streams, by who dialled. */
+  /** The number of open streams in each direction. */
   streamsInbound: 1,
   streamsOutbound: 2,
-  /** Whether the app was reachable when it was last tried: a flag. */
+  /** A flag for whether the app was reachable at the last attempt. */
   appUp: 3,
-  /** Whether the app writes encrypted frames: a flag. */
+  /** A flag for whether the app encrypts its frames. */
   appSeals: 4,
   /** 1 while the kernel drops foreign packets (guard.ts). */
   floodGuard: 5,
-  /** 1 while the kernel's rules have the hold. */
+  /** 1 while the installed rules include the kernel fallback. */
   hasHold: 6,
-  /** 1 while another program keeps the fence from carrying gossip (kernel/delivery.ts). */
+  /** 1 while another program prevents the fence from forwarding gossip (kernel/delivery.ts). */
   isBlocked: 7,
 } as const;
 
@@ -147,7 +147,10 @@ const YES = 2;
 
 const flagOf = (value: number): boolean | undefined => (value === UNKNOWN ? undefined : value === YES);
 
-/** The status of a fence, in memory that both threads read and write. Reading it needs no message, and each access is atomic. */
+/**
+ * The status of a fence, in memory that both threads read and write. Reading it needs no message, and each access is
+ * atomic.
+ */
 export class FenceStatus {
   readonly #words: Int32Array;
 
@@ -163,7 +166,7 @@ export class FenceStatus {
     Atomics.store(this.#words, key, value);
   }
 
-  /** One of the numbers as a flag. */
+  /** Returns a SharedFlag that is backed by the number at `key`. */
   flag(key: StatusKey): SharedFlag {
     const words = this.#words;
     return {

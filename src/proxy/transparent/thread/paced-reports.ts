@@ -1,15 +1,15 @@
 /**
- * Delays a burst of reports to the main thread for a moment. At the start of a flood the main thread would spend as much CPU on them as the engine's
- * thread needs to get through its backlog, and a fence often has one core for both.
+ * Briefly delays a burst of reports to the main thread. At the start of a flood the main thread would spend as much CPU
+ * on them as the engine thread needs to clear its backlog, and a fence often has only one core for both.
  */
 import type { Timer, Timers } from '../../timers.ts';
 
-/** This many reports are sent without delay in each PERIOD_MS. Further ones are sent at its end. */
+/** This many reports per PERIOD_MS are sent immediately. Further ones are sent at the end of the period. */
 export const AT_ONCE = 5;
 export const PERIOD_MS = 100;
 
 export interface PacedReports<T> {
-  /** The caller bounds how many it adds in a period. */
+  /** Sends or queues a report. The caller must limit how many it adds per period. */
   add(report: T): void;
   /** Sends the delayed reports, and clears the timer. */
   flush(): void;

@@ -1,4 +1,4 @@
-/** A fence in the engine's thread: its rules, peer memory and counters, made from the main thread's messages. */
+/** A fence in the engine thread: its rules, peer memory and counters, built from the main thread's messages. */
 
 import { type OtherPods, otherPodsOf, type PodScope } from '../../../core/gossip/merge/other-pods.ts';
 import type { PodDirectory } from '../../../core/gossip/merge/pod-directory.ts';
@@ -36,14 +36,14 @@ import { type PacedReports, paceReports } from './paced-reports.ts';
 /** The rate limit on the failed dials that are reported to the main thread. */
 const FAILED_DIALS = { burst: 20, perSecond: 10 } as const;
 
-/** What the fences of the thread share. */
+/** The resources that all fences of the thread share. */
 export interface WorkerThread {
   readonly calls: Syscalls;
   readonly loop: Loop;
   readonly batches: DatagramBatches;
   readonly io: RawIo;
   readonly renewals: Renewals;
-  /** A copy of the main thread's. */
+  /** A copy of the main thread's pod directory. */
   readonly pods: PodDirectory;
 }
 
@@ -63,11 +63,17 @@ export interface WorkerFence {
   answered(address: string | undefined, upTo: number): void;
   /** Whether queued frames should be inspected soon (WorkerPayload). */
   isUrgent(): boolean;
-  /** Decides the frames that have waited too long at `nowMs` of the loop. Returns the next deadline on that clock, or undefined if no frame waits. */
+  /**
+   * Evaluates the frames whose wait has timed out at `nowMs` on the loop's clock. Returns the next deadline on that
+   * clock, or undefined if no frame is waiting.
+   */
   expire(nowMs: number): number | undefined;
 }
 
-/** `onWaiting` is called when a frame starts to wait for a lookup. From then on `expire` must be called until no frame waits. */
+/**
+ * `onWaiting` is called when a frame starts to wait for a lookup. From then on `expire` must be called until no frame
+ * waits.
+ */
 export function createWorkerFence(
   thread: WorkerThread,
   start: FenceStart,
@@ -179,7 +185,10 @@ export function createWorkerFence(
   };
 }
 
-/** Prepares FenceRules for deciding. The result is one value, so that no frame is decided by half of a change. */
+/**
+ * Converts FenceRules to the form that evaluation uses. The result is a single value, so that no frame sees a partial
+ * update.
+ */
 function prepareRules({ policy, admission, starting }: FenceRules): {
   readonly snapshot: Snapshot;
   readonly admission: Admission;
@@ -194,7 +203,10 @@ function prepareRules({ policy, admission, starting }: FenceRules): {
   };
 }
 
-/** How a fence in the engine's thread reads payloads: by rules that come as messages, and queues that carry frames to the main thread. */
+/**
+ * Payload access for a fence in the engine thread. Its rules arrive as messages, and its queues carry frames to the
+ * main thread.
+ */
 interface WorkerPayload extends PayloadAccess {
   /** Takes effect with the next packet. */
   change(rules: PayloadRules): void;
@@ -202,7 +214,10 @@ interface WorkerPayload extends PayloadAccess {
   isUrgent(): boolean;
 }
 
-/** Without `queues` nothing is inspected. `now` gives the frames their timestamps. `onRingKey` gets the key that the members were seen to encrypt with. */
+/**
+ * Without `queues` nothing is inspected. `now` provides the frames' timestamps. `onRingKey` receives the key that the
+ * members were seen to encrypt with.
+ */
 export function createWorkerPayload(
   rules: PayloadRules,
   queues: InspectionQueues | undefined,
@@ -215,7 +230,8 @@ export function createWorkerPayload(
   let quarantine: QuarantineSet | undefined;
   let reseal = false;
   const change = (next: PayloadRules): void => {
-    // The same keys stay one keyring, because what the fence has learned about them is stored with that object.
+    // Keep the same keyring object while the keys are unchanged, because the key in use is recorded against that
+    // object.
     if (!sameKeys(keys, next.keys)) {
       keys = next.keys;
       keyring = keys.length > 0 ? createKeyring(keys) : undefined;

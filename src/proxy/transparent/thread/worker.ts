@@ -1,6 +1,7 @@
 /**
- * The engine's thread: one for the process, for all transparent fences. It waits in the kernel for their sockets (loop.ts) and reads the main
- * thread's messages between two turns of the loop; an eventfd ends a wait when there is one.
+ * The engine thread, which serves all transparent fences of the process. It blocks in the kernel on their sockets
+ * (loop.ts), and reads the main thread's messages between turns of the loop. An eventfd wakes it when a message
+ * arrives.
  */
 import { type MessagePort, parentPort, receiveMessageOnPort } from 'node:worker_threads';
 import { PodDirectory } from '../../../core/gossip/merge/pod-directory.ts';
@@ -15,11 +16,14 @@ import type { FenceStart, FromFence, FromWorker, ToWorker } from './messages.ts'
 import { createWorkerFence, type WorkerFence, type WorkerThread } from './worker-fence.ts';
 
 /**
- * The status of the fences is written at most this often, ms, because there may be a hundred. No wait ends for that alone: the next turn comes with the
- * renewal of the leases at the latest.
+ * The minimum interval between updates of the fences' status, because there may be a hundred fences. The loop never
+ * wakes just for this, but it wakes at the next lease renewal at the latest.
  */
 const PUBLISH_MS = 100;
-/** The longest wait, ms. It bounds how late a status is where no lease is renewed, and how late a message is read if the eventfd were lost. */
+/**
+ * The longest time that the loop blocks. It limits how stale a status can get if no lease is being renewed, and how
+ * late a message is read if a wake-up is lost.
+ */
 const WAIT_MAX_MS = RENEW_EVERY_MS + PUBLISH_MS;
 
 interface OpenFence {
@@ -35,7 +39,7 @@ class EngineWorker {
   /** Fences with frames that wait for a lookup. */
   readonly #waiting = new Map<number, WorkerFence>();
   #stopped = false;
-  /** There may be a message. */
+  /** Whether a message may be waiting. */
   #woken = false;
   #publishedMs = Number.NEGATIVE_INFINITY;
 
@@ -52,13 +56,13 @@ class EngineWorker {
     this.#post({ type: 'up', wakeFd: this.#wakeFd });
   }
 
-  /** Serves until told to stop. */
+  /** Runs the loop until a `stop` message arrives. */
   run(): void {
     const { loop } = this.#thread;
     this.#readMessages();
     while (!this.#stopped) {
       loop.turn(this.#waitMs());
-      // Looking for messages costs as much as a datagram, and a turn may be for a single one.
+      // Polling for messages costs as much as handling a datagram, and a turn may handle only one datagram.
       const isDue = loop.now() - this.#publishedMs >= PUBLISH_MS;
       if (isDue || this.#woken) this.#readMessages();
       if (isDue) this.#publish(loop.now());
@@ -79,7 +83,7 @@ class EngineWorker {
     this.#port.postMessage(message);
   }
 
-  /** Decides the frames that have waited too long. Returns how long the loop may wait. */
+  /** Evaluates the frames whose wait has timed out. Returns how long the loop may block. */
   #waitMs(): number {
     const nowMs = performance.now();
     let waitMs = WAIT_MAX_MS;
@@ -112,13 +116,13 @@ class EngineWorker {
       return;
     }
     const open = this.#fences.get(message.fence);
-    // The fence failed to open, and the main thread did not know that yet.
+    // The fence failed to open, and the main thread sent this message before it learned of the failure.
     if (open === undefined) return;
     const { fence, sockets } = open;
     switch (message.type) {
       case 'rules':
         fence.takeRules(message.rules);
-        // A fence that drains sends its rules to get current counts.
+        // A draining fence resends its rules in order to get current counts.
         sockets.publish();
         fence.post({ type: 'rules', revision: message.revision });
         break;

@@ -3,18 +3,18 @@ import { letsIn, type ReceivedDatagram } from '../../flood/interpreter.ts';
 import { AF_INET } from '../syscalls.ts';
 import type { ReceiveBatch } from './batch.ts';
 
-/** Where the address is in a sockaddr (sockaddr.ts). */
+/** The offset of the address in a sockaddr (sockaddr.ts). */
 const IPV4_ADDRESS_AT = 4;
 const IPV6_ADDRESS_AT = 8;
 
-/** One object stands for each datagram of a batch in turn, so that none allocates. */
+/** One instance represents each datagram of a batch in turn, so that nothing is allocated per datagram. */
 export class QueuedDatagram implements ReceivedDatagram {
   readonly memory: Buffer;
   payloadAt = 0;
   payloadBytes = 0;
   sourceAt = 0;
   isIpv4 = true;
-  /** No interface has this index, so the filter does not take the datagram for the app's. */
+  /** No interface has this index, so the filter does not mistake the datagram for the app's. */
   readonly interfaceIndex = 0;
   readonly #received: ReceiveBatch;
 
@@ -27,7 +27,7 @@ export class QueuedDatagram implements ReceivedDatagram {
     return Math.floor(Math.random() * 2 ** 32);
   }
 
-  /** Whether `filter` lets datagram `i` of the batch in, which came from the network. */
+  /** Whether `filter` passes datagram `i` of the batch, which must have come from the network. */
   passes(filter: Uint32Array, i: number): boolean {
     const received = this.#received;
     const sockaddrAt = received.sourceAt(i);

@@ -1,30 +1,41 @@
 /**
- * Batches of datagrams for recvmmsg and sendmmsg, in memory that is shared with the kernel. A datagram is known by its number in the batch,
- * so that no object is made for it. The engine's thread has one batch for each direction: whoever receives or sends is done with it before it
- * returns to the loop.
+ * Batches of datagrams for recvmmsg and sendmmsg, in memory that the kernel accesses directly. A datagram is identified
+ * by its index in the batch, so no object is allocated for it. The engine thread has one receive batch and one send
+ * batch, so code that uses a batch must finish with it before returning to the loop.
  *
- * A batch begins with one mmsghdr for each datagram, then come the iovecs, sockaddrs and control messages that these point to (64-bit layouts):
- *   mmsghdr  64 bytes  name 0 · namelen u32 8 · iov 16 · iovlen 24 · control 32 · controllen 40 · flags 48 · msg_len u32 56
+ * A batch starts with one mmsghdr per datagram, followed by the iovecs, sockaddrs and control messages that they point
+ * to. The 64-bit layouts, with offsets:
+ *
+ *   mmsghdr  64 bytes  name 0 · namelen u32 8 · iov 16 · iovlen 24 · control 32 · controllen 40 · flags 48 ·
+ *                      msg_len u32 56
  *   iovec    16 bytes  base 0 · len 8
  */
 import { SOCKADDR_MAX_BYTES } from '../sockaddr.ts';
 import type { Syscalls } from '../syscalls.ts';
 
-/** Datagrams that one call takes at most. More would not make each cheaper, and would touch more memory in a flood. */
+/**
+ * The most datagrams per system call. Larger batches are no cheaper per datagram, and touch more memory during a flood.
+ */
 export const BATCH_SIZE = 64;
 
-/** Room before each received payload, where the fence writes the label header (up to 257 bytes) and, before it, the IP and UDP headers. */
+/**
+ * The space before each received payload, where the fence writes the label header (up to 257 bytes), preceded by the IP
+ * and UDP headers.
+ */
 const HEADROOM_BYTES = 320;
-/** No UDP payload is longer, so none is cut off. */
+/** No UDP payload is longer, so none is truncated. */
 const PAYLOAD_BYTES = 65_536;
-/** The distance between two payloads. It is no power of two, or all payloads would share a few lines of the processor's cache. */
+/**
+ * The distance between two payloads. It is not a power of two, because all payloads would then compete for a few CPU
+ * cache lines.
+ */
 const PAYLOAD_STRIDE_BYTES = HEADROOM_BYTES + PAYLOAD_BYTES + 128;
 
 const MMSGHDR_BYTES = 64;
 const IOVEC_BYTES = 16;
-/** Room for a sockaddr. */
+/** The space for a sockaddr. */
 const NAME_BYTES = 32;
-/** Room for one control message: a cmsghdr of 16 bytes and a sockaddr_in6. */
+/** The space for one control message: a cmsghdr of 16 bytes and a sockaddr_in6. */
 export const CONTROL_BYTES = 64;
 
 const IOVECS_AT = BATCH_SIZE * MMSGHDR_BYTES;
@@ -33,7 +44,7 @@ const CONTROLS_AT = NAMES_AT + BATCH_SIZE * NAME_BYTES;
 const CONTROLS_END = CONTROLS_AT + BATCH_SIZE * CONTROL_BYTES;
 const PAYLOADS_AT = CONTROLS_END + HEADROOM_BYTES;
 
-/** The same places as indexes of 32-bit words. */
+/** The same offsets, as indexes of 32-bit words. */
 const HEADER_WORDS = MMSGHDR_BYTES / 4;
 const NAMELEN_WORD = 2;
 const CONTROLLEN_WORD = 10;
@@ -45,10 +56,13 @@ const NAME_WORDS = NAME_BYTES / 4;
 
 const TWO_TO_32 = 4_294_967_296;
 
-/** `bytes` of memory that begin with linked headers. The kernel may use it as long as this object is referenced. */
+/**
+ * A block of `bytes` of memory that starts with initialised headers. It stays valid for the kernel as long as this
+ * object is referenced.
+ */
 class Batch {
   readonly memory: Buffer;
-  /** The same memory as 32-bit words, and for numbers at any offset. */
+  /** Views of the same memory: as 32-bit words, and for numbers at any offset. */
   readonly words: Int32Array;
   readonly view: DataView;
   /** The address of the memory. */
@@ -83,7 +97,7 @@ export class ReceiveBatch extends Batch {
     super(calls, PAYLOADS_AT + BATCH_SIZE * PAYLOAD_STRIDE_BYTES);
   }
 
-  /** Receives without blocking. Returns how many datagrams there were, or -1 (see errno). */
+  /** Receives without blocking. Returns the number of datagrams, or -1 on failure (see `errno`). */
   receive(fd: number): number {
     const { words } = this;
     // The kernel overwrites these lengths, so they are set again before every call.
@@ -94,12 +108,15 @@ export class ReceiveBatch extends Batch {
     return this.calls.recvmmsg(fd, this.base, BATCH_SIZE);
   }
 
-  /** The offset in `memory` of the sockaddr of datagram `i`'s sender; a multiple of 4. */
+  /** Returns the offset in `memory` of the source sockaddr of datagram `i`. It is a multiple of 4. */
   sourceAt(i: number): number {
     return NAMES_AT + i * NAME_BYTES;
   }
 
-  /** The offset of its payload. The HEADROOM_BYTES before it and the PAYLOAD_BYTES from it on may be written to. */
+  /**
+   * Returns the offset of datagram `i`'s payload. The caller may write to the HEADROOM_BYTES before it and the
+   * PAYLOAD_BYTES that start at it.
+   */
   payloadAt(i: number): number {
     return PAYLOADS_AT + i * PAYLOAD_STRIDE_BYTES;
   }
@@ -108,7 +125,7 @@ export class ReceiveBatch extends Batch {
     return this.words[i * HEADER_WORDS + LENGTH_WORD] as number;
   }
 
-  /** The offset of its control messages, and how many bytes they have. */
+  /** The offset and the length of datagram `i`'s control messages. */
   controlAt(i: number): number {
     return CONTROLS_AT + i * CONTROL_BYTES;
   }
@@ -118,20 +135,23 @@ export class ReceiveBatch extends Batch {
   }
 }
 
-/** Is told about datagrams that the kernel did not take. */
+/** Receives reports of datagrams that the kernel did not accept. */
 export interface SendFailures {
-  /** `count` datagrams, from number `first` of the batch on, were not sent. */
+  /** `count` datagrams, starting at index `first` of the batch, were not sent. */
   onFailure(errno: string, first: number, count: number): void;
 }
 
 /** Errors after which the next datagram would fail too. */
 const FULL: ReadonlySet<string> = new Set(['EAGAIN', 'ENOBUFS', 'ENOMEM']);
 
-/** Datagrams that are to leave one unconnected socket, in their order. Their bytes stay in the memory that they were received in. */
+/** Datagrams to send in order on one unconnected socket. Their bytes stay in the receive batch's memory. */
 export class SendBatch extends Batch {
   /** Datagrams added since the last flush. */
   count = 0;
-  /** Halves of the address of that memory: values passed between functions then stay small integers, which V8 does not allocate. */
+  /**
+   * The two halves of the receive batch's address. Splitting it keeps the values that are passed between functions
+   * small integers, which V8 does not allocate.
+   */
   readonly #baseLow: number;
   readonly #baseHigh: number;
 
@@ -142,8 +162,8 @@ export class SendBatch extends Batch {
   }
 
   /**
-   * Adds the `length` bytes at `at` of the receive batch's memory, which must not change until the flush. `to`: a sockaddr. Call it only while
-   * `count` is below BATCH_SIZE.
+   * Adds the `length` bytes at offset `at` of the receive batch's memory, which must not change until the flush. `to`
+   * is a sockaddr. Call it only while `count` is below BATCH_SIZE.
    */
   add(at: number, length: number, to: Int32Array): void {
     const { words } = this;
@@ -159,7 +179,10 @@ export class SendBatch extends Batch {
     words[i * HEADER_WORDS + CONTROLLEN_WORD] = 0;
   }
 
-  /** Sends what was added, and forgets it. Returns how many datagrams the kernel took; `failures` is told of the others. Never blocks. */
+  /**
+   * Sends the batch without blocking, and empties it. Returns how many datagrams the kernel accepted, and reports the
+   * others to `failures`.
+   */
   flush(fd: number, failures: SendFailures): number {
     const { count } = this;
     this.count = 0;
@@ -180,7 +203,7 @@ export class SendBatch extends Batch {
   }
 }
 
-/** What the fences of the thread receive into and send from. */
+/** The receive and send batches that all fences of the thread share. */
 export interface DatagramBatches {
   readonly received: ReceiveBatch;
   readonly sends: SendBatch;

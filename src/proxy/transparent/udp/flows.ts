@@ -1,6 +1,6 @@
 /**
- * Remembers the flows of intercepted datagrams: direction, peer, headers. A flow is found by the two sockaddrs as the kernel wrote them, so a
- * datagram of a known flow needs no new string or object.
+ * Caches the flows of intercepted datagrams, with their direction, peer and headers. A flow is looked up by the two raw
+ * sockaddrs from the kernel, so a datagram of a known flow allocates no string or object.
  */
 import { randomFillSync } from 'node:crypto';
 import { formatAddress, isV4Mapped } from '../../../core/protocol/address.ts';
@@ -11,9 +11,15 @@ import { readSockaddr, SOCKADDR_IN_BYTES, SOCKADDR_IN6_BYTES } from '../sockaddr
 import { AF_INET, AF_INET6 } from '../syscalls.ts';
 import { createFlowHeaders, type FlowHeaders } from './headers.ts';
 
-/** Flows that are remembered for each direction. Beyond that the least recently used one is forgotten, and made anew when it is needed. */
+/**
+ * How many flows are cached per direction. Beyond that the least recently used flow is evicted, and recreated when it
+ * is needed.
+ */
 const FLOWS_MAX = 4_096;
-/** The revision of a flow whose direction is not certain. It is not remembered, so the direction is found out again for the next datagram. */
+/**
+ * The revision of a flow whose direction is uncertain. Such a flow is not cached, so the direction is determined again
+ * for the next datagram.
+ */
 const UNCLEAR = -1;
 
 export class Flows {
@@ -27,18 +33,26 @@ export class Flows {
     this.#local = local;
   }
 
-  /** Call it before each batch: when the local addresses have changed, directions are decided anew. */
+  /**
+   * Call this before each batch. If the local addresses have changed, the directions of all flows are determined again.
+   */
   refresh(): void {
     this.#revision = this.#local.revision();
   }
 
-  /** Whether datagrams to the sockaddr at word `at` are known to be inbound, whoever sends them. It needs no flow, and may miss some. */
+  /**
+   * Whether datagrams to the sockaddr at word `at` are known to be inbound, from any sender. It creates no flow, and
+   * may return false for an inbound address.
+   */
   isInboundTo(words: Int32Array, at: number): boolean {
     const flow = this.#lastInbound;
     return flow?.revision === this.#revision && isSameAddress(words, at, flow.own);
   }
 
-  /** The flow of a datagram from the sockaddr at `sourceAt` of `memory` to the one at `destinationAt`. `words` is the same memory; both are IP. */
+  /**
+   * Returns the flow of a datagram from the sockaddr at `sourceAt` of `memory` to the sockaddr at `destinationAt`. Both
+   * must be IP addresses. `words` is a view of the same memory.
+   */
   find(memory: Buffer, words: Int32Array, sourceAt: number, destinationAt: number): Flow {
     const source = sourceAt >> 2;
     const destination = destinationAt >> 2;
@@ -68,21 +82,21 @@ export class Flows {
   }
 }
 
-/** The datagrams between one address and port of a peer and one of ours, in one direction. */
+/** The datagrams in one direction between a peer's address and port and a local address and port. */
 export class Flow implements Listed<Flow> {
   readonly inbound: boolean;
   readonly remote: SocketAddress;
   readonly own: SocketAddress;
-  /** What is cached of the remote address (judge.ts). */
+  /** The cached state of the remote peer (judge.ts). */
   readonly peer: CachedPeer;
-  /** Where the datagrams go. */
+  /** The destination of the datagrams. */
   readonly to: SocketAddress;
-  /** The destination as a raw socket takes it: a sockaddr without a port. */
+  /** The destination in the form that a raw socket needs: a sockaddr without a port. */
   readonly sendTo: Int32Array;
   readonly headers: FlowHeaders;
-  /** The revision of the local addresses by which the direction was decided. */
+  /** The revision of the local addresses from which the direction was determined. */
   readonly revision: number;
-  /** Kept by the table that it is in. */
+  /** The FlowTable that contains this flow owns the following fields. */
   hash = 0;
   next: Flow | undefined;
   linked = false;
@@ -97,14 +111,17 @@ export class Flow implements Listed<Flow> {
     this.peer = new CachedPeer(this.remote.address, this.remote.port);
     this.to = destination;
     this.sendTo = destination.words.map((word, k) => (k === 0 ? word & FAMILY_MASK : word));
-    // What goes to one of our own addresses never leaves this host.
+    // A datagram to a local address never leaves this host.
     const stays = inbound && revision !== UNCLEAR;
     const family = isV4Mapped(destination.bytes) ? 4 : 6;
     this.headers = createFlowHeaders(source.bytes, source.port, destination.bytes, destination.port, family, stays);
   }
 }
 
-/** A sockaddr in 32-bit words: family and port, IPv4 address, zeros; or family and port, flow, IPv6 address (4 words), scope. */
+/**
+ * A sockaddr in 32-bit words. IPv4: family and port, address, zeros. IPv6: family and port, flow info, address (4
+ * words), scope.
+ */
 const IN6_WORDS = SOCKADDR_IN6_BYTES / 4;
 const IN_WORDS = SOCKADDR_IN_BYTES / 4;
 const FLOW_WORD = 1;
@@ -112,14 +129,14 @@ const FAMILY_MASK = 0xffff;
 
 /** An address and port. */
 export class SocketAddress {
-  /** Its sockaddr, without an IPv6 flow. */
+  /** The sockaddr, with the IPv6 flow info cleared. */
   readonly words: Int32Array;
   /** The address as 16 bytes, and as text. */
   readonly bytes: Uint8Array;
   readonly address: string;
   readonly port: number;
 
-  /** Reads the sockaddr at `at` of `memory`, which is of an IP family. */
+  /** Reads the sockaddr at `at` of `memory`, which must be IPv4 or IPv6. */
   constructor(memory: Buffer, at: number) {
     const read = readSockaddr(memory, at);
     if (read === undefined) throw new TypeError('no IP address');
@@ -134,7 +151,7 @@ export class SocketAddress {
   }
 }
 
-/** Whether the sockaddr at word `at` is of an IP family. */
+/** Whether the sockaddr at word `at` is IPv4 or IPv6. */
 export function isIpAddress(words: Int32Array, at: number): boolean {
   const family = (words[at] as number) & FAMILY_MASK;
   return family === AF_INET || family === AF_INET6;
@@ -150,7 +167,10 @@ function isSameAddress(words: Int32Array, at: number, { words: known }: SocketAd
 
 const FIRST_BUCKETS = 64;
 
-/** Flows of one direction by their remote address, in the order of use. The hash is keyed, because senders choose their addresses. */
+/**
+ * An LRU hash table of the flows of one direction, keyed by remote address. The hash uses random keys, because senders
+ * choose their addresses and could otherwise force collisions.
+ */
 class FlowTable {
   readonly #order = new LinkedList<Flow>();
   #buckets: (Flow | undefined)[] = new Array(FIRST_BUCKETS).fill(undefined);
@@ -164,7 +184,10 @@ class FlowTable {
     return flow;
   }
 
-  /** Adds a flow, in place of one with the same remote address, or of the least recently used one when the table is full. */
+  /**
+   * Adds a flow. It replaces any flow with the same remote address, or else the least recently used flow if the table
+   * is full.
+   */
   add(flow: Flow): void {
     const { words } = flow.remote;
     const leaves = this.find(words, 0) ?? (this.#order.size >= FLOWS_MAX ? this.#order.first : undefined);
@@ -175,7 +198,7 @@ class FlowTable {
     this.#order.append(flow);
   }
 
-  /** Notes that a flow was used just now. */
+  /** Marks a flow as the most recently used. */
   touch(flow: Flow): void {
     this.#order.moveToEnd(flow);
   }

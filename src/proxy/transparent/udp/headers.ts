@@ -1,11 +1,12 @@
 /**
- * Builds the IP and UDP headers of datagrams, so that a raw socket can send them from any address and port, whole or in fragments:
+ * Builds the IP and UDP headers of datagrams, so that a raw socket can send them from any address and port, whole or in
+ * fragments:
  *
  *   IPv4  0x45 tos len16 id16 frag16 ttl 17 sum16 src[4] dst[4] · UDP sport dport len16 sum16 · payload
  *   IPv6  0x60… len16 next hop src[16] dst[16] [44: 17 0 offset16 id32] · UDP … · payload
  *
- * The headers are written in front of the payload, where it is. DF is clear: routers may fragment (RFC 791). Checksums are sums of 16-bit
- * words with the low byte first, which RFC 1071 allows.
+ * The headers are written in place, in front of the payload. DF is clear, so routers may fragment (RFC 791). Checksums
+ * are summed over little-endian 16-bit words, which RFC 1071 allows.
  */
 import { UDP_HEADER_BYTES } from '../../../core/protocol/limits.ts';
 import type { Family } from '../syscalls.ts';
@@ -18,35 +19,38 @@ const PROTOCOL_UDP = 17;
 const NEXT_FRAGMENT = 44;
 const MORE_FRAGMENTS_V4 = 0x2000;
 const HOP_LIMIT = 64;
-/** First words of the headers: version and what is zero, hop limit and protocol. */
+/** Constant header words: the IP version with the fields that are zero, and the hop limit with the protocol. */
 const VERSION_4 = 0x4500_0000;
 const VERSION_6 = 0x6000_0000;
 const HOPS_AND_UDP = (HOP_LIMIT << 8) | PROTOCOL_UDP;
 
 /** The largest datagram that the 16-bit length fields of either family allow. */
 const LENGTH_MAX = 65_535;
-/** IPv6 and IPv4 minimum MTUs: a smaller figure from the kernel is not believed, or fragments would have no room. */
+/** A smaller MTU from the kernel is raised to this value, so that each fragment has space for data. */
 const MTU_MIN = 576;
 
-/** What is the same in the headers of every datagram of a flow. */
+/** The header fields that are the same for every datagram of a flow. */
 export interface FlowHeaders {
   readonly family: Family;
-  /** Source and destination, in 32-bit words as they lie in memory. */
+  /** The source and destination addresses, as raw 32-bit words. */
   readonly addresses: Int32Array;
   /** Source port in the upper half, destination port in the lower. */
   readonly ports: number;
-  /** The part of the UDP checksum that addresses, ports and protocol make. */
+  /** The partial UDP checksum over the addresses, ports and protocol. */
   readonly udpSum: number;
-  /** The part of the IPv4 header checksum that all fields but length, identification and fragment make. */
+  /** The partial IPv4 header checksum over all fields except length, identification and fragment offset. */
   readonly ipSum: number;
-  /** Packets up to MTU_EVERYWHERE go without a UDP checksum and without an identification of their own. */
+  /** Whether packets up to MTU_EVERYWHERE are sent without a UDP checksum and without a unique identification. */
   readonly bare: boolean;
 }
 
-/** Every link carries this much (RFC 8200 for IPv6, and no IPv4 link in use carries less). */
+/** Every link supports this MTU: RFC 8200 requires it for IPv6, and no IPv4 link in use has less. */
 export const MTU_EVERYWHERE = 1_280;
 
-/** Where a flow's two addresses are put together. A view of a small array would move it out of the heap, which a flood of new flows makes costly. */
+/**
+ * Scratch space for a flow's two addresses. Creating a view of a small typed array would move it off the V8 heap, which
+ * is costly during a flood of new flows.
+ */
 const ADDRESS_WORDS = new Int32Array(8);
 const ADDRESSES = new DataView(ADDRESS_WORDS.buffer);
 
@@ -55,10 +59,12 @@ const BARE_ID = 1;
 const KERNELS_ID = 0;
 
 /**
- * `source` and `destination`: 16 bytes each, of one family. `stays`: the datagrams leave over this host's own lo, and the kernel checked them
- * when they arrived. Over IPv4 they then need no checksum (RFC 768) and, because they are never fragmented, no identification of their own
- * (RFC 6864). Datagrams above MTU_EVERYWHERE keep both: the kernel may send them elsewhere after all (DNAT, an address that has just moved) and
- * fragment them, and without a checksum nobody would notice if fragments of different datagrams were joined.
+ * `source` and `destination` have 16 bytes each, and the same family. `stays` means that the datagrams are delivered
+ * over this host's lo, and that the kernel verified them on arrival. Over IPv4 they then need no checksum (RFC 768),
+ * and no unique identification because they are never fragmented (RFC 6864).
+ *
+ * Datagrams above MTU_EVERYWHERE keep both. The kernel may send them elsewhere after all (DNAT, or an address that has
+ * just moved) and fragment them, and without a checksum, fragments of different datagrams could be joined undetected.
  */
 export function createFlowHeaders(
   source: Uint8Array,
@@ -90,14 +96,15 @@ export function fitsDatagram(family: Family, bytes: number): boolean {
   return bytes + UDP_HEADER_BYTES + (family === 4 ? IPV4_HEADER_BYTES : 0) <= LENGTH_MAX;
 }
 
-/** Bytes of the packet that carries a payload of `bytes` in one piece. */
+/** Returns the size of the unfragmented IP packet for a payload of `bytes`. */
 export function packetBytes(family: Family, bytes: number): number {
   return bytes + UDP_HEADER_BYTES + (family === 4 ? IPV4_HEADER_BYTES : IPV6_HEADER_BYTES);
 }
 
 /**
- * Writes the headers of one whole packet in front of its payload, `bytes` at `at`; returns where the packet begins. There must be room for
- * IPV6_HEADER_BYTES and UDP_HEADER_BYTES, and it must fit (fitsDatagram).
+ * Writes the headers of an unfragmented packet in front of its payload (`bytes` at offset `at`), and returns the
+ * packet's offset. There must be space for IPV6_HEADER_BYTES and UDP_HEADER_BYTES, and the payload must pass
+ * `fitsDatagram`.
  */
 export function writeHeaders(memory: DataView, at: number, bytes: number, flow: FlowHeaders): number {
   const bare = flow.bare && packetBytes(4, bytes) <= MTU_EVERYWHERE;
@@ -113,8 +120,9 @@ export function writeHeaders(memory: DataView, at: number, bytes: number, flow: 
 }
 
 /**
- * Calls `send` with each fragment of the datagram whose payload is `bytes` at `at` of `memory`, with UDP_HEADER_BYTES of room before it. The
- * payload must fit (fitsDatagram). Stops when `send` returns false. Returns whether every fragment was sent.
+ * Calls `send` with each fragment of the datagram whose payload is `bytes` at offset `at` of `memory`. There must be
+ * UDP_HEADER_BYTES of space before the payload, and it must pass `fitsDatagram`. Stops when `send` returns false.
+ * Returns whether every fragment was sent.
  */
 export type SendFragments = (
   memory: DataView,
@@ -122,15 +130,15 @@ export type SendFragments = (
   bytes: number,
   flow: FlowHeaders,
   mtu: number,
-  /** The packet is the first `length` bytes of `memory`, until `send` returns. */
+  /** The fragment is the first `length` bytes of `memory`, and is valid only until `send` returns. */
   send: (memory: Buffer, length: number) => boolean,
 ) => boolean;
 
-/** The fragment that is being sent: one buffer serves all fences of the thread. */
+/** The buffer for the fragment that is being sent. All fences of the thread share it. */
 const piece = Buffer.alloc(IPV6_HEADER_BYTES + FRAGMENT_HEADER_BYTES + LENGTH_MAX + 1);
 const view = new DataView(piece.buffer, piece.byteOffset, piece.length);
 
-/** `firstId`: the identification before the first one; random, so that they cannot be guessed from a restart. */
+/** Identifications count up from `firstId`. It should be random, so that they are not predictable after a restart. */
 export function createFragmenter(firstId: number): SendFragments {
   let id = firstId >>> 0;
   return (memory, at, bytes, flow, mtu, send) => {
@@ -138,7 +146,7 @@ export function createFragmenter(firstId: number): SendFragments {
     const datagramAt = memory.byteOffset + at - UDP_HEADER_BYTES;
     const datagram = new Uint8Array(memory.buffer, datagramAt, UDP_HEADER_BYTES + bytes);
     id = (id + 1) >>> 0;
-    // 0 would make the kernel choose one for each fragment.
+    // Avoid 0, which would make the kernel choose a different identification for each fragment.
     const id16 = (id % 0xffff) + 1;
     const bodyAt = flow.family === 4 ? IPV4_HEADER_BYTES : IPV6_HEADER_BYTES + FRAGMENT_HEADER_BYTES;
     const room = (Math.max(mtu, MTU_MIN) - bodyAt) & ~7;
@@ -163,8 +171,8 @@ function writeUdp(memory: DataView, at: number, bytes: number, { ports, udpSum }
     memory.setUint16(at - 2, 0);
     return;
   }
-  // The length is summed twice: in the pseudo header and in the UDP header. RFC 768: an all-zero checksum means none, so a computed zero
-  // is sent as its other form.
+  // The length is summed twice: in the pseudo header and in the UDP header. A checksum of zero means "none", so a
+  // computed zero is sent as 0xffff (RFC 768).
   const total = udpSum + 2 * swapped(length) + sumWords(memory, at, at + bytes);
   memory.setUint16(at - 2, fold(total) || 0xffff, true);
 }
@@ -200,12 +208,15 @@ function writeFragment6(memory: DataView, flow: FlowHeaders, payload: number, id
   memory.setUint32(IPV6_HEADER_BYTES + 4, id);
 }
 
-/** The value of a 16-bit word in network byte order when it is read as little-endian. */
+/** Swaps the bytes of a 16-bit word, converting between network byte order and little-endian. */
 export function swapped(word: number): number {
   return ((word & 0xff) << 8) | (word >> 8);
 }
 
-/** Adds up 16-bit words, two at a time. An odd last byte counts as if a zero followed. At most 64 KiB, so the sum stays exact. */
+/**
+ * Sums 16-bit words, two at a time. An odd last byte is padded with zero. The input is at most 64 KiB, so the sum stays
+ * exact.
+ */
 function sumWords(memory: DataView, from: number, to: number): number {
   let sum = 0;
   let i = from;
@@ -220,7 +231,7 @@ function sumWords(memory: DataView, from: number, to: number): number {
   return i < to ? sum + memory.getUint8(i) : sum;
 }
 
-/** One's complement of the folded sum (RFC 1071), low byte first. `total` is below 2 ** 32. */
+/** Returns the one's complement of the folded sum (RFC 1071), low byte first. `total` must be below 2 ** 32. */
 function fold(total: number): number {
   const once = (total & 0xffff) + (total >>> 16);
   return ~((once & 0xffff) + (once >>> 16)) & 0xffff;

@@ -1,4 +1,4 @@
-/** Carries the datagrams that the kernel rules bring to the proxy port: reads, judges and sends each one. */
+/** Handles the datagrams that the kernel rules redirect to the proxy port: reads, evaluates and forwards each one. */
 import { networkInterfaces } from 'node:os';
 import { BoundedTable } from '../../../core/gossip/bounded.ts';
 import type { DropReason } from '../../../core/policy/counters.ts';
@@ -22,14 +22,20 @@ import { packetBytes, swapped } from './headers.ts';
 import { PacketSender, type SenderEvents } from './sender.ts';
 
 export interface OpenPackets {
-  /** Sends test datagrams that must come back by the kernel rules. The fence posts `self_test` for each that does, or that cannot be sent. */
+  /**
+   * Sends test datagrams that the kernel rules must deliver back to the fence. Posts `self_test` for each one that
+   * arrives or cannot be sent.
+   */
   selfTest(nonce: Uint8Array): void;
-  /** Reads what waits at the sockets, then posts `self_test` for each family. The first result of a family counts. */
+  /** Reads the pending datagrams, then posts `self_test` for each family. Only the first result of a family counts. */
   endSelfTest(nonce: Uint8Array): void;
   stop(): void;
 }
 
-/** Opens the UDP sockets of a fence in the engine's thread. Throws a StartError or a SystemError; then nothing stays open. */
+/**
+ * Opens the UDP sockets of a fence in the engine thread. On failure it closes everything and throws a StartError or a
+ * SystemError.
+ */
 export function openPackets(fence: WorkerFence): OpenPackets {
   const { start, context } = fence;
   const { calls, loop, batches } = fence.thread;
@@ -38,7 +44,10 @@ export function openPackets(fence: WorkerFence): OpenPackets {
   const sockets: number[] = [];
   const senders: PacketSender[] = [];
   const readers = new Map<Family, () => void>();
-  /** Families whose socket had a backlog since the test began. The test datagram may wait behind it, or be lost, but the rules do bring traffic. */
+  /**
+   * The families whose socket has had a backlog since the test began. The test datagram may be queued behind it or
+   * lost, but the backlog proves that the rules deliver traffic.
+   */
   const backlogged = new Set<Family>();
   const stop = () => {
     fence.flood.stop();
@@ -93,16 +102,19 @@ export function openPackets(fence: WorkerFence): OpenPackets {
   };
 }
 
-/** Batches that are read from one socket before others are served. */
+/** How many batches are read from one socket before other sockets are served. */
 const BATCHES_PER_TURN = 8;
 
-/** Failed sends that are reported as faults: a few at once, then one in ten seconds. The counters have them all. */
+/** The rate limit on fault reports for failed sends. The counters include all failures. */
 const FAULT_BURST = 5;
 const FAULTS_PER_SECOND = 0.1;
 
-/** How often a peer is reported whose datagrams the label would push over the MTU, ms, unless a larger one comes. */
+/**
+ * The minimum interval between reports for a peer whose datagrams would exceed the MTU with the label. A larger
+ * datagram is reported immediately.
+ */
 const OVER_MTU_REPEAT_MS = 1_000;
-/** Peers whose last such report is remembered. */
+/** How many peers' last MTU reports are remembered. */
 const OVER_MTU_PEERS_MAX = 4_096;
 
 interface PacketPathOptions {
@@ -118,11 +130,11 @@ interface PacketPathOptions {
 
 type Sender = Pick<PacketSender, 'send' | 'flush' | 'exceededMtu'>;
 
-/** Carries the datagrams of one fence. Its senders report to it what became of each. */
+/** Forwards the datagrams of one fence. Its senders report the result of each datagram back to it. */
 export class PacketPath implements SenderEvents {
   readonly #context: FenceContext;
   readonly #options: PacketPathOptions;
-  /** In network byte order, as a sockaddr has it. */
+  /** In network byte order, as in a sockaddr. */
   readonly #proxyPort: number;
   readonly #flows: Flows;
   readonly #queued: QueuedDatagram;
@@ -132,7 +144,7 @@ export class PacketPath implements SenderEvents {
   /** Datagrams sent since the last report to the counters. */
   #inbound = 0;
   #outbound = 0;
-  /** The datagram that is judged now, for `#keep`: fields spare a closure for each datagram. */
+  /** The datagram that is being evaluated, for `#keep`. Using fields avoids allocating a closure for each datagram. */
   #current = 0;
   #currentFlow: Flow | undefined;
   #currentSender: Sender | undefined;
@@ -152,8 +164,9 @@ export class PacketPath implements SenderEvents {
   }
 
   /**
-   * A member packs broadcasts into its answer to the fence's own ping. That answer goes to another port than the app's, so the app never hears them, and
-   * the fence must not take them for what the app knows.
+   * A member piggybacks broadcasts on its reply to the fence's own ping. That reply does not go to the app's port, so
+   * the app never receives the broadcasts. It uses the `beside` gate, so that inspection does not treat them as known
+   * to the app.
    */
   #gateOf({ inbound, to }: Flow): PacketGate {
     if (!inbound) return this.#gates.outbound;
@@ -161,15 +174,16 @@ export class PacketPath implements SenderEvents {
   }
 
   /**
-   * Reads a bounded number of batches from the socket `fd`. Judges each datagram and sends it on, or keeps a copy that waits (context.pendingFrames).
-   * Returns whether there was a backlog: at least one full batch.
+   * Reads a limited number of batches from the socket `fd`. Evaluates each datagram and forwards it, or queues a copy
+   * in context.pendingFrames. Returns whether there was a backlog, which means at least one full batch.
    */
   receive(fd: number, sender: Sender): boolean {
     const { received, flood } = this.#options;
     for (let round = 0; round < BATCHES_PER_TURN; round++) {
       const arrivedMs = this.#context.now();
       this.#arrivedMs = arrivedMs;
-      // A failure means that nothing waits, or is an ICMP error that the socket reports once: epoll reports again what waits.
+      // A failure means either that the queue is empty, or that the socket reported an ICMP error. In the second case
+      // epoll reports any remaining datagrams again.
       const count = received.receive(fd);
       const filter = flood.backlogFilter(fd, count < BATCH_SIZE);
       if (count > 0) {
@@ -209,12 +223,14 @@ export class PacketPath implements SenderEvents {
         continue;
       }
       this.#take(i, sender, this.#arrivedMs);
-      // A rejection may have set off the guard.
+      // A rejection may have activated the flood guard.
       filter = flood.backlogFilter(fd, false) ?? filter;
     }
   }
 
-  /** The filter applies only to datagrams from the network. One that may come from the app is judged as usual. */
+  /**
+   * The filter applies only to datagrams from the network. A datagram that may come from the app is evaluated as usual.
+   */
   #isDroppedBy(filter: Uint32Array, i: number): boolean {
     const { received } = this.#options;
     const destinationAt = destinationOf(received, i);
@@ -244,7 +260,10 @@ export class PacketPath implements SenderEvents {
     this.#send(flow, gate, at, sender, arrivedMs);
   }
 
-  /** Sends the gate's output, from the memory of the datagram at `payloadAt`: the label header is written before the body. */
+  /**
+   * Sends the gate's output from the memory of the datagram at `payloadAt`. The label header is written in front of the
+   * body.
+   */
   #send(flow: Flow, gate: PacketGate, payloadAt: number, sender: Sender, nowMs: number): void {
     const { memory } = this.#options.received;
     const { header, prefixed } = gate;
@@ -267,7 +286,10 @@ export class PacketPath implements SenderEvents {
     sender.send(flow, at, length, nowMs);
   }
 
-  /** Reports an unlabelled datagram of the app if the label would push it over the MTU. One that leaves in fragments anyway loses nothing by the label. */
+  /**
+   * Reports an unlabelled datagram from the app if adding the label would push it over the MTU. A datagram that is
+   * already fragmented is not reported, because the label makes no difference to it.
+   */
   #foreseeLabel(flow: Flow, bytes: number, sender: Sender, atMs: number): void {
     const labelBytes = this.#gates.outbound.header.length;
     const mtu = sender.exceededMtu(flow, bytes + labelBytes, atMs);
@@ -303,7 +325,10 @@ export class PacketPath implements SenderEvents {
     this.#outbound = 0;
   }
 
-  /** Copies the datagram that is judged now, because the next batch overwrites its memory. Returns a function that judges it again. */
+  /**
+   * Copies the current datagram, because the next batch overwrites its memory. Returns a function that evaluates it
+   * again.
+   */
   readonly #keep = (): (() => void) => {
     const { received } = this.#options;
     const at = received.payloadAt(this.#current);
@@ -314,7 +339,9 @@ export class PacketPath implements SenderEvents {
     return () => this.#again(flow, bytes, sender, arrivedMs);
   };
 
-  /** Judges a datagram that waited, and sends it from the memory of the receive batch, which is free between two batches. */
+  /**
+   * Evaluates a datagram that waited, and sends it from the receive batch's memory, which is unused between batches.
+   */
   #again(flow: Flow, bytes: Buffer, sender: Sender, arrivedMs: number): void {
     const { received } = this.#options;
     const nowMs = this.#context.now();
@@ -332,8 +359,8 @@ const CMSG_HEADER_BYTES = 16;
 const NOWHERE = -1;
 
 /**
- * The offset of the sockaddr of datagram `i`'s original destination, which a control message holds (cmsghdr: len u64, level i32, type i32);
- * NOWHERE when none does.
+ * Returns the offset of the sockaddr with datagram `i`'s original destination, or NOWHERE if there is none. It is in a
+ * control message (cmsghdr: len u64, level i32, type i32).
  */
 function destinationOf(received: ReceiveBatch, i: number): number {
   const { words } = received;

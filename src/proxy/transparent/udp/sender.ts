@@ -1,9 +1,9 @@
 /**
- * Sends datagrams from any address and port through a raw socket: in batches, or in fragments where they are larger than the route's MTU,
- * which a raw socket refuses. Needs CAP_NET_RAW.
+ * Sends datagrams from any address and port through a raw socket, in batches. A raw socket refuses datagrams above the
+ * route's MTU, so those are fragmented here. Needs CAP_NET_RAW.
  *
- * A UDP socket bound to the peer's address and port would cost a little less. But while it is open nobody here can bind that port to the
- * wildcard address, and it is the app's own port too: the app could not restart.
+ * A UDP socket bound to the peer's address and port would be slightly cheaper. But while it is open, no local program
+ * can bind that port on the wildcard address. The app uses the same port, so it could not restart.
  */
 import { randomBytes } from 'node:crypto';
 import type { DropReason } from '../../../core/policy/counters.ts';
@@ -25,12 +25,12 @@ import { BATCH_SIZE, type DatagramBatches, type SendFailures } from './batch.ts'
 import type { Flow } from './flows.ts';
 import { createFragmenter, fitsDatagram, MTU_EVERYWHERE, packetBytes, writeHeaders } from './headers.ts';
 
-/** What became of a datagram: one `onSent` or `onFailed` for each that was given to `send`, at once or by the next flush. */
+/** Receives exactly one `onSent` or `onFailed` for each datagram passed to `send`, immediately or by the next flush. */
 export interface SenderEvents {
   onSent(flow: Flow): void;
-  /** `bytes`: the length of its payload. */
+  /** `bytes` is the length of the payload. */
   onFailed(flow: Flow, bytes: number, reason: DropReason, errno: string): void;
-  /** It is larger than the route's MTU. `onSent` or `onFailed` is called as well. */
+  /** The datagram is larger than the route's MTU. `onSent` or `onFailed` is called as well. */
   onOversize(flow: Flow): void;
 }
 
@@ -42,7 +42,10 @@ export class PacketSender implements SendFailures {
   readonly #fd: number;
   readonly #mtus: RouteMtus;
   readonly #sendFragments = createFragmenter(randomBytes(4).readUInt32LE());
-  /** The flow and payload length of each datagram in the send batch. A length becomes FAILED when the kernel refuses the datagram. */
+  /**
+   * The flow and payload length of each datagram in the send batch. A length becomes FAILED when the kernel refuses the
+   * datagram.
+   */
   readonly #flows: Flow[] = [];
   readonly #bytes = new Int32Array(BATCH_SIZE);
 
@@ -61,7 +64,10 @@ export class PacketSender implements SendFailures {
     }
   }
 
-  /** Sends `bytes` of payload at `at` of the receive batch's memory. They must not change until the flush; headers are written before them. */
+  /**
+   * Sends the payload of `bytes` at offset `at` of the receive batch's memory. The headers are written in front of it,
+   * and it must not change until the flush.
+   */
   send(flow: Flow, at: number, bytes: number, nowMs: number): void {
     if (!fitsDatagram(this.#family, bytes)) {
       this.#events.onOversize(flow);
@@ -81,10 +87,10 @@ export class PacketSender implements SendFailures {
     sends.add(writeHeaders(received.view, at, bytes, flow.headers), whole, flow.sendTo);
   }
 
-  /** The MTU of the flow's route, if a datagram with `bytes` of payload is larger than that. */
+  /** Returns the MTU of the flow's route if a datagram with `bytes` of payload exceeds it, and undefined otherwise. */
   exceededMtu(flow: Flow, bytes: number, nowMs: number): number | undefined {
     const whole = packetBytes(this.#family, bytes);
-    // Every route carries small packets.
+    // Small packets fit on every route, so skip the lookup.
     const mtu = whole <= MTU_EVERYWHERE ? undefined : this.#mtus.find(flow, nowMs);
     return mtu !== undefined && whole > mtu ? mtu : undefined;
   }
@@ -112,7 +118,7 @@ export class PacketSender implements SendFailures {
   }
 
   #fragment(flow: Flow, at: number, bytes: number, mtu: number): void {
-    // Keep the order: datagrams that came before it must leave before it.
+    // Flush first, to preserve the order of datagrams.
     this.flush();
     this.#events.onOversize(flow);
     const to = new Uint8Array(flow.sendTo.buffer);
@@ -128,13 +134,13 @@ export class PacketSender implements SendFailures {
 
 const FAILED = -1;
 
-/** Send buffer that is asked for; the kernel caps it at net.core.wmem_max. */
+/** The send buffer size to request. The kernel caps it at net.core.wmem_max. */
 const SEND_BUFFER_BYTES = 4 * 1024 * 1024;
 
 function openRaw(calls: Syscalls, family: Family): number {
   const fd = calls.socket(family, SOCK_RAW, IPPROTO_RAW);
   try {
-    // Without the mark the kernel rules would bring some of our own fragments back to us.
+    // Without the mark, the kernel rules would redirect some of the fence's own fragments back to it.
     markSocket(calls, fd, calls.marks.fence);
   } catch (error) {
     calls.close(fd);
@@ -144,11 +150,11 @@ function openRaw(calls: Syscalls, family: Family): number {
     try {
       calls.setInt(fd, level, option, value);
     } catch {
-      // The socket works without this option, less well.
+      // The option is only an optimisation, so the socket works without it.
     }
   };
   optional(SOL_SOCKET, SO_SNDBUF, SEND_BUFFER_BYTES);
-  // Without it netfilter reassembles our fragments, and kernels before 6.9 forget which socket sent them.
+  // Without this option netfilter reassembles the fragments, and kernels before 6.9 then forget which socket sent them.
   if (family === 4) optional(SOL_IP, IP_NODEFRAG, 1);
   return fd;
 }
@@ -159,16 +165,16 @@ function reasonOf(errno: string): DropReason {
   return 'send_failed';
 }
 
-/** How long a route's MTU is cached, ms: path MTU discovery and routes may change it. */
+/** How long a route's MTU is cached. Path MTU discovery and route changes may alter it. */
 const REMEMBER_MS = 5_000;
-/** Destinations that are remembered; the oldest goes first. */
+/** How many destinations are cached. The oldest is evicted first. */
 const DESTINATIONS_MAX = 1_024;
 /** connect needs a port; nothing is sent to it (RFC 863, discard). */
 const DISCARD_PORT = 9;
-/** A sockaddr of family AF_UNSPEC (0): connecting to it undoes a connection. */
+/** A sockaddr of family AF_UNSPEC (0). Connecting to it disconnects the socket. */
 const UNSPECIFIED = Buffer.alloc(SOCKADDR_MAX_BYTES);
 
-/** The MTUs of the routes to destinations, which a connected UDP socket tells without sending anything. */
+/** Caches the route MTU of each destination. A connected UDP socket reports it without sending anything. */
 class RouteMtus {
   readonly #calls: Syscalls;
   readonly #family: Family;
@@ -182,11 +188,12 @@ class RouteMtus {
     this.#fd = calls.socket(family, SOCK_DGRAM);
   }
 
-  /** Undefined when there is no route, or the kernel does not say. */
+  /** Returns undefined if there is no route, or the kernel does not report its MTU. */
   find({ to }: Flow, nowMs: number): number | undefined {
     const before = this.#known.get(to.address);
     if (before !== undefined && nowMs - before.atMs < REMEMBER_MS) return before.mtu;
-    // A socket keeps the source address of its first connection, which may be ours no more, or have no route to the next destination.
+    // Disconnect first. A socket keeps the source address of its first connection, which may no longer be local, or may
+    // have no route to the next destination.
     this.#calls.connect(this.#fd, UNSPECIFIED);
     const connected = this.#calls.connect(this.#fd, sockaddr(to.bytes, DISCARD_PORT)) >= 0;
     const mtu = connected ? routeMtu(this.#calls, this.#fd, this.#family) : undefined;
