@@ -1,7 +1,10 @@
-/** Adds up the periods in which a fence was away and the hold, its fallback in the kernel, filtered the ring's gossip. */
+/** Sums up a fence's absences: the periods in which it was unresponsive and the kernel fallback filtered its gossip. */
 import type { Absence, Absences } from './contract.ts';
 
-/** How long an absence counts, in ms. At most one is reported every three seconds (lease.ts), which bounds how many are kept. */
+/**
+ * How long an absence is kept. At most one is reported every three seconds (lease.ts), so this also limits their
+ * number.
+ */
 const RECENT_MS = 60 * 60_000;
 
 export interface RecentAbsences {
@@ -21,8 +24,8 @@ export function createRecentAbsences(): RecentAbsences {
 }
 
 /**
- * Adds up the reports of one fence, given oldest first. A fence that keeps lagging reports one absence in parts, each beginning where the
- * last ended.
+ * Sums up the absences of one fence, given oldest first. A fence that keeps lagging reports one absence in several
+ * parts, each starting where the previous one ended. Those parts count as one absence.
  */
 export function sumAbsences(reports: readonly Absence[]): Absences {
   const sum = (key: 'ms' | 'passed' | 'dropped') => reports.reduce((total, one) => total + one[key], 0);

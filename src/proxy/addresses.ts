@@ -1,4 +1,4 @@
-/** IP addresses: from and to the form that node's sockets use, and which of them belong to this machine. */
+/** Converts IP addresses to and from the format of Node.js sockets, and tracks which addresses are local. */
 import { existsSync, readFileSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { networkInterfaces } from 'node:os';
@@ -6,19 +6,26 @@ import type { Endpoint } from './contract.ts';
 
 const V4_MAPPED = /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i;
 
-/** Converts an address that a Node.js socket reports to an Endpoint: the zone is removed, and IPv4-mapped IPv6 becomes IPv4. */
+/**
+ * Converts an address that a Node.js socket reports to an Endpoint: the zone is removed, and IPv4-mapped IPv6 becomes
+ * IPv4.
+ */
 export function endpointOf(socketAddress: string, port: number): Endpoint {
   const zone = socketAddress.indexOf('%');
   const bare = zone < 0 ? socketAddress : socketAddress.slice(0, zone);
   return { address: V4_MAPPED.exec(bare)?.[1] ?? bare, port };
 }
 
-/** Converts `address` to the form that a socket bound to `local` needs: an IPv6 socket needs IPv4 addresses IPv4-mapped. */
+/**
+ * Converts `address` to the form that a socket bound to `local` needs: an IPv6 socket needs IPv4 addresses IPv4-mapped.
+ */
 export function socketAddressFor(address: string, local: string): string {
   return isIPv6(local) && !isIPv6(address) ? `::ffff:${address}` : address;
 }
 
-/** A `lookup` for sockets whose addresses are numeric: without a resolver they are bound and connected at once. */
+/**
+ * A `lookup` function for numeric addresses. It skips the resolver, so that the socket binds and connects immediately.
+ */
 export function numericLookup(
   host: string,
   _options: unknown,
@@ -27,38 +34,39 @@ export function numericLookup(
   callback(null, host, isIPv6(host) ? 6 : 4);
 }
 
-/** Whether a socket bound to `address` receives what is sent to any address of this machine. */
+/** Whether `address` is a wildcard: a socket bound to it receives traffic for every local address. */
 export function isWildcard(address: string): boolean {
   return address === '0.0.0.0' || address === '::';
 }
 
-/** The interfaces are read again after this long, ms, because a pod's addresses hardly ever change. */
+/** How long the list of interfaces is cached. A pod's addresses hardly ever change. */
 const REFRESH_MS = 1_000;
 /**
- * The refresh interval once the addresses have not changed for SETTLED_AFTER_MS. Reading the interfaces costs more than handling a second
- * of a quiet member's gossip.
+ * The refresh interval once the addresses have not changed for SETTLED_AFTER_MS. Reading the interfaces costs more than
+ * handling a second of a quiet member's gossip.
  */
 const REFRESH_SETTLED_MS = 15_000;
 const SETTLED_AFTER_MS = 30_000;
-/** The refresh interval when the known addresses do not show the direction of a frame. */
+/** The refresh interval when a frame's direction cannot be determined from the cached addresses. */
 const REFRESH_UNCLEAR_MS = 10;
 
 /** The addresses of this network namespace. */
 export interface LocalAddresses {
-  /** `text` as formatAddress writes it. */
+  /** Whether the address is local. `text` must be in the format of `formatAddress`. */
   has(text: string): boolean;
   /**
-   * Whether an intercepted frame came from the network. The kernel rules take only frames between a local and a remote address. If both seem local, or
-   * both remote, an address has just come or gone: then the interfaces are read again, and what is still unclear counts as inbound.
+   * Whether an intercepted frame came from the network. The kernel rules only intercept frames between a local and a
+   * remote address. If both addresses appear local, or both remote, an address was just added or removed, so the
+   * interfaces are read again. A frame that is still ambiguous counts as inbound.
    */
   inbound(source: string, destination: string): boolean;
-  /** Grows whenever the addresses change. */
+  /** A counter that increases whenever the addresses change. */
   revision(): number;
-  /** Whether this host has several addresses of the family by which other hosts may know it. */
+  /** Whether this host has more than one address of the family, not counting loopback and link-local addresses. */
   several(family: 'IPv4' | 'IPv6'): boolean;
 }
 
-/** `now` in ms; `read` is there for tests. */
+/** `now` returns milliseconds. Tests can replace `read`. */
 export function createLocalAddresses(
   now: () => number,
   read: typeof networkInterfaces = networkInterfaces,
@@ -73,7 +81,7 @@ export function createLocalAddresses(
     if (nowMs - readAtMs < afterMs) return;
     readAtMs = nowMs;
     const lists = readOrNothing(read);
-    // Reading can fail when file descriptors run out. Keep the known addresses then.
+    // Reading can fail when file descriptors run out. Keep the cached addresses in that case.
     if (lists === undefined) return;
     const before = known;
     known = new Set();
@@ -104,7 +112,8 @@ export function createLocalAddresses(
       return revision;
     },
     several(family) {
-      // Refresh early: no frame shows that an address was added, and peers would not know the app by the new address.
+      // Use the short interval: no frame reveals that an address was added, and peers would not recognise the app by
+      // the new address.
       refresh(REFRESH_MS);
       return counts[family] > 1;
     },
@@ -119,7 +128,7 @@ function readOrNothing(read: typeof networkInterfaces): ReturnType<typeof networ
   }
 }
 
-/** Whether this thread's network namespace has IPv6: built in, and not switched off for lo. */
+/** Whether this thread's network namespace has IPv6: the kernel supports it, and it is not disabled on lo. */
 export function hasIpv6(): boolean {
   const off = '/proc/sys/net/ipv6/conf/lo/disable_ipv6';
   return existsSync('/proc/thread-self/net/if_inet6') && (!existsSync(off) || readFileSync(off, 'utf8').trim() === '0');

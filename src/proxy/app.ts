@@ -1,6 +1,7 @@
 /**
- * What a data path observes about its app: whether it is reachable, whether it encrypts its gossip, and with which key. Reachability comes
- * from the outcome of dials. One fault is reported for each change, not for each failure.
+ * Tracks what a data path observes about its app: whether it is reachable, whether it encrypts its gossip, and with
+ * which key. Reachability is derived from the results of dials. A fault is reported once per change, not once per
+ * failure.
  */
 
 import type { OpenedSeal } from '../core/protocol/encryption.ts';
@@ -10,14 +11,17 @@ import { decodeMessage } from '../core/protocol/messages.ts';
 import type { FenceContext } from './contract.ts';
 
 export interface AppHealth {
-  /** Undefined before the first try. */
+  /** Whether the last dial succeeded. Undefined before the first dial. */
   up(): boolean | undefined;
   connected(): void;
-  /** `why` is our own, the kernel's or OpenSSL's text, never a peer's; it may span several lines. */
+  /**
+   * Records a failed dial. `why` comes from Ringfence, the kernel or OpenSSL, never from a peer. It may span several
+   * lines.
+   */
   failed(why: string): void;
 }
 
-/** A boolean that is undefined until it is first set. Threads may share it, so it is read and replaced in one step. */
+/** A boolean that is undefined until it is first set. Threads may share it, so `swap` is atomic. */
 export interface SharedFlag {
   get(): boolean | undefined;
   /** Sets the flag and returns its previous value. */
@@ -56,12 +60,12 @@ function oneLine(text: string): string {
   return text.replace(/[^\x20-\x7e]+/g, ' ').trim();
 }
 
-// The rest of this file tracks whether the app encrypts its frames, from the last bytes that it was seen to write in a
-// packet, a request or an answer. For a fence without keys, that is the only evidence that its ring is encrypted.
+// The rest of this file tracks whether the app encrypts its frames, based on the last packet, request or response that
+// it sent. A fence without keys has no other evidence that its ring is encrypted.
 
 const NO_BYTES = new Uint8Array(0);
 
-/** For each fence, the flag that says whether its app encrypts. */
+/** For each fence, the flag that records whether its app encrypts. */
 const seals = new WeakMap<FenceContext, SharedFlag>();
 
 /** For each keyring, the index of the key that the ring last encrypted with. */
@@ -75,7 +79,7 @@ const PRIMARY_KEY = 0;
 /** The shortest encrypted packet: version, nonce and tag (memberlist security.go `encryptOverhead`). */
 const SEALED_MIN_BYTES = 29;
 
-/** Stores whether the app of `context` encrypts in `flag` from now on, which is memory that the threads of a fence share. */
+/** Makes `context` record in `flag` whether its app encrypts. The flag is in memory that the fence's threads share. */
 export function shareAppSeals(context: FenceContext, flag: SharedFlag): void {
   seals.set(context, flag);
 }
@@ -93,24 +97,27 @@ function flagOf(context: FenceContext): SharedFlag {
   return flag;
 }
 
-/** Whether the app of `context` encrypts its frames; undefined until a frame has shown it. */
+/** Whether the app of `context` encrypts its frames. Undefined until a frame has revealed that. */
 export function appSeals(context: FenceContext): boolean | undefined {
   return flagOf(context).get();
 }
 
-/** Records whether a packet of the app is encrypted. `at` to `end` is the packet after its label, or the first bytes of that. */
+/**
+ * Records whether a packet from the app is encrypted. The range from `at` to `end` is the packet's payload (after the
+ * label), or the start of the payload.
+ */
 export function notePacketOfApp(context: FenceContext, bytes: Uint8Array, at = 0, end = bytes.length): void {
   if (at >= end) return;
   const type = bytes[at] as number;
   // An encrypted packet begins with its version, 0 or 1. A ping also begins with 0, followed by a msgpack map. One in
-  // sixteen encrypted packets has a second byte that looks like such a map.
+  // sixteen encrypted packets has a second byte that looks like a map header, so that case needs decoding.
   if (type > 1) note(context, false);
   else if (((bytes[at + 1] as number) & 0xf0) !== 0x80) {
     if (end - at >= SEALED_MIN_BYTES) note(context, true);
   } else if (flagOf(context).get() !== false && isPing(bytes.subarray(at, end))) note(context, false);
 }
 
-/** Random ciphertext does not spell a field name, so a packet with a SeqNo is a real ping. */
+/** Whether the bytes are a real ping. Random ciphertext does not contain a field name such as SeqNo. */
 function isPing(bytes: Uint8Array): boolean {
   const message = decodeMessage(bytes);
   return message.ok && 'SeqNo' in message.value && message.value.SeqNo !== 0;
@@ -122,40 +129,51 @@ function note(context: FenceContext, sealed: boolean): void {
   if (flag.get() !== sealed) flag.swap(sealed);
 }
 
-/** Records whether the app's request or answer on a stream is encrypted. `first` is the start of the message, after the label. */
+/**
+ * Records whether the app's request or response on a stream is encrypted. `first` is the start of the message, after
+ * the label.
+ */
 export function noteStreamOfApp(context: FenceContext, first: Uint8Array): void {
   if (first.length > 0) note(context, first[0] === MESSAGE_TYPE.encrypt);
 }
 
-/** The same for a connection that the app dialled, which may carry a single dskit packet. `first` is undefined when no bytes have come yet. */
+/**
+ * Records whether a connection that the app dialled is encrypted. The connection carries either a stream or a single
+ * dskit packet. `first` is undefined if no bytes have arrived yet.
+ */
 export function noteDialOfApp(context: FenceContext, kind: 'packet' | 'stream', first: Uint8Array = NO_BYTES): void {
   if (kind === 'packet') notePacketOfApp(context, first);
   else noteStreamOfApp(context, first);
 }
 
 /**
- * Whether a packet to the app may be encrypted with a key that the fence does not have. That is any packet that looks encrypted, unless the
- * app writes plaintext: a plaintext ring has no encrypted packets, whatever they look like.
+ * Whether a packet to the app may be encrypted with a key that the fence does not have. This is true of any packet that
+ * looks encrypted, unless the app sends plaintext: an unencrypted ring has no encrypted packets, whatever they look
+ * like.
  */
 export function mayBeSealed(context: FenceContext, packet: Uint8Array): boolean {
   return flagOf(context).get() !== false && looksEncrypted(packet);
 }
 
-/** Records the key that decrypted a frame of a member: of the app, or of a member that answered a ping. */
+/** Records the key that decrypted a frame from a member: either the app, or a member that replied to a ping. */
 export function noteSealOfMember(opened: Pick<OpenedSeal, 'keyring' | 'key'> | undefined): void {
   if (opened === undefined || keys.get(opened.keyring) === opened.key) return;
   keys.set(opened.keyring, opened.key);
   keyWatches.get(opened.keyring)?.(opened.key);
 }
 
-/** Calls `onChange` whenever this thread sees the members switch to another key of `keyring`, so that other threads can be told. */
+/**
+ * Calls `onChange` whenever this thread sees the members switch to another key of `keyring`, so that the caller can
+ * notify other threads.
+ */
 export function watchKeyOfRing(keyring: Keyring, onChange: (key: number) => void): void {
   keyWatches.set(keyring, onChange);
 }
 
 /**
- * The key to encrypt with when no received frame determines one. It is the key that this thread last saw the members use, because a key
- * rotation reaches them and this fence's files at different times. Until one is seen, it is the primary key.
+ * Returns the index of the key to encrypt with when there is no received frame to take it from. A key rotation reaches
+ * the members and this fence's key files at different times, so this is the key that this thread last saw the members
+ * use. Until one has been seen, it is the primary key.
  */
 export function keyOfRing(keyring: Keyring): number {
   return keys.get(keyring) ?? PRIMARY_KEY;

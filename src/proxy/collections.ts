@@ -1,4 +1,4 @@
-/** A linked list and a token bucket: neither allocates anything after it was made. */
+/** A linked list and a token bucket. Neither allocates memory after construction. */
 
 /** An item of a LinkedList. The list owns these fields, and an item can be in only one list at a time. */
 export interface Listed<T> {
@@ -8,15 +8,16 @@ export interface Listed<T> {
 }
 
 /**
- * Keeps items in the order of their arrival or last use. A Set or a Map would work too, but the old hash tables that it leaves behind as it
- * changes keep their items alive until a full garbage collection, and an item may hold a whole exchange.
+ * An intrusive list that keeps items in order of arrival or last use. A Set or Map would work too, but it discards old
+ * hash tables as it changes. Those keep their items alive until a full garbage collection, and one item may reference a
+ * whole TCP exchange.
  */
 export class LinkedList<T extends Listed<T>> {
   size = 0;
   first: T | undefined;
   last: T | undefined;
 
-  /** `one` must be in no list. */
+  /** `one` must not be in any list. */
   append(one: T): void {
     one.before = this.last;
     if (this.last === undefined) this.first = one;
@@ -39,7 +40,7 @@ export class LinkedList<T extends Listed<T>> {
     this.size--;
   }
 
-  /** Puts `one`, which is in this list, last. */
+  /** Moves `one`, which must be in this list, to the end. */
   moveToEnd(one: T): void {
     const { last } = this;
     const { before, after } = one;
@@ -54,7 +55,7 @@ export class LinkedList<T extends Listed<T>> {
   }
 }
 
-/** A rate limit: allows `burst` events at once, then `perSecond`. */
+/** A rate limiter that allows `burst` events at once, then `perSecond` events per second. */
 interface TokenBucket {
   take(nowMs: number): boolean;
 }

@@ -1,4 +1,7 @@
-/** The interfaces between a fence and its data paths: what every path implements (DataPath), and what it gets: context, rules, options, inspection. */
+/**
+ * The interfaces between a fence and its data paths. Every path implements DataPath, and receives a context, rules,
+ * options and access to inspection.
+ */
 
 import type { FrameSource } from '../core/gossip/gossip.ts';
 import type { PodDirectory } from '../core/gossip/merge/pod-directory.ts';
@@ -15,14 +18,17 @@ import type { Transport, TransportSetting } from '../core/protocol/stream-header
 import type { Resettable, StreamSocket } from './tcp/socket.ts';
 import type { TlsTerms } from './tls/tls-socket.ts';
 
-/** A remote member's address, or the app's. */
+/** The address and port of a remote member or of the app. */
 export interface Endpoint {
-  /** Text without a zone; IPv4-mapped IPv6 is written as IPv4. */
+  /** The IP address without a zone. IPv4-mapped IPv6 addresses are converted to IPv4. */
   readonly address: string;
   readonly port: number;
 }
 
-/** A rejected frame, or in `observe` one that the next stage would reject, for logs and the API. In a flood a path may leave some out; the counters have all. */
+/**
+ * A rejected frame, as reported to the log and the API. At `observe` it is a frame that the next stage would reject.
+ * During a flood a path may report only a sample, but the counters include every frame.
+ */
 export interface Rejection {
   readonly atMs: number;
   readonly direction: Direction;
@@ -31,17 +37,17 @@ export interface Rejection {
   readonly peer: Endpoint;
   readonly labelState: LabelState;
   readonly reason: RejectReason;
-  /** The frame passed in `observe`, and this stage would have rejected it. Undefined when it was really rejected. */
+  /** The stage that would have rejected the frame, if it passed at `observe`. Undefined if it was really rejected. */
   readonly wouldRejectAt?: Stage;
-  /** The reason is peer_not_admitted, and only an entry in DNS is missing. Set in the main thread. */
+  /** Whether the reason is peer_not_admitted only because DNS does not list the peer. Set in the main thread. */
   readonly unlisted?: boolean;
-  /** A copy of the label that the frame carried. An attacker may have chosen its bytes: escape them before they are shown. */
+  /** A copy of the frame's label. An attacker may have chosen its bytes, so escape them before displaying them. */
   readonly label: Uint8Array;
-  /** Bytes of the frame, as far as it was read. */
+  /** How many bytes of the frame were read. */
   readonly bytes: number;
 }
 
-/** An unlabelled datagram of the app that fits the MTU of its route, and would not with the label. */
+/** An unlabelled datagram from the app that fits the MTU of its route, but would exceed it with the label. */
 export interface LabelOverMtu {
   readonly atMs: number;
   readonly peer: Pick<Endpoint, 'address'>;
@@ -56,13 +62,19 @@ export interface FailedDial {
   readonly cause: string;
 }
 
-/** The rules that decide about frames, as plain data for other threads. They are replaced as a whole, so that no frame is decided by half of a change. */
+/**
+ * The rules that frames are evaluated against, as plain data that can be sent to other threads. They are replaced as a
+ * whole, so that no frame sees a partial update.
+ */
 export interface FenceRules {
   readonly policy: PolicySettings;
   readonly admission: AdmissionRules;
-  /** The stage is not known yet (starter.ts): every frame may wait for it. */
+  /** Whether the initial stage is still being determined (starter.ts). Any frame may have to wait for it. */
   readonly starting: boolean;
-  /** For the hold: the addresses that gossip and other evidence show to be members or foreigners, beyond those that the admission rules list. */
+  /**
+   * Input for the kernel fallback: addresses that gossip or other evidence identifies as members or foreign members, in
+   * addition to those on the allowlist.
+   */
   readonly addresses?: KnownAddresses | undefined;
   /** Whether connections between members bypass the fence (fence/kernel-path.ts). */
   readonly isKernelPathOpen?: boolean;
@@ -73,84 +85,100 @@ export interface KnownAddresses {
   readonly foreigners: readonly string[];
 }
 
-/** A period in which the fence was dead, frozen or short of CPU, and the hold filtered its ring's gossip in the kernel. */
+/** A period in which the fence was dead, frozen or short of CPU, so that the kernel fallback filtered its gossip. */
 export interface Absence {
   readonly endMs: number;
   readonly ms: number;
-  /** Datagrams and connections. */
+  /**
+   * The number of datagrams and connections that the kernel passed and dropped. Traffic from unknown peers to a frozen
+   * fence does not count as dropped: it is queued, and evaluated when the fence resumes.
+   */
   readonly passed: number;
   readonly dropped: number;
 }
 
-/** The absences that ended within the last hour, added up. `endMs` is that of the last. */
+/** The sum of the absences that ended within the last hour. `endMs` is the end of the most recent one. */
 export interface Absences extends Absence {
   readonly count: number;
 }
 
-/** A peer to look up, because it is unclear who it is, or whether it still has its address. */
+/** A peer to look up, because its identity is unknown or its address may have been reassigned. */
 export interface UnclearPeer {
-  /** As formatAddress writes it. */
+  /** In the format of `formatAddress`. */
   readonly address: string;
   /**
-   * Whether the address is known to be real: it completed a TCP handshake, or our own app sends to it, or lately did. Any other address may
-   * be the forged source of a single datagram.
+   * Whether the address is known to be real: it completed a TCP handshake, or the app is sending to it or did so
+   * recently. Any other address may be the spoofed source of a single datagram.
    */
   readonly reached: boolean;
-  /** It is known which member had the address, but not whether it still has it. */
+  /** Whether this is a presence check: the member at this address is known, but may no longer have the address. */
   readonly mayHaveLeft?: boolean;
-  /** An earlier answer does not count. */
+  /** Whether a cached result must be ignored. */
   readonly needsNewAnswer?: boolean;
-  /** The frame contains a probe or the answer to one, so it may wait only briefly. */
+  /** Whether the frame contains a probe or a probe response, so that it may wait only briefly. */
   readonly isUrgent?: boolean;
-  /** The question is not about the peer: the app's frame to it has this unexpected label. */
+  /**
+   * Set if the lookup concerns the app instead of the peer, because the app sent a frame with this unexpected label.
+   */
   readonly appFrame?: { readonly label: Uint8Array; readonly transport: 'native' | 'dskit' | 'alertmanager' };
 }
 
-/** Frames that wait for an answer about their peer (pending-frames.ts). */
+/** The queue of frames that wait for a lookup of their peer (pending-frames.ts). */
 export interface PendingFrames {
   /**
-   * Asks about `peer`, and lets its frame of `bytes` wait for the answer. Returns true if it waits: then `again` is called once, with the
-   * answer or when time is up, and never before this returns. Returns false if asking cannot help, or too many frames wait already. The
-   * caller then decides by what is known.
+   * Starts a lookup of `peer`, and queues its frame of size `bytes` until the result arrives.
+   *
+   * Returns true if the frame was queued. `again` is then called once, on the result or on timeout, and never
+   * synchronously. Returns false if a lookup cannot help or the queue is full. The caller must then decide without a
+   * lookup.
    */
   wait(peer: UnclearPeer, bytes: number, again: () => void): boolean;
-  /** Asks about a peer whose frame does not wait, because nothing waits in `observe`. */
+  /** Starts a lookup of `peer` without queueing a frame. Used at `observe`, where frames never wait. */
   ask(peer: UnclearPeer): void;
-  /** Signals an answer about `address`, or about all peers if it is omitted. The frames that waited for it are decided by the current rules. */
+  /**
+   * Signals that the lookup of `address` has finished, or all lookups if it is omitted. The frames that waited for it
+   * are evaluated against the current rules.
+   */
   answered(address?: string, upTo?: number): void;
   /**
-   * Whether the last check that the member still has `address` is unanswered. Until it is answered, no broadcasts or ring state may be sent
-   * there.
+   * Whether the last presence check of `address` (does the member still have it?) is unanswered. Until it is answered,
+   * no broadcasts or ring state may be sent to that address.
    */
   isUnanswered(address: string): boolean;
-  /** How many frames wait. */
+  /** Returns the number of queued frames. */
   waiting(): number;
 }
 
-/** What a path needs of its fence. Call `snapshot`, `admission` and `starting` for every frame, because the answers can change at any time. */
+/**
+ * The fence as a data path sees it. Call `snapshot`, `admission` and `starting` for every frame, because their results
+ * can change at any time.
+ */
 export interface FenceContext {
   readonly name: string;
   /** The cluster label, 1..255 bytes. */
   readonly label: Uint8Array;
   snapshot(): Snapshot;
   admission(): Admission;
-  /** Whether the stage is not known yet. */
+  /** Whether the initial stage is still being determined. */
   starting(): boolean;
   readonly pendingFrames: PendingFrames;
   readonly peers: PeerTable;
   readonly counters: Counters;
-  /** Access to the payload, which is what follows the label. */
+  /** Access to the payload, which is the part of a frame after the label. */
   readonly payload: PayloadAccess;
-  /** Milliseconds since the Unix epoch that never run backwards, comparable across threads. */
+  /** Returns monotonic milliseconds since the Unix epoch, comparable across threads. */
   now(): number;
   onRejection(rejection: Rejection): void;
-  /** Only the transparent path calls this, because only it knows MTUs. It omits most repeats. */
+  /** Only the transparent path calls this, because only it knows the MTUs. It suppresses most repeated reports. */
   onLabelOverMtu?(datagram: LabelOverMtu): void;
-  /** The engine's thread omits some when many fail at once. The counters have all. */
+  /** The engine thread reports only a sample when many dials fail at once. The counters include all of them. */
   onFailedDial?(dial: FailedDial): void;
-  /** Called when the fence is back after an absence, or is running but keeps lagging. Only the transparent path can be away. */
+  /**
+   * Called when the fence recovers after an absence, or is running but keeps lagging. Only the transparent path has
+   * absences.
+   */
   onAbsence?(absence: Absence): void;
-  /** Reports that something on our side went wrong (app unreachable, socket error) or has recovered. `message` is one line, escaped. */
+  /** Reports a local fault (app unreachable, socket error), or the recovery from one. `message` is one escaped line. */
   onFault(fault: Fault): void;
 }
 
@@ -161,63 +189,72 @@ export interface Fault {
   readonly about?: string;
 }
 
-/** How a rejected native stream ends (reject.ts). */
+/** How a rejected native stream is closed (reject.ts). */
 type RejectStreams = 'explain' | 'reset' | 'silent';
 
-/** Bounds of streams and sessions; every one can be set under `limits` in the configuration. */
+/** Limits on streams and sessions. Each can be set under `limits` in the configuration. */
 export interface PathLimits {
   readonly headerTimeoutMs: number;
   readonly connectTimeoutMs: number;
   readonly idleTimeoutMs: number;
-  /** Open streams in total, and of one peer address; for each direction. */
+  /** The maximum number of open streams in each direction: in total, and per peer address. */
   readonly streams: number;
   readonly streamsPerPeer: number;
   readonly sessions: number;
   readonly sessionIdleMs: number;
-  /** How long a rejected stream is drained after its explanation, and how much of it is read. */
+  /** The limits on time and bytes for draining a rejected stream after the error message was sent. */
   readonly rejectDrainMs: number;
   readonly rejectDrainBytes: number;
-  /** How long a stream may take to send the bytes that a rule needs to see before the stream is passed on. */
+  /** How long a stream may take to send the bytes that a rule must see before the stream is forwarded. */
   readonly holdTimeoutMs: number;
-  /** The most bytes that are buffered meanwhile: of one stream, and of all streams in one direction together. */
+  /** The maximum number of bytes buffered for the rules: per stream, and for all streams in one direction. */
   readonly holdBytes: number;
   readonly holdBytesTotal: number;
-  /** Members that one push/pull towards the app may announce. */
+  /** The maximum number of members that a push/pull to the app may announce. */
   readonly pushPullNodes: number;
-  /** Bytes of the user state or user message of one stream towards the app, and of all that it decompresses to. */
+  /** Size limits for one stream to the app: for its user state or user message, and for its total decompressed size. */
   readonly userStateBytes: number;
   readonly decompressedBytes: number;
-  /** The memory that all open streams may make the app reserve by the sizes that they announce, in bytes for each direction. */
+  /**
+   * The total memory that open streams may make the app allocate through the sizes that they announce, in bytes per
+   * direction.
+   */
   readonly announcedBytes: number;
 }
 
 export interface StreamSettings {
   readonly transport: TransportSetting;
-  /** Terminates TLS on both sides of every connection, with `transport` inside. Without this, TLS passes through unread. */
+  /**
+   * If set, TLS is terminated on both sides of every connection, and `transport` is the protocol inside it. Otherwise
+   * TLS passes through unread.
+   */
   readonly tls?: TlsTerms;
   readonly rejectStreams: RejectStreams;
-  /** A peer that announces it in the handshake is a member, and need not be pinged by name (protocol/ring-tag.ts). */
+  /**
+   * The ring's tag. A peer that announces it in the TCP handshake is a member, and need not be pinged by name
+   * (protocol/ring-tag.ts).
+   */
   readonly ringTag?: number;
-  /** It counts like `ringTag`. Only a fence with the kernel path has it. */
+  /** A second tag that is accepted like `ringTag`. Set only if the kernel path is enabled. */
   readonly kernelPathTag?: number;
   readonly limits: PathLimits;
 }
 
-/** What the path that accepted a connection knows of it. */
+/** An accepted connection, as described by the data path that accepted it. */
 export interface AcceptedStream<S extends Resettable = StreamSocket> {
-  /** Who dialled: inbound, a peer; outbound, the app. */
+  /** Inbound if a peer dialled, outbound if the app did. */
   readonly direction: Direction;
   /** The remote member, whichever side dialled. */
   readonly peer: Endpoint;
   /**
-   * Opens the connection to the other side: to the app for inbound, to the peer for outbound. The socket that it returns is connecting and
-   * lets a half-close leave the other half open. Called at most once, and never for a stream that is rejected. `to` replaces `peer` as the
-   * destination of a stream that has `from`.
+   * Opens the connection to the other side: to the app for inbound, to the peer for outbound. The returned socket is
+   * still connecting, and supports half-close. Called at most once, and never for a rejected stream. For a stream that
+   * has `from`, `to` replaces `peer` as the destination.
    */
   dial(to?: Endpoint): S;
-  /** The address that the app dialled from. Given for outbound streams that can be redirected. */
+  /** The address that the app dialled from. Set for outbound streams that can be redirected. */
   readonly from?: string;
-  /** Called once, when every socket of the stream has closed, or it was refused. */
+  /** Called once, when all sockets of the stream have closed or the stream was refused. */
   readonly onClosed?: (() => void) | undefined;
 }
 
@@ -225,13 +262,13 @@ export interface OpenCounts {
   readonly sessions: number;
   readonly streamsInbound: number;
   readonly streamsOutbound: number;
-  /** UDP sessions dropped for newer ones since the start. */
+  /** The number of UDP sessions evicted for newer ones since startup. */
   readonly sessionEvictions: number;
-  /** Frames that wait for an answer about their peer, in all threads. */
+  /** The number of frames that wait for a lookup of their peer, in all threads. */
   readonly waitingFrames: number;
 }
 
-/** Packets that the kernel dropped because no fence took them. */
+/** The number of packets that the kernel dropped because no fence received them. */
 export interface BypassDropped {
   readonly inbound: number;
   readonly outbound: number;
@@ -243,9 +280,9 @@ export interface Cut {
   readonly sessions: number;
 }
 
-/** Why a data path is not ready, a sentence each. Both are empty when it is. */
+/** The reasons why a data path is not ready, one sentence each. Both lists are empty if it is ready. */
 export interface NotReady {
-  /** What keeps the path itself from forwarding: its sockets, or the kernel rules. */
+  /** Problems with the path itself: its sockets or the kernel rules. */
   readonly path: readonly string[];
   readonly app: readonly string[];
 }
@@ -253,58 +290,76 @@ export interface NotReady {
 export interface DataPath {
   /** `portable` (node:dgram and node:net) or `linux` (koffi). */
   readonly engine: 'portable' | 'linux';
-  /** Opens the sockets. Rejects with a StartError that names the port, file or capability at fault. */
+  /** Opens the sockets. Rejects with a StartError that identifies the port, file or capability at fault. */
   start(): Promise<void>;
   counts(): OpenCounts;
-  /** Whether the app was reachable when it was last tried; undefined before the first try. */
+  /** Whether the app was reachable at the last attempt. Undefined before the first attempt. */
   appUp(): boolean | undefined;
-  /** Whether the last check confirmed that no program listens on the app's port. An app that is only unreachable does not count. */
+  /**
+   * Whether the last check confirmed that no program listens on the app's port. An app that is only unreachable does
+   * not count.
+   */
   isPortClosed(): boolean;
-  /** The same by a new check. Undefined where that cannot be done at once. */
+  /** Like `isPortClosed`, but checks again now. Undefined if that cannot be done synchronously. */
   isPortClosedNow?(): boolean | undefined;
-  /** The kernel's fail-closed drops; undefined where this path has none or the process may not read them. */
+  /**
+   * Returns the kernel's fail-closed drop counters. Undefined if this path has none, or the process may not read them.
+   */
   bypassDropped?(): BypassDropped | undefined;
-  /** Whether the installed kernel rules include the hold. Rules from an earlier release do not. */
+  /** Whether the installed kernel rules include the kernel fallback. Rules from an earlier release do not. */
   hasHold?(): boolean;
-  /** Whether another program of the host keeps gossip from passing this path, so that the kernel holds the ring. */
+  /**
+   * Whether another program on the host blocks gossip from passing through this path, so that the kernel fallback is
+   * active.
+   */
   isBlocked?(): boolean;
-  /** Says that another program takes the connections of the gossip port, and how to end that. A gateway closes such a fence instead. */
+  /**
+   * If another program intercepts the gossip port's connections, returns a message with the problem and its fix. A
+   * gateway closes the fence in that case instead.
+   */
   whyTaken?(): string | undefined;
-  /** Undefined when the hold is not in use. */
+  /** Returns the recent absences, or undefined if the kernel fallback is not in use. */
   absences?(): Absences | undefined;
-  /** The addresses that the hold knows, but from which no packet with its DSCP marks has come; undefined until that is known. */
+  /**
+   * Returns the addresses that the kernel fallback knows, but from which no packet with DSCP marks has arrived.
+   * Undefined until that is known.
+   */
   unmarked?(): readonly string[] | undefined;
-  /** Whether the kernel drops foreign packets now, because of a flood; undefined where it cannot. */
+  /**
+   * Whether the kernel is currently dropping foreign packets because of a flood. Undefined if there is no flood guard.
+   */
   floodGuard(): boolean | undefined;
   notReady(): Promise<NotReady>;
   /**
-   * Tests a gateway's kernel rules in these address families, and resolves to a description of the traffic that does not get through, if
-   * any. Rejects if the test cannot be made now. May never settle after `stop`.
+   * Tests a gateway's kernel rules for these address families. Resolves to a description of the traffic that does not
+   * get through, if any. Rejects if the test cannot run now. May never settle after `stop`.
    */
   proveRules?(gossipFamilies: readonly (4 | 6)[]): Promise<string | undefined>;
   /** Whether another gateway has the same ports open, as during an update. */
   hasSecondGateway?(): Promise<boolean>;
   /**
-   * Sends the current rules to the worker threads, and resolves once all of them apply the rules. After a second without an answer it
-   * reports a fault, and resolves too.
+   * Sends the current rules to the worker threads, and resolves once all of them have applied the rules. If that takes
+   * more than a second, it reports a fault and resolves anyway.
    */
   rulesChanged(): Promise<void>;
   /**
-   * Signals an answer about the peer at `address`, or about all peers if it is omitted. The frames that waited for it, in this thread and
-   * in workers, are decided by the current rules. Call rulesChanged first.
+   * Signals that the lookup of `address` has finished, or all lookups if it is omitted. The frames that waited for it,
+   * in this thread and in workers, are evaluated against the current rules. Call `rulesChanged` first.
    */
   answered(address?: string): void;
-  /** Tells workers that keys or quarantine rules changed. */
+  /** Notifies the workers that the keys or quarantine rules have changed. */
   payloadRulesChanged(): void;
-  /** The buffers that this path's own worker threads count in (counters.ts); the context's buffer is not among them. */
+  /** Returns the counter buffers of this path's worker threads (counters.ts), excluding the context's buffer. */
   counterBuffers(): readonly ArrayBufferLike[];
-  /** Keeps forwarding, new frames too, until the app has gone and its last frames are out, or `graceMs` have passed. */
+  /**
+   * Keeps forwarding, including new frames, until the app has exited and its last frames are sent, or for `graceMs`.
+   */
   drain(graceMs: number): Promise<void>;
   /** Closes everything now, and returns how many streams and sessions were still open. */
   stop(): Promise<Cut>;
 }
 
-/** Why a path could not start. It becomes one line for the operator, and the exit code. */
+/** The reason why a path could not start. It determines the one-line error message and the exit code. */
 export class StartError extends Error {
   override readonly name = 'StartError';
   readonly code: string;
@@ -314,25 +369,30 @@ export class StartError extends Error {
   }
 }
 
-/** The settings of the flood guard, which makes the kernel drop foreign packets at the fence's sockets (flood/guard.ts). */
+/**
+ * The settings of the flood guard, which makes the kernel drop foreign packets at the fence's sockets (flood/guard.ts).
+ */
 export interface FloodOptions {
-  /** Rejected packets a second that make a flood; 0: the kernel never drops them. */
+  /** The rate of rejected packets that counts as a flood. 0 disables the flood guard. */
   readonly packetsPerSecond: number;
   rules(): FenceRules;
   /** The buffer of the fence's counters. */
   readonly counterBuffer: ArrayBufferLike;
 }
 
-/** The listen path: the fence binds `listen`, the app binds `app` and advertises `listen`. */
+/** Options for listen mode: the fence binds `listen`, and the app binds `app` and advertises `listen`. */
 export interface ListenOptions {
   readonly listen: Endpoint;
   readonly app: Endpoint;
   readonly streams: StreamSettings;
-  /** Undefined: there is no flood guard. */
+  /** Undefined if there is no flood guard. */
   readonly flood?: FloodOptions;
 }
 
-/** The queues into which one thread copies frames for inspection (inspection/queue.ts): packets and streams, passed and rejected. */
+/**
+ * The queues into which one thread copies frames for inspection (inspection/queue.ts). Packets and streams, passed and
+ * rejected, each have their own.
+ */
 export interface InspectionQueues {
   readonly own: SharedArrayBuffer;
   readonly rejected: SharedArrayBuffer;
@@ -340,20 +400,23 @@ export interface InspectionQueues {
   readonly rejectedStreams: SharedArrayBuffer;
 }
 
-/** What the engine's thread builds its own view of a fence from. */
+/** The inputs from which the engine thread builds its own view of a fence. */
 export interface WorkerOptions {
   readonly label: Uint8Array;
   readonly peersBuffer: SharedArrayBuffer;
   readonly peers: PeerTableOptions;
   rules(): FenceRules;
-  /** Asks about a peer whose frames wait in the thread. Always call the path's answered(address) afterwards, and never before this returns. */
+  /**
+   * Looks up a peer whose frames wait in the engine thread. The implementation must always call the path's
+   * `answered(address)` afterwards, and never synchronously.
+   */
   ask(peer: UnclearPeer): void;
-  /** How long frames may wait for the answer, in ms, and how many bytes may wait at once. */
+  /** How long frames may wait for a lookup, and how many bytes may be queued at once. */
   readonly waits: { readonly waitMs: number; readonly bytesMax: number };
-  /** Rejected packets a second from which the kernel drops such packets; 0: it never does. */
+  /** The rate of rejected packets at which the kernel starts to drop them. 0 disables the flood guard. */
   readonly floodPacketsPerSecond: number;
   payload(): PayloadRules;
-  /** The pods that the rules of quarantine refer to. All fences of a process have the same. */
+  /** The pods that the quarantine rules refer to. All fences of a process share one directory. */
   readonly pods?: PodDirectory | undefined;
   /** The queues into which the thread copies frames for inspection; undefined while inspection is off. */
   readonly queues: InspectionQueues | undefined;
@@ -364,46 +427,50 @@ export interface WorkerOptions {
 /** Which source address the app sees on TCP: the peer's own, or the pod's. */
 export type TcpSource = 'peer' | 'pod';
 
-/** What the kernel passes while a fence is away. */
+/** Settings for the kernel fallback, which handles gossip while a fence is down. */
 export interface HoldSettings {
-  /** Undefined: pass as much as is possible without letting a foreigner in. */
+  /** If undefined, the fallback passes as much as it can without letting a foreign member through. */
   readonly whenDown: WhenDown | undefined;
   readonly dscpMarks: boolean;
-  /** Whether all traffic passes while the stage is `observe`. */
+  /** Whether all traffic passes while the fence is down at `observe`. */
   readonly opensAtObserve: boolean;
 }
 
-/** Inspects one direction of a stream. Never throws; stops by itself when its budget is used up. */
+/** Inspects one direction of a stream. Never throws, and stops automatically when its budget is used up. */
 export interface StreamTap {
-  /** Takes bytes after the label, in order, encrypted or not, and does not keep them. Returns false when it wants no more. */
+  /**
+   * Receives the next bytes after the label, encrypted or not, and does not retain them. Returns false when it needs no
+   * more.
+   */
   push(chunk: Uint8Array): boolean;
-  /** The side that wrote the bytes has ended; `complete` is false when the stream was cut. */
+  /** Signals that the sender has finished. `complete` is false if the stream was aborted. */
   end(complete: boolean): void;
 }
 
-/** What a data path needs to read and change the payload of frames: keys, quarantine, and where to offer frames for inspection. */
+/** Everything that a data path needs to read and modify payloads: keys, quarantine, and access to inspection. */
 export interface PayloadAccess {
-  /** The gossip keys; undefined without. Key files are re-read, so this is asked for every frame. */
+  /** Returns the gossip keys, if any. Key files are reloaded, so call this for every frame. */
   keyring(): Keyring | undefined;
-  /** Whether outbound frames are encrypted again, as a natively labelled member would encrypt them. */
+  /** Whether outbound frames are re-encrypted, in the way that a member with its own label would encrypt them. */
   reseal(): boolean;
   /** The members whose alive entries are stripped; undefined while quarantine is off. */
   quarantine(): QuarantineSet | undefined;
   /**
-   * Whether inspection has room for a packet with `bytes` after its label. If not, the packet is counted as skipped. Call this before
-   * `packet`: under load most packets are skipped, and no FrameSource has to be built for them.
+   * Whether inspection has capacity for a packet with `bytes` after its label. If not, the packet is counted as
+   * skipped. Call this before `packet`: under load most packets are skipped, and this avoids building a FrameSource for
+   * them.
    */
   room(rejected: boolean, bytes: number): boolean;
   /**
-   * Offers a packet after its verdict was carried out. The bytes of `memory` from `at` to `end` follow the label and may be encrypted; they
-   * are copied if they are kept. Under load some packets are skipped, which is counted.
+   * Submits a packet for inspection after it was forwarded or rejected. The bytes of `memory` from `at` to `end` follow
+   * the label and may be encrypted. They are copied if needed. Under load some packets are skipped and counted.
    */
   packet(source: FrameSource, memory: Uint8Array, at: number, end: number): void;
-  /** Starts the inspection of one direction of a stream. Returns undefined, and counts that, when the budget has no room. */
+  /** Starts inspecting one direction of a stream. If the budget is used up, counts the skip and returns undefined. */
   stream(source: FrameSource): StreamTap | undefined;
 }
 
-/** Plain data from which another thread makes its PayloadAccess. It holds keys: never log or show it. */
+/** Plain data from which another thread builds its PayloadAccess. It contains keys, so never log or display it. */
 export interface PayloadRules {
   /** Gossip keys in the order of preference; empty if there are none. */
   readonly keys: readonly Uint8Array[];
@@ -412,7 +479,7 @@ export interface PayloadRules {
   readonly quarantine: QuarantineRules | undefined;
 }
 
-/** Reads nothing and changes nothing. */
+/** A PayloadAccess that neither reads nor modifies payloads. */
 export const NO_PAYLOAD_ACCESS: PayloadAccess = {
   keyring: () => undefined,
   reseal: () => false,

@@ -1,4 +1,4 @@
-/** Judges a frame, in the same way on every path: looks up its peer, decides, and records the decision. */
+/** Evaluates a frame in the same way on every data path: looks up its peer, decides, and records the decision. */
 
 import { MEMORY, type PeerHandle } from '../core/gossip/peers.ts';
 import { SENDER_FRESH_MS } from '../core/gossip/read-gossip.ts';
@@ -25,7 +25,7 @@ import type { Transport } from '../core/protocol/stream-header.ts';
 import type { Endpoint, FenceContext, UnclearPeer } from './contract.ts';
 import { PRESENCE_VALID_MS } from './pending-frames.ts';
 
-/** One frame as a path saw it. */
+/** One frame, as a data path received it. */
 export interface SeenFrame {
   readonly direction: Direction;
   readonly transport: Transport;
@@ -33,51 +33,61 @@ export interface SeenFrame {
   readonly state: FrameState;
   /** The remote member, whichever side dialled. */
   readonly peer: Endpoint;
-  /** Label bytes that the frame carried; a view is fine. */
+  /** The frame's label. It may be a view of a larger buffer. */
   readonly label: Uint8Array;
-  /** Bytes of the frame, as far as they are known when it is judged. */
+  /** The size of the frame, as far as it is known when the frame is evaluated. */
   readonly bytes: number;
   /** Whether the peer completed a TCP handshake, so that its address cannot be spoofed. */
   readonly handshake: boolean;
-  /** Scans the payload for an exploit that would crash a receiver. Called at most once, and only if the label's verdict lets the frame pass. */
+  /**
+   * Scans the payload for an exploit that would crash a receiver. Called at most once, and only if the frame passes the
+   * label check.
+   */
   findExploit?(): ShieldReason | undefined;
   /**
-   * Whether the frame is a fence's own ping or a ping on a stream. The label of those, or its absence, says nothing about the app behind
-   * the sender.
+   * Whether the frame is a fence's own ping or a ping on a stream. The label of such a ping, or its absence, reveals
+   * nothing about the sender's app.
    */
   isProbe?(): boolean;
   /**
-   * Whether the frame may go to a new owner of the address. It may if it has only messages that memberlist's failure detection needs, or
-   * once the others are stripped. Called only when the address has a new owner. By default only pings on streams may.
+   * Whether the frame may be sent to a new owner of the address. That is allowed if it contains only messages that
+   * memberlist's failure detection needs, possibly after the others were stripped. Called only when the address has a
+   * new owner. By default only pings on streams are allowed.
    */
   readonly mayReachNewOwner?: (() => boolean) | undefined;
   /** Set for datagrams only. */
   readonly rulings?: RulingCache;
 }
 
-/** Called when a frame has to wait. It copies what the frame needs, because buffers are reused, and returns the function that resumes the frame. */
+/**
+ * Called when a frame has to wait. It copies the frame's data, because buffers are reused, and returns a function that
+ * resumes processing.
+ */
 export type Keep = () => () => void;
 
 const NO_LABEL = new Uint8Array(0);
 
-/** The state of a frame whose label bytes are `label` (empty: none). */
+/** Classifies a frame's label. An empty `label` means that the frame has none. */
 export function stateOfLabel(label: Uint8Array, own: Uint8Array, second = own): 'own' | 'none' | 'foreign' {
   if (label.length === 0) return 'none';
   return sameBytes(label, own) || sameBytes(label, second) ? 'own' : 'foreign';
 }
 
-/** The same by the present rules of a fence. */
+/** Classifies a frame's label according to the fence's current rules. */
 export function labelStateAt(context: FenceContext, direction: Direction, label: Uint8Array): FrameState {
   const second = direction === 'inbound' ? context.snapshot().settings.secondLabel : undefined;
   return stateOfLabel(label, ownLabelOf(context, direction), second);
 }
 
-/** The label that counts as `own` on the frames of a direction. */
+/** Returns the label that counts as `own` for frames in this direction. */
 export function ownLabelOf(context: FenceContext, direction: Direction): Uint8Array {
   return (direction === 'outbound' && context.snapshot().app?.label) || context.label;
 }
 
-/** The labels that an encrypted message may have as associated data: where it comes from, and where it goes. They are the same object unless the fence replaces the label. */
+/**
+ * The labels that an encrypted message may use as associated data: `label` on the side that it comes from, and
+ * `releaseLabel` on the side that it goes to. They are the same object unless the fence replaces the label.
+ */
 export interface SealLabels {
   readonly label: Uint8Array;
   readonly releaseLabel: Uint8Array;
@@ -88,17 +98,22 @@ export function sealLabelsOf(context: FenceContext, toApp: boolean): SealLabels 
   return toApp ? { label: ring, releaseLabel: app } : { label: app, releaseLabel: ring };
 }
 
-/** Whether what the app encrypted may have to be encrypted again for the wire: by the setting `reseal`, or because its label is replaced. */
+/**
+ * Whether the app's encrypted frames may have to be re-encrypted for the network, either because `reseal` is set or
+ * because the fence replaces the app's label.
+ */
 export function resealsForWire(context: FenceContext): boolean {
   return context.payload.reseal() || context.snapshot().app !== undefined;
 }
 
-/** The header that `add` puts on the frames of a direction. `ringHeader` is that of the ring's label. */
+/**
+ * Returns the header that the `add` rewrite puts on frames in this direction. `ringHeader` encodes the ring's label.
+ */
 export function headerToAdd(context: FenceContext, direction: Direction, ringHeader: Uint8Array): Uint8Array {
   return (direction === 'inbound' && context.snapshot().app?.header) || ringHeader;
 }
 
-/** Judges a frame: decides, and records the decision. `peer` is the cached state of the frame's peer. */
+/** Evaluates a frame, and records the decision. `peer` is the cached state of the frame's peer. */
 export function judge(context: FenceContext, frame: SeenFrame, peer: CachedPeer = peerOf(frame)): Decision {
   const nowMs = context.now();
   const view = viewOf(context, frame, peer, nowMs);
@@ -107,19 +122,19 @@ export function judge(context: FenceContext, frame: SeenFrame, peer: CachedPeer 
   return ruling.decision;
 }
 
-/** A decision, with what follows from it for every frame of the same kind, label state and peer view. */
+/** A decision plus derived values. It is the same for all frames with the same kind, label state and peer view. */
 export interface Ruling {
   readonly decision: Decision;
-  /** The counters of such a frame. */
+  /** The counters to increment for the frame. */
   readonly cells: FrameCells;
   readonly isReported: boolean;
-  /** The stage is `observe`: the frame goes on as it came, whatever later stages would do. */
+  /** Whether the stage is `observe`, so that the frame is forwarded unchanged whatever later stages would do. */
   readonly isObserved: boolean;
 }
 
 /**
- * Caches the rulings on datagrams, which come too often to compute one for each. A ruling is made when first needed, and discarded when the
- * policy changes.
+ * Caches the rulings for datagrams, which arrive too often to compute one each time. A ruling is computed on first use,
+ * and discarded when the policy changes.
  */
 export class RulingCache {
   #snapshot: Snapshot | undefined;
@@ -146,8 +161,8 @@ function rulingOn(frame: SeenFrame, view: number, snapshot: Snapshot, exploit?: 
 }
 
 /**
- * Returns what is known of the frame's peer, as the number of a PeerView. Probes and the like may go to a new owner of the address, because
- * a member that gets no pings is declared dead.
+ * Returns what is known about the frame's peer, as an index into PEER_VIEWS. A member that receives no pings is
+ * declared dead, so the new-owner flag is cleared for probes and similar messages.
  */
 export function viewOf(context: FenceContext, frame: SeenFrame, peer: CachedPeer, nowMs: number): number {
   const view = peer.view(context, nowMs);
@@ -159,7 +174,10 @@ function mayReachNewOwner(frame: SeenFrame): boolean {
   return frame.kind === 'stream' && frame.isProbe?.() === true;
 }
 
-/** Decides by the label and the peer, then looks inside what would pass. Records nothing yet, because the frame may have to wait. */
+/**
+ * Decides based on the label and the peer, then scans a frame that would pass for exploits. Records nothing yet,
+ * because the frame may have to wait.
+ */
 export function decideFrame(context: FenceContext, frame: SeenFrame, view: number): Ruling {
   const snapshot = context.snapshot();
   const ruling = frame.rulings?.get(frame, view, snapshot) ?? rulingOn(frame, view, snapshot);
@@ -169,8 +187,8 @@ export function decideFrame(context: FenceContext, frame: SeenFrame, view: numbe
 }
 
 /**
- * Counts a frame that was decided, learns from it, and reports it if it was rejected. `passedBytes` are counted if it passes; a stream's
- * bytes are counted later.
+ * Counts an evaluated frame, updates the peer memory, and reports the frame if it was rejected. `passedBytes` are
+ * counted if it passes. A stream's bytes are counted later.
  */
 export function recordRuling(
   context: FenceContext,
@@ -189,8 +207,9 @@ export function recordRuling(
 }
 
 /**
- * The peer memory learns from bytes that arrive, never from verdicts: from inbound TCP, and from own-labelled datagrams that come from an
- * address that we lately sent to. A foreign label on UDP teaches nothing, because one spoofed datagram could cut a member off.
+ * Updates the peer memory from received bytes, never from verdicts. It trusts inbound TCP, and datagrams with the
+ * ring's label from an address that the app recently sent to. A foreign label on UDP is ignored, because otherwise one
+ * spoofed datagram could cut a member off.
  */
 function learn(context: FenceContext, frame: SeenFrame, peer: CachedPeer, view: number, nowMs: number): void {
   const { state, handshake } = frame;
@@ -203,8 +222,8 @@ function learn(context: FenceContext, frame: SeenFrame, peer: CachedPeer, view: 
   }
   if (handshake) known.learn(state, nowMs);
   if (state === 'foreign' || (view & VIEW.admitted) === 0 || (view & VIEW.foreign) !== 0) return;
-  // Without admission rules everybody is admitted, spoofed senders too. Then count only peers that have shown the own
-  // label, or that we sent to.
+  // Without an allowlist every sender is allowed, including spoofed ones. In that case count only peers that have sent
+  // the ring's label, or that the app has sent to.
   const isKnown = (view & VIEW.proven) !== 0 || context.admission().hasRules;
   if (handshake || isKnown || known.expectsAnswer(nowMs)) known.unlabelled(nowMs);
 }
@@ -213,12 +232,15 @@ function peerOf({ peer }: SeenFrame): CachedPeer {
   return new CachedPeer(peer.address, peer.port);
 }
 
-/** Whether a frame was rejected because of who its peer is. */
+/** Whether a frame was rejected because of its peer's identity. */
 export function isAboutPeer(reason: RejectReason | undefined): boolean {
   return reason === 'peer_not_admitted' || reason === 'peer_foreign' || reason === 'peer_changed';
 }
 
-/** Describes the frame's peer for a look-up. `isReal` says that there is evidence beyond this frame that the address is not spoofed. */
+/**
+ * Describes the frame's peer for a lookup. `isReal` means that there is evidence beyond this frame that the address is
+ * not spoofed.
+ */
 export function unclearPeerOf(
   peer: Endpoint,
   direction: Direction,
@@ -231,7 +253,10 @@ export function unclearPeerOf(
   return mayHaveLeft ? { ...unclear, mayHaveLeft } : unclear;
 }
 
-/** Returns what `judge` would decide by the label alone, and records nothing. It is for a stream that has not fully arrived yet. */
+/**
+ * Returns what `judge` would decide without scanning the payload, and records nothing. Used for a stream that has not
+ * fully arrived yet.
+ */
 export function preview(context: FenceContext, frame: SeenFrame, peer: CachedPeer): Decision {
   const view = viewOf(context, frame, peer, context.now());
   return decide(frame, PEER_VIEWS[view] as PeerView, context.snapshot());
@@ -241,11 +266,12 @@ export function preview(context: FenceContext, frame: SeenFrame, peer: CachedPee
 export type LateReason = ShieldReason | 'hold_limit';
 
 /**
- * Records an exploit that was found in a frame after the decision `first` was carried out. At `observe` no frame waits for the scan. So
- * this counts and reports the later stages that would reject the frame for the exploit, and would not already for its label.
+ * Records an exploit that was found after the decision `first` had been applied. This happens at `observe`, where
+ * frames do not wait for the scan. Counts and reports the later stages that would reject the frame for the exploit,
+ * unless they would already reject it for its label.
  */
 export function judgeLate(context: FenceContext, frame: SeenFrame, first: Decision, reason: LateReason): void {
-  // The stages that reject exploits are the ones that buffer streams.
+  // `hold_limit` is not an exploit, but it applies at the same stages, so evaluate it as one.
   const exploit = reason === 'hold_limit' ? 'shield_memory' : reason;
   const nowMs = context.now();
   const view = peerOf(frame).view(context, nowMs);
@@ -258,8 +284,8 @@ export function judgeLate(context: FenceContext, frame: SeenFrame, first: Decisi
 }
 
 /**
- * In `observe` nothing is rejected: what the next stage would reject is reported instead, so that the operator knows which peers that stage
- * would cut off.
+ * At `observe`, returns the rejection that the next stage would make. It is reported in place of a real rejection, so
+ * that users can see which peers that stage would cut off.
  */
 function observedIn({ settings }: Snapshot, { wouldReject }: Decision): Decision['wouldReject'][number] | undefined {
   const [next] = wouldReject;
@@ -271,7 +297,8 @@ function report(context: FenceContext, frame: SeenFrame, decision: Decision, now
   const reason = decision.reason ?? observed?.reason;
   if (reason === undefined) return;
   const { direction, transport, kind, peer, handshake, bytes } = frame;
-  // In `observe` the frame does not wait for an answer, but whether its peer is a member should be known before the next stage.
+  // At `observe` the frame does not wait, but look up its peer anyway: the next stage needs to know whether it is a
+  // member.
   if (isAboutPeer(observed?.reason)) context.pendingFrames.ask(unclearPeerOf(peer, direction, handshake));
   context.onRejection({
     atMs: nowMs,
@@ -287,7 +314,7 @@ function report(context: FenceContext, frame: SeenFrame, decision: Decision, now
   });
 }
 
-/** What is known of a frame that is refused because of a limit, before its label was read. */
+/** A frame that is refused because of a limit, before its label was read. */
 interface UnreadFrame extends TrafficClass {
   readonly labelState: LabelState;
   readonly peer: Endpoint;
@@ -300,7 +327,10 @@ export function refuseUnread(context: FenceContext, frame: UnreadFrame, reason: 
   context.onRejection({ ...frame, atMs: context.now(), reason, label: NO_LABEL });
 }
 
-/** The same for a connection. Its label is as unknown as one inside TLS. */
+/**
+ * Counts and reports a connection that is refused without having been read. Its label is unknown, so it is reported as
+ * `opaque`, like a label inside TLS.
+ */
 export function refuseUnreadStream(
   context: FenceContext,
   { direction, peer }: Pick<UnreadFrame, 'direction' | 'peer'>,
@@ -310,13 +340,13 @@ export function refuseUnreadStream(
   refuseUnread(context, frame, reason);
 }
 
-// What a path caches about a remote peer, so that it need not be computed again for each frame.
+// The rest of this file caches facts about a remote peer, so that they need not be computed for each frame.
 
 const UNKNOWN_ADDRESS = new Uint8Array(ADDRESS_BYTES);
 
 /**
- * One address and port, for one fence in one thread. It caches what the fence's admission rules say about the peer, and its place in the
- * peer table. Each takes about half a kilobyte, and whoever creates them must bound their number.
+ * One address and port, for one fence in one thread. Caches the peer's allowlist status and its entry in the peer
+ * table. Each instance takes about half a kilobyte, so the code that creates them must limit their number.
  */
 export class CachedPeer implements Endpoint {
   readonly address: string;
@@ -326,14 +356,14 @@ export class CachedPeer implements Endpoint {
   /** Whether the last connection to the peer had the ring's tag in its handshake. */
   wasTagged = false;
   #known: PeerHandle | undefined;
-  /** The revision of the admission rules from which the next three fields were computed. */
+  /** The allowlist revision from which the next three fields were computed. */
   #revision = 0;
   #admitted = false;
   #shared = false;
   #changed = false;
-  /** When it was last checked that the member that gossip lists at the address is still there. */
+  /** When the fence last checked that the member that gossip lists at this address still has it. */
   #askedMs = 0;
-  /** The label state of the peer's last frame that was given to inspection, and its time. */
+  /** The label state and time of the peer's last frame that was submitted for inspection. */
   #toldState: FrameState | undefined;
   #toldMs = 0;
 
@@ -343,24 +373,29 @@ export class CachedPeer implements Endpoint {
     this.bytes = parseAddress(address);
   }
 
-  /** The peer's records in the fence's peer table. */
+  /** Returns the peer's entry in the fence's peer table. */
   known(context: FenceContext): PeerHandle {
     this.#known ??= context.peers.handle(this.bytes ?? UNKNOWN_ADDRESS, this.port);
     return this.#known;
   }
 
-  /** Records that a frame of the peer was given to inspection. `state` is undefined if the frame was rejected. */
+  /**
+   * Records that a frame from the peer was submitted for inspection. `state` is undefined if the frame was rejected.
+   */
   inspected(state: FrameState | undefined, nowMs: number): void {
     this.#toldState = state;
     this.#toldMs = nowMs;
   }
 
-  /** Whether inspection got a frame of the peer with the same label state within SENDER_FRESH_MS. */
+  /** Whether inspection received a frame from the peer with the same label state within SENDER_FRESH_MS. */
   wasInspected(state: FrameState, nowMs: number): boolean {
     return this.#toldState === state && nowMs - this.#toldMs < SENDER_FRESH_MS;
   }
 
-  /** Whether to check that the member still has the address before broadcasts are sent there. A check is valid for PRESENCE_VALID_MS. */
+  /**
+   * Whether to check that the member still has the address before broadcasts are sent there. A check is valid for
+   * PRESENCE_VALID_MS.
+   */
   needsCheck(nowMs: number): boolean {
     return nowMs - this.#askedMs >= PRESENCE_VALID_MS;
   }
@@ -369,7 +404,7 @@ export class CachedPeer implements Endpoint {
     this.#askedMs = nowMs;
   }
 
-  /** What the current rules and the peer memory say about the peer, as the number of a PeerView (decide.ts VIEW). */
+  /** Returns what the current rules and the peer memory know about the peer, as a bit set of VIEW flags (decide.ts). */
   view(context: FenceContext, nowMs: number): number {
     const admission = context.admission();
     if (admission.revision !== this.#revision) {

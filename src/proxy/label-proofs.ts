@@ -1,19 +1,22 @@
-/** Tells which addresses have proved by the ring's label that they are members. The table of peers takes bytes, and these questions take text. */
+/**
+ * Reports which addresses have proved that they are members by sending the ring's label. It wraps the peer table, which
+ * takes addresses as bytes, for callers that have them as text.
+ */
 import { BoundedTable } from '../core/gossip/bounded.ts';
 import { MEMORY, type PeerHandle, type PeerTable } from '../core/gossip/peers.ts';
 import { parseAddress } from '../core/protocol/address.ts';
 
 export interface LabelProofs {
-  /** When the address last showed the own label, ms; 0 if it never did. */
+  /** Returns when the address last sent the ring's label, or 0 if it never did. */
   ownLabelMs(address: string): number;
-  /** Whether the address lately showed the own label. */
+  /** Whether the address sent the ring's label within `memory.window`. */
   isProven(address: string, nowMs: number): boolean;
 }
 
-/** Addresses whose place in the table of peers is remembered, because inspection asks twice for each alive message. */
+/** How many peer table handles are cached. Inspection looks up an address twice for each alive message. */
 const PROVEN_KEPT = 256;
 
-/** `isShared` says that the label at an address may be another ring's. That address does not count as having shown it. */
+/** `isShared` returns true if another ring may use the same label at an address. The label then proves nothing. */
 export function createLabelProofs(peers: PeerTable, isShared: (address: string) => boolean | undefined): LabelProofs {
   const found = new BoundedTable<PeerHandle>(PROVEN_KEPT);
   const find = (address: string): PeerHandle | undefined => {

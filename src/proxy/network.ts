@@ -1,6 +1,6 @@
 /**
- * The network namespace of a fence's app. Every socket that the fence opens in the main thread must be in it. It is this process's own
- * namespace, or one that the process enters for the purpose (transparent/pod-network.ts).
+ * The network namespace of a fence's app. The fence must open all of its main-thread sockets there. It is either this
+ * process's own namespace, or one that the process enters temporarily (transparent/pod-network.ts).
  */
 import { createSocket, type Socket as DatagramSocket } from 'node:dgram';
 import { connect, type Socket } from 'node:net';
@@ -8,16 +8,22 @@ import { numericLookup } from './addresses.ts';
 import type { Endpoint } from './contract.ts';
 
 export interface Network {
-  /** The descriptor that stands for the namespace, for the engine's thread; undefined: this process's own. */
+  /** The namespace's file descriptor, for the engine thread. Undefined for this process's own namespace. */
   readonly namespace: number | undefined;
   /**
-   * Runs `work`, which must be synchronous, in the namespace. Sockets and files under /proc/thread-self/net that are opened in it, and
-   * children that are started in it, stay in that namespace.
+   * Runs `work`, which must be synchronous, in the namespace. Any sockets, files under /proc/thread-self/net and child
+   * processes that `work` opens or starts stay in that namespace.
    */
   inside<T>(work: () => T): T;
-  /** Dials a numeric address; the socket reports a failure, at once or later, as an error. `from`: the local address. */
+  /**
+   * Dials a numeric address, from the local address `from` if given. Failures, immediate or not, are reported as
+   * `error` events.
+   */
   connect(to: Endpoint, from?: string): Socket;
-  /** Opens a UDP socket on `port`, or on one of the system's choice. Throws when it cannot be bound; some failures come later, as errors. */
+  /**
+   * Opens a UDP socket on `port`, or on an ephemeral port. Throws if it cannot be bound. Some failures are reported
+   * later, as `error` events.
+   */
   datagrams(family: 4 | 6, from?: string, port?: number): DatagramSocket;
 }
 

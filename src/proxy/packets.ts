@@ -1,6 +1,6 @@
 /**
- * Handles one packet, in the same way on every path: reads its label, has it judged and scanned by the shield, and works out what to send.
- * It works on the bytes in place, so nothing is copied for a packet that passes unchanged.
+ * Handles one packet in the same way on every data path: reads its label, evaluates it, runs the shield, and determines
+ * what to send. It works in place, so a packet that passes unchanged is never copied.
  */
 
 import { createQuarantine, NO_QUARANTINE_RULES } from '../core/gossip/merge/quarantine.ts';
@@ -46,30 +46,38 @@ import {
 
 const NO_BYTES = new Uint8Array(0);
 
-/** The gate for one direction of one fence in one thread. Its fields describe the last packet, and are valid until the next one. */
+/**
+ * Filters the packets of one fence in one direction and one thread. Its fields describe the last packet, and are valid
+ * until the next call of `pass`.
+ */
 export interface PacketGate {
   /** The label header to be sent before the body if `prefixed` is set. */
   readonly header: Uint8Array;
-  /** Where the body to send is: the packet's own memory, or a new buffer where something in it had to change. */
+  /** The location of the body to send: in the packet's own memory, or in a new buffer if the body was modified. */
   readonly memory: Uint8Array;
   readonly at: number;
   readonly length: number;
   /** Whether `header` goes before the body. */
   readonly prefixed: boolean;
   /**
-   * Judges the packet of `length` bytes at `at` of `memory`, counts it and learns from it. Returns true if the bytes that the fields above
-   * describe are to be sent. Returns false if the packet is dropped, which is counted with its reason, or if it waits.
+   * Evaluates the packet of `length` bytes at offset `at` of `memory`, counts it and updates the peer memory. Returns
+   * true if the caller should send the bytes that the fields above describe. Returns false if the packet waits, or if
+   * it is dropped, which is counted with the reason.
    *
-   * A packet can wait only if `keep` is given. Then `keep` is called, and nothing is counted or learned yet. The function that it returns
-   * must pass a copy of the packet again, without `keep`. It is called once, or twice for a datagram that leaves in two parts.
+   * A packet can wait only if `keep` is given. In that case `keep` is called, and nothing is recorded yet. The function
+   * that `keep` returns must call `pass` again with a copy of the packet and without `keep`. That function is called
+   * once, or twice for a datagram that is sent in two parts.
    *
-   * `nowMs` is the time on the context's clock at which the packet's batch arrived, or the current time for a packet that waited. An empty
-   * packet counts as unlabelled (memberlist label.go).
+   * `nowMs` is the time on the context's clock at which the packet's batch arrived, or the current time for a packet
+   * that waited. An empty packet counts as unlabelled (memberlist label.go).
    */
   pass(memory: Uint8Array, at: number, length: number, peer: CachedPeer, nowMs: number, keep?: Keep): boolean;
 }
 
-/** `transport` is what carries the packets: `native` is UDP, and anything else is a connection. Without `isGossip`, inspection gets only the packets that are reported. */
+/**
+ * `transport` is `native` for UDP. Any other transport carries the packets on a connection. If `isGossip` is false,
+ * only reported packets are submitted for inspection.
+ */
 export function createPacketGate(
   context: FenceContext,
   direction: Direction,
@@ -79,13 +87,13 @@ export function createPacketGate(
   return new Gate(context, direction, transport, isGossip);
 }
 
-/** Returns the bytes to send for a gate's last packet in one piece: a view if no header goes before the body, otherwise a new buffer. */
+/** Returns the gate's last packet as one buffer: a view if no header is prepended, otherwise a copy. */
 export function passedPacket({ header, memory, at, length, prefixed }: PacketGate): Uint8Array {
   const body = length === memory.length ? memory : memory.subarray(at, at + length);
   return prefixed ? Buffer.concat([header, body]) : body;
 }
 
-/** The gate is also the frame that is judged: one object for all packets, so that judging a packet allocates nothing. */
+/** The gate also serves as the SeenFrame for every packet, so that evaluating a packet allocates nothing. */
 class Gate implements PacketGate, SeenFrame {
   memory: Uint8Array = NO_BYTES;
   at = 0;
@@ -105,11 +113,11 @@ class Gate implements PacketGate, SeenFrame {
   readonly #payload: PacketPayload;
   readonly #ringHeader: Uint8Array;
   readonly #isGossip: boolean;
-  /** Where the current packet is, and where its body begins, after the label. */
+  /** The current packet's buffer and offset, and the offset of its body (after the label). */
   #packet: Uint8Array = NO_BYTES;
   #packetAt = 0;
   #bodyAt = 0;
-  /** Set while a packet that has waited is passed again. `isRest`: only its broadcasts have yet to leave. */
+  /** Set while a packet that waited is processed again. `isRest` means that only its broadcasts remain to be sent. */
   #resumed: { readonly again: () => void; readonly isRest: boolean } | undefined;
 
   constructor(context: FenceContext, direction: Direction, transport: Transport, isGossip: boolean) {
@@ -171,7 +179,7 @@ class Gate implements PacketGate, SeenFrame {
     return this.direction === 'outbound' && this.#payload.stripBroadcasts();
   }
 
-  /** Finds the label, and sets `state` by it. */
+  /** Parses the label header, and sets `state` accordingly. */
   #readLabel(memory: Uint8Array, at: number, end: number): void {
     this.#packet = memory;
     this.#packetAt = at;
@@ -194,7 +202,10 @@ class Gate implements PacketGate, SeenFrame {
     this.#bodyAt = peeked.ok ? at + peeked.value.bodyAt : at;
   }
 
-  /** Whether a packet that passes carries broadcasts, and it must first be checked that the member still has the destination address. */
+  /**
+   * Whether a passing packet needs a presence check first: it carries broadcasts, and the fence has not recently
+   * confirmed that the member still has the destination address.
+   */
   #asksFirst({ isObserved }: Ruling, nowMs: number): boolean {
     return (
       !isObserved &&
@@ -205,9 +216,9 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Whether to send a packet with broadcasts that cannot wait any longer. While the check of its member is unanswered, only its vital
-   * messages are sent. A datagram's broadcasts follow after the answer, because one of them may refute a suspicion, and memberlist repeats
-   * each only a few times.
+   * Whether to send a packet with broadcasts that cannot wait any longer. While the presence check is unanswered, only
+   * the packet's VITAL messages are sent. A datagram's broadcasts follow once the check is answered, because one of
+   * them may refute a suspicion, and memberlist repeats each broadcast only a few times.
    */
   #leavesWithoutWaiting(nowMs: number, keep?: Keep): boolean {
     const { pendingFrames, counters } = this.#context;
@@ -224,7 +235,10 @@ class Gate implements PacketGate, SeenFrame {
     return true;
   }
 
-  /** Makes the packet wait for an answer about its peer, and returns whether it does. `mayHaveLeft` is as in UnclearPeer. */
+  /**
+   * Queues the packet for a lookup of its peer, and returns whether it was queued. `mayHaveLeft` makes the lookup a
+   * presence check.
+   */
   #waits(keep: Keep, mayHaveLeft = false): boolean {
     let again: (() => void) | undefined;
     const isReal = this.handshake || this.peer.known(this.#context).sentTo(this.#context.now());
@@ -244,8 +258,9 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Whether to give the current packet to inspection. A message that inspection does not read only shows its sender's label state, and one
-   * such packet now and then is enough for that. A reported packet, which includes every rejected one, is always given to it.
+   * Whether to submit the current packet for inspection. Reported packets, which include all rejected ones, are always
+   * submitted. If inspection skips a message type, such a packet only reveals its sender's label state, so an
+   * occasional one is enough.
    */
   #isWorthInspecting({ isReported }: Ruling, nowMs: number): boolean {
     if (!this.#isGossip) return isReported;
@@ -273,7 +288,7 @@ class Gate implements PacketGate, SeenFrame {
     this.#context.payload.packet(source, this.#packet, this.#bodyAt, this.#packetAt + this.bytes);
   }
 
-  /** Sets the fields that describe what to send of a packet that passes. Returns false when nothing is left of it. */
+  /** Sets the fields that describe what to send for a passing packet. Returns false if nothing is left to send. */
   #send({ decision: { rewrite }, isObserved }: Ruling): boolean {
     const payload = this.#payload;
     const labelled = rewrite === 'add' || (rewrite === 'keep' && this.state === 'own');
@@ -298,26 +313,28 @@ class Gate implements PacketGate, SeenFrame {
 }
 
 const NOBODY = new CachedPeer('', 0);
-/** Probes and their answers. */
+/** Probes and their responses. */
 const PROBES: ReadonlySet<Message['type']> = new Set(['ping', 'ackResp', 'nackResp']);
-/** The messages that memberlist's failure detection needs: probes, their answers, and suspect and dead messages. */
+/** The messages that memberlist's failure detection needs: probes, their responses, and suspect and dead messages. */
 const VITAL: ReadonlySet<Message['type']> = new Set([...PROBES, 'suspect', 'dead']);
 const NOBODY_FOREIGN = createQuarantine(NO_QUARANTINE_RULES);
 
-/** Broadcasts, here, are alive and user messages. Indirect pings are treated like them (FOR_MEMBERS_ONLY). */
+/**
+ * In this file, "broadcasts" are alive and user messages. Indirect pings are treated the same way (FOR_MEMBERS_ONLY).
+ */
 function isBroadcast({ type }: Message): boolean {
   return FOR_MEMBERS_ONLY.has(MESSAGE_TYPE[type]);
 }
 
 /**
- * Whether a message may be sent ahead of broadcasts that wait. A member's own leave message must not overtake its earlier broadcasts, or
- * serf would consider the member failed.
+ * Whether a message may be sent ahead of queued broadcasts. A member's own leave message must not overtake its earlier
+ * broadcasts, or serf would consider the member failed.
  */
 function mayOvertakeBroadcasts(message: Message): boolean {
   return VITAL.has(message.type) && !(message.type === 'dead' && message.From === message.Node);
 }
 
-/** What all packets of one direction have in common. */
+/** The properties that all packets of one direction share. */
 interface PacketChannel {
   readonly direction: Direction;
   readonly transport: Transport;
@@ -332,7 +349,10 @@ export class PacketPayload {
   #end = 0;
   #peer: CachedPeer = NOBODY;
   #body: Uint8Array | undefined;
-  /** The keyring that decrypted `#opened`. It is kept because the key files may change before the packet is encrypted again. */
+  /**
+   * The keyring that decrypted `#opened`. It is kept because the key files may change before the packet is
+   * re-encrypted.
+   */
   #keyring: Keyring | undefined;
   #opened: OpenedFrame | undefined;
   #tried = false;
@@ -344,7 +364,10 @@ export class PacketPayload {
     this.#channel = channel;
   }
 
-  /** Switches to the next packet, which is to or from `peer`. Its payload is from `at` to `end` of `memory`, and is never modified. */
+  /**
+   * Switches to the next packet, which is to or from `peer`. Its payload is the range from `at` to `end` of `memory`,
+   * and is never modified.
+   */
   take(memory: Uint8Array, at: number, end: number, peer: CachedPeer): void {
     this.#memory = memory;
     this.#at = at;
@@ -359,7 +382,7 @@ export class PacketPayload {
     if (this.#channel.direction === 'outbound') notePacketOfApp(this.#context, memory, at, end);
   }
 
-  /** The packet after its label: a view. */
+  /** Returns a view of the packet after its label. */
   body(): Uint8Array {
     this.#body ??= this.#memory.subarray(this.#at, this.#end);
     return this.#body;
@@ -373,32 +396,37 @@ export class PacketPayload {
     if (this.#opened !== undefined) return exploitInPacket(this.#opened.plain, this.#mayReach, datagram);
     const exploit = exploitInPacket(this.#memory, this.#mayReach, datagram, this.#at, this.#end);
     if (exploit === undefined || !this.#isCiphertext()) return exploit;
-    // Random ciphertext can decode as a list with an address in it, but it never spells a field name such as Target.
+    // Random ciphertext can decode as a list that contains an address, but never contains a field name such as Target.
     return exploit === 'shield_reflection' && namesFields(this.body()) ? exploit : undefined;
   }
 
   /**
-   * Whether the payload is encrypted with a key that the fence does not have. Its random bytes sometimes decode as a ping, and no rule may
-   * act on that.
+   * Whether the payload is encrypted with a key that the fence does not have. Its random bytes sometimes decode as a
+   * ping, and no rule may act on that.
    */
   #isCiphertext(): boolean {
     return this.#opened === undefined && mayBeSealed(this.#context, this.body());
   }
 
-  /** Whether the packet is a fence's own ping. An encrypted ping is recognised only if the packet was decrypted before. */
+  /**
+   * Whether the packet is a fence's own ping. An encrypted ping is recognised only if it has already been decrypted.
+   */
   isProbe(): boolean {
     const opened = this.#opened;
     return opened === undefined ? isFencePing(this.#memory, this.#at, this.#end) : isFencePing(opened.plain);
   }
 
-  /** Whether the packet carries broadcasts, or may because it cannot be decoded. */
+  /** Whether the packet carries broadcasts. A packet that cannot be decoded is assumed to carry some. */
   hasBroadcasts(): boolean {
     if (this.#part === 'vital') return false;
     const { messages, failures } = this.#walk();
     return failures.length > 0 || !messages.every(mayOvertakeBroadcasts);
   }
 
-  /** Whether the packet has messages that are sent ahead of its broadcasts. On a connection that costs the broadcasts, which only a probe is worth. */
+  /**
+   * Whether the packet has messages that should be sent ahead of its broadcasts. On a connection the broadcasts are
+   * then lost, so only probes count as urgent there.
+   */
   isUrgent(): boolean {
     const { messages, failures } = this.#walk();
     const urgent = this.#channel.transport === 'native' ? VITAL : PROBES;
@@ -407,8 +435,9 @@ export class PacketPayload {
   }
 
   /**
-   * Strips the broadcasts from what is sent. The rest is safe for a new owner of the address, and a member of ours that is merely slow
-   * needs it. Returns false if nothing would be left, or the packet has messages that cannot be decoded or classified.
+   * Strips the broadcasts from the outgoing packet. The remaining messages are safe for a new owner of the address, and
+   * a member that is merely slow needs them. Returns false if nothing would be left, or if the packet has messages that
+   * cannot be decoded or classified.
    */
   stripBroadcasts(): boolean {
     const { messages, failures } = this.#walk();
@@ -418,7 +447,10 @@ export class PacketPayload {
     return messages.some(({ type }) => VITAL.has(type));
   }
 
-  /** Strips all but the broadcasts. Returns false if those were stripped already, because the address has a new owner. */
+  /**
+   * Strips everything except the broadcasts. Returns false if the broadcasts were already stripped because the address
+   * has a new owner.
+   */
   keepOnlyBroadcasts(): boolean {
     if (this.#part === 'vital') return false;
     this.#part = 'broadcasts';
@@ -431,7 +463,9 @@ export class PacketPayload {
     return this.#walked;
   }
 
-  /** Whether `rewrite` may change the body: there are keys, quarantine is on, or only a part is to be sent. */
+  /**
+   * Whether `rewrite` may change the body: there are keys, quarantine is on, or only part of the packet is to be sent.
+   */
   mayChange(): boolean {
     const { payload } = this.#context;
     if (payload.quarantine() !== undefined || this.#part !== 'all') return true;
@@ -439,9 +473,9 @@ export class PacketPayload {
   }
 
   /**
-   * Returns the payload to send for a packet that passes, from `accept` on. It is the same memory if nothing had to change. It is undefined
-   * if quarantine left nothing: an empty packet must not be sent, because it crashes older members. `labelled` says whether a label header
-   * goes before it.
+   * Returns the payload to send for a passing packet at `accept` or higher. The result is the original memory if
+   * nothing changed. It is undefined if quarantine removed everything: an empty packet must not be sent, because it
+   * crashes older members. `labelled` is true if a label header will precede the payload.
    */
   rewrite(labelled: boolean): Uint8Array | undefined {
     if (!this.mayChange()) return this.body();
@@ -471,13 +505,17 @@ export class PacketPayload {
     return sealPacket(this.#keyring, kept, aad, opened.version, opened.key);
   }
 
-  /** Decrypts the payload once, if there are keys. Returns `exploit` if a holder of a key crafted it to crash the app on decryption. */
+  /**
+   * Decrypts the payload once, if there are keys. Returns `exploit` if someone with a key crafted the payload to crash
+   * the app on decryption.
+   */
   #open(): 'exploit' | undefined {
     if (this.#tried) return undefined;
     this.#tried = true;
     this.#keyring = this.#context.payload.keyring();
     if (this.#keyring === undefined) return undefined;
-    // Try the label as associated data even without a header: a fence without keys may have stripped it from a native member's packet.
+    // Try the label as associated data even if there is no header: a fence without keys may have stripped the header
+    // from the packet of a member that sets the label itself.
     const { label, releaseLabel } = sealLabelsOf(this.#context, this.#channel.direction === 'inbound');
     const opened = openSealedPacket(this.#keyring, this.body(), label, releaseLabel);
     const { counters } = this.#context;
@@ -490,9 +528,9 @@ export class PacketPayload {
   }
 
   /**
-   * The addresses that a packet may make the app send an answer or a probe to: the packet's source, and every peer that the app's own
-   * frames may go to. A probe may also go to a member that the app lately sent to, because other members ask for indirect probes when it
-   * has died, and by then DNS may have dropped it.
+   * Whether a packet may make the app send a response or a probe to this address. Allowed are the packet's source, and
+   * every peer that the app's own frames may go to. A probe may also go to a member that the app recently sent to: when
+   * a member dies, the others request indirect probes of it, and by then DNS may no longer list it.
    */
   readonly #mayReach: MayReach = (address, port) => {
     const from = this.#peer.bytes;

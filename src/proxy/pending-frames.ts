@@ -1,92 +1,110 @@
 /**
- * Frames that wait for an answer about their peer: who it is, or whether it still has its address. A question goes to DNS, to the member,
- * or to another fence. Frames, bytes, questions per second and time are bounded; a frame that finds no room is decided by what is known.
- * PendingFramesQueue has no timer: the engine's loop calls `expire`, and in the main thread createTimedPendingFrames does.
+ * Queues frames while their peer is looked up. A lookup ("question" in the code) determines who the peer is, or whether
+ * a member still has its address (a presence check). It queries DNS, the member or another fence.
  *
- * A flood with forged sources must neither overload DNS and the members nor use up the questions about members. So peers with a real
- * address (UnclearPeer.reached) have a rate limit and half of the room to themselves, and no peer may use much of it.
+ * The number of frames, their bytes, the lookup rate and the waiting time are limited. A frame that does not fit into
+ * the queue is evaluated without a lookup. PendingFramesQueue has no timer: the engine's loop calls `expire`, and in
+ * the main thread createTimedPendingFrames does.
+ *
+ * A flood with spoofed sources must not overload DNS or the members, or crowd out lookups of real members. So peers
+ * with a real address (UnclearPeer.reached) have their own rate limit and half of the queue reserved, and each peer may
+ * use only a small part of the queue.
  */
 import type { AdmissionRules } from '../core/policy/admission.ts';
 import { createTokenBucket } from './collections.ts';
 import type { PendingFrames, UnclearPeer } from './contract.ts';
 
-/** The most frames that wait at once: a few times what a member of a ring of 1,000 receives in a second. */
+/** The maximum number of queued frames: several times what a member of a ring of 1,000 receives in a second. */
 export const WAITING_MAX = 4_096;
-/** Frames of one peer that wait at once: what a neighbour gossips within the default wait, several times over. */
+/** The maximum number of queued frames per peer: several times what one peer gossips within the default wait. */
 export const WAITING_PER_PEER_MAX = 64;
-/** The share of the room that peers with a possibly forged address may use. */
+/** The share of the queue that peers with a possibly spoofed address may use. */
 const UNREACHED_SHARE = 0.5;
-/** The rate limits on questions, as a burst and a rate per second: about peers with a real address, and about the others. */
+/** The rate limits on lookups, for peers with a real address and for all others. */
 const REACHED_BURST = 100;
 const REACHED_PER_SECOND = 50;
 const UNREACHED_BURST = 40;
 const UNREACHED_PER_SECOND = 20;
-/** How long after an answer, or after none came in time, a peer is not asked about again, in ms. Meanwhile its frames are decided at once. */
+/**
+ * The cooldown after a lookup has finished or timed out. During it the peer is not looked up again, and its frames are
+ * evaluated immediately.
+ */
 export const ASK_AGAIN_MS = 1_000;
 /**
- * How long the answer that a member still has its address is valid, in ms. Within a second of its death the address may have another owner.
- * The gossip of a busy ring causes some 15 such questions a second.
+ * How long the result of a presence check is valid. A member's address can be reassigned within a second of its death.
+ * The gossip of a busy ring causes about 15 presence checks per second.
  */
 export const PRESENCE_VALID_MS = 200;
 /**
- * The shortest timeout for push/pulls and broadcasts that wait for the check that a member still has its address, in ms. It is better that
- * they arrive late than at another cluster's member.
+ * The minimum timeout for push/pulls and broadcasts that wait for a presence check. It is better to deliver them late
+ * than to deliver them to a member of another cluster.
  */
 export const PRESENCE_WAIT_MS = 10_000;
 /**
- * How long after that check began a probe stops waiting and is sent without its broadcasts, in ms. A late probe makes members suspect each
- * other, and each suspicion causes more broadcasts that need a check.
+ * How long after the start of a presence check a probe stops waiting and is sent without its broadcasts. A late probe
+ * makes members suspect each other, and each suspicion causes more broadcasts that need a check.
  */
 export const PROBE_WAIT_MS = 50;
-/** Peers whose last question is remembered; the oldest is forgotten, and may be asked about again. */
+/**
+ * The number of peers whose last lookup is remembered. The oldest entry is evicted, so that peer may be looked up
+ * again.
+ */
 const REMEMBERED_MAX = 4_096;
 
-/** Whether asking about a peer can help: DNS names are configured, or members can be asked by name. */
+/** Whether looking up a peer can help: DNS names are configured, or members can be pinged by name. */
 export function canAsk({ byListing, asksMembers }: Pick<AdmissionRules, 'byListing' | 'asksMembers'>): boolean {
   return byListing || asksMembers;
 }
 
 export interface PendingFramesOptions {
-  /** Whether asking about a peer can help (canAsk). */
+  /** Whether looking up a peer can help (see the function `canAsk`). */
   canAsk(): boolean;
-  /** Whether the stage is not known yet. Then every frame waits until it is, whatever answers come. */
+  /**
+   * Whether the initial stage is still being determined. Until it is, every frame waits, even if its lookup finishes.
+   */
   starting(): boolean;
-  /** Asks about `peer`; its answer ends in `answered`, never before this returns. Questions count up from 1. */
+  /**
+   * Starts a lookup of `peer`, which must end with a call of `answered`, never synchronously. `question` is a sequence
+   * number that starts at 1.
+   */
   ask(peer: UnclearPeer, question: number): void;
-  /** ms; never runs backwards. */
+  /** Returns monotonic time in milliseconds. */
   now(): number;
-  /** How long a frame waits at most, in ms. 0: frames do not wait, but their peers are asked about all the same. */
+  /** The longest time that a frame waits. If 0, frames do not wait, but their peers are still looked up. */
   readonly waitMs: number;
-  /** Bytes that wait at once. */
+  /** The maximum number of queued bytes. */
   readonly bytesMax: number;
 }
 
 interface Waiting {
   readonly peer: UnclearPeer;
   readonly bytes: number;
-  /** The number of the question about its peer; 0: there is none, and it only waits for the stage. */
+  /** The sequence number of the lookup that the frame waits for, or 0 if it only waits for the initial stage. */
   readonly question: number;
   readonly untilMs: number;
   again(): void;
 }
 
-/** The last question about a peer. */
+/** The most recent lookup of a peer. */
 interface Asked {
   readonly question: number;
   readonly about: About;
   readonly atMs: number;
   isAnswered: boolean;
-  /** Until this time, frames wait for the answer. */
+  /** Frames wait for the result until this time. */
   openUntilMs: number;
-  /** Until this time, the peer is not asked about again. */
+  /** The peer is not looked up again until this time. */
   restsUntilMs: number;
 }
 
 /**
- * The kinds of question about one address, which are remembered separately. `presence` asks whether its member still has it, and `app` asks the
- * app about its label. The others ask
- * who the peer is. The look-up is more thorough for a `reached` peer, and a forged datagram must not use up that question. It is least
- * thorough at `observe`, so that answer does not count at the next stage.
+ * The kinds of lookup, which are tracked separately for each address:
+ * - `presence` checks whether the member still has the address.
+ * - `app` queries the app for its label.
+ * - `reached` and `unreached` identify the peer. The lookup of a `reached` peer is more thorough, so a spoofed datagram
+ *   must not put it into cooldown.
+ * - `observed` identifies the peer at `observe`. It is the least thorough, so its result is not reused at the next
+ *   stage.
  */
 const ABOUT = ['presence', 'app', 'reached', 'unreached', 'observed'] as const;
 type About = (typeof ABOUT)[number];
@@ -107,13 +125,13 @@ export class PendingFramesQueue implements PendingFrames {
     reached: createTokenBucket(REACHED_BURST, REACHED_PER_SECOND),
     unreached: createTokenBucket(UNREACHED_BURST, UNREACHED_PER_SECOND),
   };
-  /** In the order of arrival. */
+  /** In order of arrival. */
   #waiting: Waiting[] = [];
-  /** When the earliest wait ends. It is cached, because the engine reads it in every turn of its loop. */
+  /** When the earliest wait ends. It is cached, because the engine reads it in every iteration of its loop. */
   #nextEndMs = Number.POSITIVE_INFINITY;
   readonly #ofPeer = new Map<string, number>();
   readonly #used = { frames: 0, bytes: 0, unreachedFrames: 0, unreachedBytes: 0 };
-  /** In the order of their questions. */
+  /** Ordered by the start of the lookup. */
   readonly #asked = new Map<string, Asked>();
   #questions = 0;
 
@@ -143,7 +161,7 @@ export class PendingFramesQueue implements PendingFrames {
   }
 
   answered(address?: string, upTo = this.#questions): void {
-    // An answer about a peer does not end the wait for the stage.
+    // A finished lookup does not end the wait for the initial stage.
     if (this.#options.starting()) return;
     const nowMs = this.#options.now();
     for (const key of address === undefined ? this.#asked.keys() : ABOUT.map((about) => keyOf(address, about))) {
@@ -152,23 +170,27 @@ export class PendingFramesQueue implements PendingFrames {
       asked.isAnswered = true;
       if (asked.openUntilMs <= nowMs) continue;
       asked.openUntilMs = nowMs;
-      // A member's presence is valid from the time of the question, because a busy process reads the answer late.
+      // A presence check is valid from the time when it started, because a busy process may read the reply late.
       asked.restsUntilMs = asked.about === 'presence' ? asked.atMs + PRESENCE_VALID_MS : nowMs + ASK_AGAIN_MS;
     }
-    // Frames without a question only waited for the stage.
+    // Frames without a lookup were only waiting for the initial stage.
     const ends = ({ question, peer }: Waiting) =>
       question === 0 || (question <= upTo && (address === undefined || address === peer.address));
     this.#release(ends);
   }
 
-  /** Ends the waits whose time is up at `nowMs`. Returns when the next one ends, by the same clock; undefined when nothing waits. */
+  /**
+   * Releases the frames that have timed out at `nowMs`. Returns the time of the next timeout, or undefined if the queue
+   * is empty.
+   */
   expire(nowMs: number): number | undefined {
     if (this.#nextEndMs <= nowMs) this.#release(({ untilMs }) => untilMs <= nowMs);
     return this.#waiting.length === 0 ? undefined : this.#nextEndMs;
   }
 
   isUnanswered(address: string): boolean {
-    // If frames may not wait at all, a question is always open when broadcasts are sent, so it must not block them.
+    // If frames may not wait at all, the check is always still in progress when broadcasts are sent, so it must not
+    // block them.
     return this.#options.waitMs > 0 && this.#asked.get(keyOf(address, 'presence'))?.isAnswered === false;
   }
 
@@ -186,7 +208,10 @@ export class PendingFramesQueue implements PendingFrames {
     return this.#used.frames;
   }
 
-  /** Returns the number of the open question about a peer, or of a new one. 0: none is open, and none may be asked now. */
+  /**
+   * Returns the sequence number of the peer's lookup in progress, or of a new lookup. Returns 0 if none is in progress
+   * and the cooldown or the rate limit prevents a new one.
+   */
   #questionAbout(peer: UnclearPeer, about: About, nowMs: number): number {
     const { address, reached, needsNewAnswer = false } = peer;
     const key = keyOf(address, about);
@@ -241,7 +266,7 @@ export class PendingFramesQueue implements PendingFrames {
     else this.#ofPeer.delete(address);
   }
 
-  /** Ends the waits for which `ends` returns true, in their order. Their frames may wait again. */
+  /** Releases, in order, the frames for which `ends` returns true. A released frame may be queued again. */
   #release(ends: (waiting: Waiting) => boolean): void {
     const ended = this.#waiting.filter(ends);
     if (ended.length === 0) return;
@@ -253,11 +278,11 @@ export class PendingFramesQueue implements PendingFrames {
 }
 
 export interface TimedPendingFrames extends PendingFrames {
-  /** Ends the timer. Frames that still wait are forgotten, so stop the data paths before. */
+  /** Stops the timer. Frames that are still queued are discarded, so stop the data paths first. */
   stop(): void;
 }
 
-/** Makes the queue of the main thread, with a timer that ends waits. The timer does not keep the process alive. */
+/** Creates the main thread's queue, with a timer for the timeouts. The timer does not keep the process alive. */
 export function createTimedPendingFrames(options: PendingFramesOptions): TimedPendingFrames {
   const queue = new PendingFramesQueue(options);
   let timer: NodeJS.Timeout | undefined;
@@ -278,7 +303,7 @@ export function createTimedPendingFrames(options: PendingFramesOptions): TimedPe
   return {
     wait(peer, bytes, again) {
       const waits = !stopped && queue.wait(peer, bytes, again);
-      // `onTime` finds out which waits are longer than this.
+      // This is the frame's shortest possible wait. If its wait is longer, `onTime` reschedules the timer.
       const delayMs = peer.isUrgent === true ? PROBE_WAIT_MS : options.waitMs;
       if (waits && options.now() + delayMs < dueMs) schedule(delayMs);
       return waits;

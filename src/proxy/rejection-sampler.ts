@@ -1,22 +1,23 @@
-/** Chooses the rejections that the engine's thread reports to the main thread. The counters have them all. */
+/** Samples the rejections that the engine thread reports to the main thread. The counters include all rejections. */
 import { BoundedTable } from '../core/gossip/bounded.ts';
 import { createTokenBucket } from './collections.ts';
 import type { Rejection } from './contract.ts';
 
-/** Each budget allows a burst, then so many reports a second. */
+/** The token bucket parameters of each budget. */
 const BURST = 200;
 const PER_SECOND = 100;
 
-/** In a flood, one peer is reported for one reason this often, in ms. */
+/** During a flood, the minimum interval between two reports with the same peer and reason. */
 const REPEAT_MS = 5_000;
 
-/** Pairs of peer and reason whose last report is remembered: more than the budgets allow within REPEAT_MS. */
+/** How many (peer, reason) pairs are remembered. This is more than the budgets allow within REPEAT_MS. */
 const REPORTED_MAX = 4_096;
 
 /**
- * Returns a function that says whether to report a rejection. The readiness check must see rejections of members' frames even while unknown
- * peers use up the common budget. So a peer that was not reported lately draws on a reserve. Admitted peers and connections have reserves
- * that forged datagrams from elsewhere cannot drain.
+ * Returns a function that decides whether to report a rejection. The readiness check must see rejections of members'
+ * frames even while unknown peers exhaust the common budget. So a peer that was not reported recently draws on a
+ * reserve. Allowlisted peers and connections have separate reserves, which spoofed datagrams from other addresses
+ * cannot drain.
  */
 export function createRejectionSampler(admits: (address: string) => boolean): (rejection: Rejection) => boolean {
   const budget = () => createTokenBucket(BURST, PER_SECOND);

@@ -1,10 +1,13 @@
-/** Time-outs of the data paths: node's, or those of a loop that blocks in the kernel (loop.ts), where node's never fire. */
+/**
+ * Timers for the data paths. They run either on a Node.js timer, or on the engine's loop (loop.ts), which blocks in the
+ * kernel so that Node.js timers never fire.
+ */
 import { LinkedList, type Listed } from './collections.ts';
 
 export interface Timer {
   /** Restarts the timer. Does nothing if it was cleared or has fired. */
   refresh(): void;
-  /** May be called again, and after it has fired. */
+  /** Cancels the timer. Safe to call repeatedly, and after the timer has fired. */
   clear(): void;
 }
 
@@ -14,17 +17,25 @@ export interface Timers {
 }
 
 export interface TimerQueue extends Timers {
-  /** When `run` must be called next; undefined if no timer is set. */
+  /** Returns when `run` must be called next, or undefined if no timer is set. */
   nextMs(): number | undefined;
-  /** Fires what is due at `nowMs`. A timer that throws is not fired again; its error goes to the caller. */
+  /**
+   * Fires the timers that are due at `nowMs`. If one throws, the error propagates and that timer does not fire again.
+   */
   run(nowMs: number): void;
 }
 
-/** A timer of at least LONG_MS may be SLACK_MS late, so that many share a wake-up, or need none because traffic comes first. */
+/**
+ * A timer of at least LONG_MS may fire up to SLACK_MS late. Many timers can then share one wake-up, or need none
+ * because traffic wakes the thread first.
+ */
 const LONG_MS = 1_000;
 const SLACK_MS = 250;
 
-/** The timers of one duration, in the order in which they expire. Setting or refreshing a timer appends it, so nothing has to be sorted. */
+/**
+ * The timers of one duration, in the order in which they expire. Setting or refreshing a timer appends it, so nothing
+ * has to be sorted.
+ */
 class Row extends LinkedList<QueuedTimer> {
   readonly ms: number;
 
@@ -65,7 +76,10 @@ class QueuedTimer implements Timer, Listed<QueuedTimer> {
   }
 }
 
-/** Timers over a clock in ms. Meant for a few different durations: each has a list of its own, which is never freed. */
+/**
+ * Creates a timer queue on a millisecond clock. Use it with only a few distinct durations: each gets its own list,
+ * which is never freed.
+ */
 export function createTimerQueue(now: () => number): TimerQueue {
   const rows: Row[] = [];
   const rowOf = (ms: number): Row => {
@@ -100,8 +114,8 @@ export function createTimerQueue(now: () => number): TimerQueue {
 }
 
 /**
- * Timers for the main thread. They share one Node.js timer, because many are set and few ever fire. They do not keep the process alive: the
- * sockets that they are for do.
+ * Timers for the main thread. They share one Node.js timer, because many are set and few ever fire. They do not keep
+ * the process alive, but the sockets that they belong to do.
  */
 export const NODE_TIMERS: Timers = nodeTimers();
 

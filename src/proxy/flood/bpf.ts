@@ -1,8 +1,10 @@
 /**
  * Classic BPF filters for UDP sockets (linux/filter.h, net/core/filter.c): an assembler, and the system calls that
- * attach a program and read a socket's drops. A program is an array of struct sock_filter {code u16, jt u8, jf u8, k
- * u32} with at most BPF_MAXINSNS entries. Jumps go forward, conditional ones by at most 255. A load beyond the packet
- * ends the program with 0, which drops the packet, so programs check the length first.
+ * attach a program and read a socket's drop count.
+ *
+ * A program is an array of struct sock_filter {code u16, jt u8, jf u8, k u32} with at most BPF_MAXINSNS entries. Jumps
+ * only go forward, and conditional jumps by at most 255. A load beyond the end of the packet makes the program return
+ * 0, which drops the packet, so programs check the length first.
  */
 import {
   SO_ATTACH_FILTER,
@@ -33,7 +35,7 @@ export const BPF = {
   ret: 0x06,
 } as const;
 
-/** SKF_NET_OFF: an offset from here counts from the IP header. */
+/** SKF_NET_OFF: offsets added to this base are relative to the IP header. */
 export const NETWORK_AT = 0xfff0_0000;
 /** SKF_AD_OFF + SKF_AD_IFINDEX: the index of the interface that the packet arrived on. */
 export const INTERFACE_INDEX = 0xffff_f008;
@@ -43,15 +45,15 @@ export const RANDOM = 0xffff_f038;
 interface Instruction {
   readonly code: number;
   readonly k: number;
-  /** The label that a jump goes to; undefined: the next instruction. */
+  /** The label to jump to, or undefined for the next instruction. */
   readonly onTrue?: string | undefined;
   readonly onFalse?: string | undefined;
 }
 
-/** Instructions that a conditional jump may pass over. */
+/** The most instructions that a conditional jump can skip. */
 const SHORT_JUMP_MAX = 255;
 
-/** Assembles a program. A jump names a label that is placed later. */
+/** Assembles a program. Each jump refers to a label that is placed later. */
 export class BpfProgram {
   readonly #instructions: Instruction[] = [];
   readonly #labels = new Map<string, number>();
@@ -66,12 +68,12 @@ export class BpfProgram {
     this.#instructions.push({ code, k: k >>> 0 });
   }
 
-  /** Jumps by a condition, over at most 255 instructions; without a label it goes on with the next one. */
+  /** Adds a conditional jump over at most 255 instructions. An undefined label means the next instruction. */
   branch(code: number, k: number, onTrue: string | undefined, onFalse: string | undefined): void {
     this.#instructions.push({ code, k: k >>> 0, onTrue, onFalse });
   }
 
-  /** Jumps over any distance. */
+  /** Adds an unconditional jump, which can cover any distance. */
   goto(label: string): void {
     this.#instructions.push({ code: BPF.jump, k: 0, onTrue: label });
   }
@@ -81,7 +83,10 @@ export class BpfProgram {
     this.#labels.set(label, this.#instructions.length);
   }
 
-  /** The program as the kernel reads it; the caller owns the buffer. Throws a RangeError for a program that every kernel would refuse. */
+  /**
+   * Returns the program in the kernel's format, in a new buffer. Throws a RangeError for a program that every kernel
+   * would refuse.
+   */
   encode(): Buffer {
     if (this.#instructions.length > INSTRUCTIONS_MAX)
       throw new RangeError(`a filter of ${this.#instructions.length} instructions`);
@@ -124,8 +129,8 @@ const DROPS_AT = 32;
 export type FilterCalls = Pick<Syscalls, 'setBytes' | 'getBytes' | 'address'>;
 
 /**
- * Attaches `program` as the socket's filter, replacing any other. This needs no capability. Returns the errno of a refusal (ENOMEM:
- * net.core.optmem_max is too small).
+ * Attaches `program` as the socket's filter, replacing any existing one. This needs no capability. Returns the errno on
+ * failure (ENOMEM if net.core.optmem_max is too small).
  */
 export function attachFilter(calls: FilterCalls, fd: number, program: Buffer): string | undefined {
   const place = Buffer.alloc(PROGRAM_BYTES);
@@ -135,12 +140,12 @@ export function attachFilter(calls: FilterCalls, fd: number, program: Buffer): s
   return errnoOf(() => calls.setBytes(fd, SOL_SOCKET, SO_ATTACH_FILTER, place));
 }
 
-/** Detaches the socket's filter. Returns the errno of a refusal (ENOENT: there was none). */
+/** Detaches the socket's filter. Returns the errno on failure (ENOENT if there was no filter). */
 export function detachFilter(calls: FilterCalls, fd: number): string | undefined {
   return errnoOf(() => calls.setBytes(fd, SOL_SOCKET, SO_DETACH_FILTER, Buffer.alloc(4)));
 }
 
-/** The errno that `call` fails with; undefined: it succeeds. */
+/** Runs `call`, and returns its errno if it fails. */
 function errnoOf(call: () => void): string | undefined {
   try {
     call();
@@ -152,8 +157,8 @@ function errnoOf(call: () => void): string | undefined {
 }
 
 /**
- * How many datagrams the kernel dropped at this socket since it was opened, modulo 2^32: by its filter, for a wrong
- * checksum, or because its receive buffer was full. Undefined where the kernel does not say.
+ * Returns how many datagrams the kernel has dropped at this socket since it was opened, modulo 2^32. This includes
+ * drops by the filter, bad checksums and receive buffer overflows. Undefined if the kernel does not report it.
  */
 export function dropsAt(calls: FilterCalls, fd: number): number | undefined {
   const memory = Buffer.alloc(MEMINFO_BYTES);

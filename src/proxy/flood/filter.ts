@@ -1,7 +1,8 @@
 /**
- * The socket filter that drops foreign packets in the kernel while a flood lasts. It drops only what the fence would
- * reject; what it lets in may still be rejected. The kernel runs it on each datagram, from the UDP header on, before
- * the datagram takes room in the receive buffer (net/ipv4/udp.c udp_queue_rcv_one_skb, and the same for IPv6).
+ * Builds the socket filter that drops foreign packets in the kernel during a flood. It only drops packets that the
+ * fence would reject, and packets that it passes may still be rejected. The kernel runs it on each datagram, starting
+ * at the UDP header, before the datagram uses space in the receive buffer (net/ipv4/udp.c udp_queue_rcv_one_skb, and
+ * the same for IPv6).
  */
 import { isV4Mapped } from '../../core/protocol/address.ts';
 import { encodeLabelHeader } from '../../core/protocol/label.ts';
@@ -11,16 +12,17 @@ import { BPF, BpfProgram, INTERFACE_INDEX, NETWORK_AT, RANDOM } from './bpf.ts';
 import { IPV4_SOURCE, IPV6_SOURCE } from './interpreter.ts';
 
 /**
- * The most single addresses of each family that a filter can list. Where net.core.optmem_max is 20 KiB, the IPv4 ones fit beside the longest
- * label, and the IPv6 ones do not. The guard then attaches a filter without addresses.
+ * The maximum number of individual addresses per family in a filter. If net.core.optmem_max is 20 KiB, the IPv4
+ * addresses fit even with the longest label, but the IPv6 addresses do not. The guard then attaches a filter without
+ * addresses.
  */
 export const BLOCKED_MAX = { 4: 256, 6: 64 } as const;
-/** Networks that a filter can let in. */
+/** The maximum number of allowed networks in a filter. */
 export const NETWORKS_MAX = 64;
-/** The sample rate at which every packet that could be dropped is let in. */
+/** The sample rate at which the filter passes every packet that it could drop. */
 export const SAMPLE_MAX = 1_000;
 
-/** What a filter returns: how many bytes of the packet are kept. */
+/** A filter's return value is the number of bytes of the packet to keep. */
 const LET_IN = 0xffff_ffff;
 const DROP = 0;
 /** LOOPBACK_IFINDEX: the same in every network namespace. */
@@ -28,7 +30,7 @@ const LOOPBACK = 1;
 /** A binary search ends with a linear comparison once only this many addresses are left. */
 const LEAF = 4;
 
-/** `address` has 16 bytes and `prefix` counts of 128 bits, so an IPv4 network has at least 96. */
+/** `address` has 16 bytes and `prefix` is out of 128 bits, so an IPv4 network has a prefix of at least 96. */
 export interface Network {
   readonly address: Uint8Array;
   readonly prefix: number;
@@ -39,9 +41,9 @@ export type UnlabelledFilter =
   | { readonly kind: 'none' }
   /** All of them, because the stage accepts no unlabelled packet. */
   | { readonly kind: 'all' }
-  /** Those from these addresses (16 bytes each). Addresses beyond BLOCKED_MAX are left out. */
+  /** Packets from these addresses (16 bytes each). Addresses beyond BLOCKED_MAX are ignored. */
   | { readonly kind: 'from'; readonly sources: readonly Uint8Array[] }
-  /** Those from outside of these networks, at most NETWORKS_MAX, and of these addresses, which must fit (`fitsFilter`). */
+  /** Packets from any source except these networks (at most NETWORKS_MAX) and addresses (see `fitsFilter`). */
   | { readonly kind: 'outside'; readonly networks: readonly Network[]; readonly addresses: readonly Uint8Array[] };
 
 /** Whether a filter can list all of these addresses. */
@@ -51,22 +53,22 @@ export function fitsFilter(addresses: readonly Uint8Array[]): boolean {
 }
 
 export interface FloodFilter {
-  /** The own label, 1 to 255 bytes. A packet is let in when it has this label and no second label header after it. */
+  /** The ring's label, 1 to 255 bytes. A packet passes if it has this label and no second label header after it. */
   readonly label: Uint8Array;
   readonly unlabelled: UnlabelledFilter;
   /**
-   * How many of 1,000 packets that could be dropped are let in, so that the fence still counts why it rejects them; 0
-   * to SAMPLE_MAX.
+   * How many of every 1,000 droppable packets pass anyway, so that the fence can still count the rejection reasons.
+   * From 0 to SAMPLE_MAX.
    */
   readonly samplePerThousand: number;
   /**
-   * Whether to let in what arrives on the loopback interface: in transparent mode that is what the app behind the fence
-   * sends.
+   * Whether to pass everything that arrives on the loopback interface. In transparent mode that is the app's own
+   * traffic.
    */
   readonly loopbackPasses: boolean;
 }
 
-/** The program as attachFilter takes it. Throws a RangeError beyond the bounds. */
+/** Returns the program for `attachFilter`. Throws a RangeError if a limit is exceeded. */
 export function buildFloodFilter(filter: FloodFilter): Buffer {
   const { label, unlabelled, samplePerThousand, loopbackPasses } = filter;
   if (!(samplePerThousand >= 0 && samplePerThousand <= SAMPLE_MAX)) throw new RangeError(`sample ${samplePerThousand}`);
@@ -87,8 +89,8 @@ export function buildFloodFilter(filter: FloodFilter): Buffer {
 }
 
 /**
- * Lets in what has the own label. Sends packets without a label header to `unlabelled`, and foreign and malformed
- * headers to `drop`.
+ * Passes packets with the ring's label. Jumps to `unlabelled` for packets without a label header, and to `drop` for
+ * foreign and malformed headers.
  */
 function addLabelled(program: BpfProgram, header: Uint8Array): void {
   const bodyAt = UDP_HEADER_BYTES + header.length;
@@ -99,7 +101,7 @@ function addLabelled(program: BpfProgram, header: Uint8Array): void {
   program.place('bare');
   program.goto('unlabelled');
   program.place('labelled');
-  // A packet that is shorter than the own header has another label, or was cut off.
+  // A packet that is shorter than the ring's label header has another label, or is truncated.
   program.add(BPF.loadLength);
   program.branch(BPF.jumpGreaterOrEqual, bodyAt, undefined, 'bad');
   const bytes = Buffer.from(header);
@@ -122,7 +124,7 @@ function addLabelled(program: BpfProgram, header: Uint8Array): void {
   program.goto('drop');
 }
 
-/** Lets an unlabelled packet in, or sends it to `drop`. */
+/** Passes an unlabelled packet, or jumps to `drop`. */
 function addUnlabelled(program: BpfProgram, unlabelled: UnlabelledFilter): void {
   if (unlabelled.kind === 'none') program.add(BPF.ret, LET_IN);
   else if (unlabelled.kind === 'all') program.goto('drop');
@@ -133,7 +135,7 @@ function addUnlabelled(program: BpfProgram, unlabelled: UnlabelledFilter): void 
   }
 }
 
-/** Goes to `ipv4` or `ipv6` by the version in the IP header, because an IPv6 socket may receive both. */
+/** Jumps to `ipv4` or `ipv6` depending on the version in the IP header, because an IPv6 socket may receive both. */
 function addFamilies(program: BpfProgram): void {
   program.add(BPF.loadByte, NETWORK_AT);
   program.add(BPF.shiftRight, 4);
@@ -147,8 +149,8 @@ function addFamilies(program: BpfProgram): void {
 }
 
 /**
- * An address as 32-bit words. It is searched by the last one, in which addresses differ most; `words` are those before
- * it, for IPv6.
+ * An address as 32-bit words. The search uses the last word, in which addresses differ most. `words` are the preceding
+ * words of an IPv6 address.
  */
 interface Key {
   readonly last: number;
@@ -167,10 +169,10 @@ function keysOf(sources: readonly Uint8Array[], family: 4 | 6): Key[] {
   return keys.sort((a, b) => a.last - b.last);
 }
 
-/** Where a filter finds the last word of the source address. */
+/** The offset of the last word of the source address. */
 const LAST_WORD = { 4: IPV4_SOURCE, 6: IPV6_SOURCE + 12 } as const;
 
-/** What happens to a packet whose address a search finds. A packet whose address is not found gets the opposite verdict. */
+/** The verdict for a packet whose address is in the list. All other packets get the opposite verdict. */
 type Verdict = 'drop' | 'let in';
 
 function addVerdict(program: BpfProgram, verdict: Verdict): void {
@@ -186,7 +188,7 @@ function addSources(program: BpfProgram, sources: readonly Uint8Array[]): void {
   }
 }
 
-/** Searches `keys`, which are sorted, for the address whose last word was loaded. */
+/** Adds a binary search of the sorted `keys`. The last word of the source address must already be loaded. */
 function addSearch(program: BpfProgram, keys: readonly Key[], found: Verdict): void {
   let half = keys.length >> 1;
   // Keys with the same last word must stay together.
@@ -212,7 +214,7 @@ function addLeaf(program: BpfProgram, keys: readonly Key[], found: Verdict): voi
       const other = program.newLabel();
       program.add(BPF.loadWord, IPV6_SOURCE + i * 4);
       program.branch(BPF.jumpEqual, word, other, undefined);
-      // Another address has the same last word. Load it again for the next comparison.
+      // The address only shares its last word with this key. Reload that word for the next comparison.
       program.add(BPF.loadWord, IPV6_SOURCE + 12);
       program.goto(next);
       program.place(other);
@@ -223,7 +225,7 @@ function addLeaf(program: BpfProgram, keys: readonly Key[], found: Verdict): voi
   addVerdict(program, found === 'drop' ? 'let in' : 'drop');
 }
 
-/** Lets in what comes from one of the networks or addresses, and sends the rest to `drop`. */
+/** Passes packets from one of the networks or addresses, and jumps to `drop` for all others. */
 function addAdmitted(program: BpfProgram, networks: readonly Network[], addresses: readonly Uint8Array[]): void {
   if (!fitsFilter(addresses)) throw new RangeError(`${addresses.length} addresses`);
   if (networks.length > NETWORKS_MAX) throw new RangeError(`${networks.length} networks`);
@@ -237,7 +239,7 @@ function addAdmitted(program: BpfProgram, networks: readonly Network[], addresse
   }
 }
 
-/** Compares the words that the prefix covers, from the word `first` on. */
+/** Compares the words that the prefix covers, starting at word `first`. */
 function addNetwork(program: BpfProgram, { address, prefix }: Network, first: number): void {
   const bytes = Buffer.from(address);
   const source = first === 0 ? IPV6_SOURCE : IPV4_SOURCE - 12;

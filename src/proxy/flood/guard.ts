@@ -1,7 +1,8 @@
 /**
- * The flood guard of a fence. While more foreign packets arrive than a limit, the kernel drops all but a sample of them
- * at the fence's UDP sockets (filter.ts), so they cost no time and leave the receive buffer to the own cluster. The
- * guard also counts what the kernel dropped there. It runs in the thread that has the sockets.
+ * The flood guard of a fence. While the rate of foreign packets exceeds a limit, the kernel drops all but a sample of
+ * them at the fence's UDP sockets (filter.ts). They then cost the fence no time, and leave the receive buffer free for
+ * the ring's own traffic. The guard also counts the kernel's drops at those sockets. It runs in the thread that owns
+ * the sockets.
  */
 import { createAdmission } from '../../core/policy/admission.ts';
 import { type Counters, createRejectedCount } from '../../core/policy/counters.ts';
@@ -15,52 +16,53 @@ import { wordsOf } from './interpreter.ts';
 import { udpOverflows } from './kernel-drops.ts';
 import { FloodMeter, FloodSources } from './meter.ts';
 
-/** The interval between checks of the rate while packets are being rejected, in ms. */
+/** The interval between rate checks while packets are being rejected. */
 export const LOOK_MS = 100;
 /**
- * A burst is as many rejections as the limit allows in BURST_MS, and at least BURST_MIN. The guard reacts to a burst at once. By the next
- * regular check a flood would have filled the receive buffer, and code that is not yet optimised would need a second to judge the backlog
- * in front of the own cluster's packets.
+ * A burst is as many rejections as the limit allows in BURST_MS, and at least BURST_MIN. The guard reacts to a burst
+ * immediately. By the next regular check a flood would have filled the receive buffer, and code that V8 has not
+ * optimised yet would need a second to work through the backlog ahead of the ring's own packets. A fence that was
+ * paused can also find a burst in its queue.
  */
 export const BURST_MS = 20;
 export const BURST_MIN = 100;
 /**
- * The interval between checks while nothing is rejected, in ms. It is also the interval between reads of the kernel's drop counts while no
- * filter is attached, which cost one system call per socket.
+ * The interval between rate checks while nothing is being rejected. While no filter is attached, it is also the
+ * interval between reads of the kernel's drop counts, which cost one system call per socket.
  */
 const CALM_LOOK_MS = 1_000;
-/** The list of addresses to block changes at most this often, ms, unless a burst gets past the filter. */
+/** The minimum interval between updates of the blocked addresses, unless a burst gets past the filter. */
 const REFRESH_MS = 1_000;
 /**
- * How many of 1,000 packets the filter lets in although it could drop them: of 60,000 a second, the fence still sees
- * the reasons of 60.
+ * How many of every 1,000 droppable packets the filter passes. At 60,000 packets per second, the fence still sees the
+ * rejection reasons of 60.
  */
 const SAMPLE_PER_THOUSAND = 1;
 
-/** The frames that a filter sees. */
+/** The traffic class that a socket filter sees. */
 const HERE = { direction: 'inbound', transport: 'native', kind: 'packet' } as const;
 const NEW_FILTER_REFUSED = 'the kernel refused the updated socket filter';
-/** The kernel counts drops modulo this. */
+/** The kernel's drop counter wraps at this value. */
 const COUNT_MODULUS = 2 ** 32;
 
 interface FloodGuardOptions {
   readonly calls: FilterCalls;
   readonly timers: Timers;
-  /** ms; never runs backwards. */
+  /** Returns monotonic time in milliseconds. */
   now(): number;
   readonly label: Uint8Array;
   readonly rules: FenceRules;
   /** The rate of rejected packets per second that counts as a flood; 0 disables the guard. */
   readonly packetsPerSecond: number;
-  /** Whether what comes in by the loopback interface is from the app itself, as in transparent mode. */
+  /** Whether packets on the loopback interface come from the app itself, as in transparent mode. */
   readonly loopbackPasses: boolean;
-  /** The buffer in which this thread alone counts the fence's packets. */
+  /** The buffer in which only this thread counts the fence's packets. */
   readonly counterBuffer: ArrayBufferLike;
   readonly counters: Pick<Counters, 'dropped'>;
   /** Called when a flood begins and when it ends. */
   onActive(active: boolean): void;
   onFault(fault: Fault): void;
-  /** For tests. */
+  /** Lets tests replace `udpOverflows`. */
   overflows?(): number | undefined;
 }
 
@@ -72,26 +74,35 @@ export class FloodGuard {
   #rules: FenceRules;
   /** The watched sockets, each with its drop count at the last check. */
   #sockets: { readonly fd: number; drops: number }[] = [];
-  /** By descriptor: the filter of each socket whose queue may still hold datagrams that arrived before the filter was attached. */
+  /**
+   * The filter of each socket whose queue may still hold datagrams from before the filter was attached, keyed by file
+   * descriptor.
+   */
   readonly #backlogFilters = new Map<number, Uint32Array>();
   readonly #burstPackets: number;
   /**
-   * A possible burst: when its rejections began, and the count before them. A timer ends it, not the clock. Timers fire between reads, so a
-   * thread that is short of CPU sees a burst too, however slowly it reads.
+   * A potential burst: the time of its first rejection, and the rejection count before it. A timer ends it, not a clock
+   * comparison. Timers only fire between reads, so even a thread that is short of CPU and reads slowly detects a burst.
    */
   #burst: { readonly fromMs: number; readonly before: number; readonly timer: Timer } | undefined;
   #timer: Timer | undefined;
-  /** Nothing was rejected lately, so checks are rare until something is. That cuts the cost of a hundred idle fences to a tenth. */
+  /**
+   * Whether nothing was rejected in the last interval. Checks are then infrequent until the next rejection, which cuts
+   * the cost of a hundred idle fences to a tenth.
+   */
   #calm = false;
   /** Whether the sockets have a filter. */
   #attached = false;
   #attachedAtMs = 0;
-  /** The namespace's count of overflows at the last check. */
+  /** The network namespace's count of receive buffer overflows at the last check. */
   #overflows = 0;
-  /** Packets that the sockets lost while they had a filter. */
+  /** The number of packets that the sockets dropped while they had a filter. */
   #dropped = 0;
   #countedAtMs = 0;
-  /** What went wrong with the last filter. Under a flood attaching is retried at every check, but a problem is reported only once. */
+  /**
+   * The problem with the last filter, if any. During a flood, attaching is retried at every check, but each problem is
+   * reported only once.
+   */
   #problem: string | undefined;
 
   constructor(options: FloodGuardOptions) {
@@ -102,9 +113,9 @@ export class FloodGuard {
     this.#meter = new FloodMeter(options.packetsPerSecond, options.now(), this.#foreignPackets());
   }
 
-  /** Adds these descriptors to the watched ones, until `stop`. Drops that their sockets had before are not counted. */
+  /** Starts watching these sockets, until `stop`. Their earlier drops are not counted. */
   watch(sockets: readonly number[]): void {
-    // Where the kernel does not count drops, the end of a flood could not be seen.
+    // Skip a socket if the kernel does not report its drops, because the end of a flood could not be detected.
     const more = sockets.flatMap((fd) => {
       const drops = dropsAt(this.#options.calls, fd);
       return drops === undefined ? [] : [{ fd, drops }];
@@ -116,7 +127,7 @@ export class FloodGuard {
     else if (this.#attached) this.#renew('the kernel refused the filter on a new socket');
   }
 
-  /** To be called for every rejection of this thread. */
+  /** Must be called for every rejection in this thread. */
   rejected({ direction, kind, labelState, peer, atMs, wouldRejectAt }: Rejection): void {
     if (direction !== 'inbound' || kind !== 'packet' || wouldRejectAt !== undefined) return;
     if (this.#calm) {
@@ -131,9 +142,10 @@ export class FloodGuard {
   }
 
   /**
-   * Returns the filter that the datagrams just read from `fd` may have missed, because they were queued before it was attached. Returns
-   * undefined if they passed it, or there is none. The caller runs the filter (interpreter.ts), which costs far less than judging them.
-   * `wereLast` says that this read emptied the queue.
+   * Returns the filter that the datagrams just read from `fd` may have bypassed, because they were queued before it was
+   * attached. Returns undefined if the kernel already filtered them, or there is no filter. The caller runs the filter
+   * (interpreter.ts), which is far cheaper than evaluating the datagrams. `wereLast` is true if this read emptied the
+   * queue.
    */
   backlogFilter(fd: number, wereLast: boolean): Uint32Array | undefined {
     const filter = this.#backlogFilters.get(fd);
@@ -147,13 +159,13 @@ export class FloodGuard {
     this.#dropped++;
   }
 
-  /** Replaces the filter before it returns: from then on nothing is dropped that the new rules would pass. */
+  /** Replaces the filter synchronously. After this returns, no packet that the new rules allow is dropped. */
   takeRules(rules: FenceRules): void {
     this.#rules = rules;
     if (this.#meter.active) this.#renew('the new rules reject no packet because of its label');
   }
 
-  /** Counts the last drops. To be called before the sockets are closed. */
+  /** Stops the guard and counts the final drops. Must be called before the sockets are closed. */
   stop(): void {
     this.#timer?.clear();
     this.#endBurst();
@@ -232,8 +244,8 @@ export class FloodGuard {
   }
 
   /**
-   * Attaches a filter for the current rules and sources to every socket. Returns false if nothing may be dropped, or the kernel refused.
-   * Then no socket has a filter.
+   * Attaches a filter for the current rules and sources to every socket. Returns false if nothing may be dropped, or if
+   * the kernel refused the filter. In that case no socket has a filter.
    */
   #attach(): boolean {
     const unlabelled = droppable(this.#rules, this.#sources.list(), this.#sources.isScattered);
@@ -244,7 +256,8 @@ export class FloodGuard {
     const { label, loopbackPasses } = this.#options;
     const filter = { label, loopbackPasses, samplePerThousand: SAMPLE_PER_THOUSAND };
     const program = buildFloodFilter({ ...filter, unlabelled });
-    // A filter without addresses is small. net.core.optmem_max bounds the memory of a socket's filters.
+    // net.core.optmem_max limits the memory of a socket's filter. If it is too low, fall back to a filter without
+    // addresses.
     const small = () => buildFloodFilter({ ...filter, unlabelled: { kind: 'none' } });
     this.#countDrops();
     if (!this.#attached) this.#overflows = this.#readOverflows();
@@ -289,7 +302,10 @@ export class FloodGuard {
     this.#attached = false;
   }
 
-  /** Counts the sockets' drops. While they have a filter, every drop that a full receive buffer does not explain is the filter's. */
+  /**
+   * Counts the sockets' drops. The kernel has one count for both filter drops and buffer overflows. While a filter is
+   * attached, every drop that the namespace's overflow count does not explain is attributed to the filter.
+   */
   #countDrops(): void {
     const { calls, counters } = this.#options;
     this.#countedAtMs = this.#options.now();
@@ -307,7 +323,8 @@ export class FloodGuard {
     }
     if (filtered > 0) counters.dropped('kernel_filter', filtered);
     if (dropped > filtered) counters.dropped('socket_overflow', dropped - filtered);
-    // Both count for the rate of the flood: overflows of other sockets in the namespace must not make it look over.
+    // Both kinds count towards the flood's rate. Otherwise overflows of other sockets in the namespace could make the
+    // flood appear to be over.
     if (this.#attached) this.#dropped += dropped;
   }
 
@@ -315,7 +332,10 @@ export class FloodGuard {
     return (this.#options.overflows ?? udpOverflows)() ?? 0;
   }
 
-  /** Foreign packets so far: rejected by the fence, or lost at its sockets while they had a filter. */
+  /**
+   * Returns the total of foreign packets: those that the fence rejected, plus those that its sockets dropped while they
+   * had a filter.
+   */
   #foreignPackets(): number {
     return this.#rejected() + this.#dropped;
   }
@@ -326,7 +346,9 @@ export class FloodGuard {
   }
 }
 
-/** The reasons for which the fence rejects packets that a filter can drop. A packet that is rejected for another reason has the own label. */
+/**
+ * The rejection reasons of packets that a filter can drop. A packet rejected for any other reason has the ring's label.
+ */
 const DROPPABLE_REASONS = [
   'label_empty',
   'label_truncated',
@@ -338,9 +360,9 @@ const DROPPABLE_REASONS = [
 ] as const satisfies readonly RejectReason[];
 
 /**
- * Returns which unlabelled packets the kernel may drop, besides those with a foreign label, or undefined if it may drop nothing. That is
- * never more than `decide` rejects, whoever the peer turns out to be. `flooders` are the addresses that send most. `isScattered` says that
- * blocking those does not stop the flood.
+ * Returns which unlabelled packets the kernel may drop in addition to those with a foreign label, or undefined if it
+ * may drop nothing. This never includes a packet that `decide` would pass, whoever its peer turns out to be. `flooders`
+ * are the addresses that send the most. `isScattered` is true if blocking them does not stop the flood.
  */
 export function droppable(
   rules: FenceRules,
@@ -348,13 +370,13 @@ export function droppable(
   isScattered: boolean,
 ): UnlabelledFilter | undefined {
   const { policy, admission, starting } = rules;
-  // `observe` rejects nothing, and until the stage is known packets wait for it. A filter knows only one label.
+  // Drop nothing at `observe`, or while packets wait for the initial stage. A filter cannot allow a second label.
   if (starting || policy.stage === 'observe' || policy.secondLabel !== undefined) return undefined;
   if (policy.stage === 'enforce') return { kind: 'all' };
   const { cidrs, byListing, dns } = admission;
-  // DNS may yet list an unknown peer, so its packets wait for a look-up, and only the addresses that flood are blocked.
-  // But a scattered flood uses up the look-ups for unknown peers (pending-frames.ts), so their packets would be
-  // rejected without waiting anyway.
+  // DNS may still list an unknown peer, so its packets normally wait for a lookup, and only the flooding addresses are
+  // blocked. But a scattered flood exhausts the lookups for unknown peers (pending-frames.ts), so their packets would
+  // be rejected without a lookup anyway.
   if ((byListing ? isScattered : cidrs.length > 0) && cidrs.length <= NETWORKS_MAX) {
     const networks = cidrs.flatMap(({ address, prefix }) => networkOf(address, prefix) ?? []);
     const addresses = byListing ? dns.flatMap((address) => parseAddress(address) ?? []) : [];

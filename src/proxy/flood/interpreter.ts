@@ -1,4 +1,7 @@
-/** Runs a socket filter (bpf.ts) as net/core/filter.c does, for datagrams that were queued before the socket had it. */
+/**
+ * Runs a socket filter (bpf.ts) as net/core/filter.c does, on datagrams that were queued before the filter was
+ * attached.
+ */
 import { UDP_HEADER_BYTES } from '../../core/protocol/limits.ts';
 import { BPF, INTERFACE_INDEX, NETWORK_AT, RANDOM } from './bpf.ts';
 
@@ -12,23 +15,29 @@ export interface ReceivedDatagram {
   readonly sourceAt: number;
   readonly isIpv4: boolean;
   readonly interfaceIndex: number;
-  /** 32 random bits. */
+  /** Returns 32 random bits. */
   random(): number;
 }
 
-/** Where a filter finds the source address. */
+/** The offsets at which a filter loads the source address. */
 export const IPV4_SOURCE = NETWORK_AT + 12;
 export const IPV6_SOURCE = NETWORK_AT + 8;
 
 /** The result of a load beyond the packet. It ends the program, and the packet is dropped. */
 const BEYOND = -1;
 
-/** A program as two words for each instruction: code and jumps, then the operand. They are faster to read than its bytes. */
+/**
+ * Returns a program as two words per instruction: the code and jumps, then the operand. Words are faster to read than
+ * bytes.
+ */
 export function wordsOf(program: Buffer): Uint32Array {
   return new Uint32Array(program.buffer, program.byteOffset, program.length / Uint32Array.BYTES_PER_ELEMENT);
 }
 
-/** Whether the program (`wordsOf`) lets the datagram in. Of the headers it may read only the IP version and the source address. */
+/**
+ * Whether the program (from `wordsOf`) passes the datagram. The only header fields that it may read are the IP version
+ * and the source address.
+ */
 export function letsIn(program: Uint32Array, datagram: ReceivedDatagram): boolean {
   let value = 0;
   for (let at = 0; value !== BEYOND; at += 2) {

@@ -1,6 +1,6 @@
 /**
- * Datagrams that the kernel dropped because a UDP socket's receive buffer was full: the fence was too slow for a flood,
- * or too busy. They are read from /proc (Linux; elsewhere nothing is counted).
+ * Counts the datagrams that the kernel dropped because a UDP socket's receive buffer was full, which means that the
+ * fence was flooded or too busy. The counts come from /proc, so nothing is counted on systems other than Linux.
  */
 import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
@@ -16,7 +16,7 @@ interface TableKey {
   readonly key: string;
 }
 
-/** An address and port as the socket tables have them: 32-bit words in host order (little-endian), upper-case hex. */
+/** Formats an address and port as in /proc/net/udp: 32-bit words in host order (little-endian), in upper-case hex. */
 export function tableKey({ address, port }: Endpoint): TableKey | undefined {
   const bytes = parseAddress(address);
   if (bytes === undefined) return undefined;
@@ -27,11 +27,11 @@ export function tableKey({ address, port }: Endpoint): TableKey | undefined {
   return { family, key: `${hex}:${port.toString(16).toUpperCase().padStart(4, '0')}` };
 }
 
-/** The drops of the sockets with local address `key` in `table` (the text of /proc/net/udp or udp6). */
+/** Returns the drops of the sockets with local address `key` in `table` (the text of /proc/net/udp or udp6). */
 export function dropsOf(table: string, key: string): number {
   let sum = 0;
-  // A line is `sl local_address rem_address st … drops`. Only lines with the key are split: there is one for every
-  // session of every fence.
+  // A line is `sl local_address rem_address st … drops`. The table has a line for every session of every fence, so
+  // split only the lines that contain the key.
   for (let at = table.indexOf(` ${key} `); at >= 0; at = table.indexOf(` ${key} `, at + key.length)) {
     const end = table.indexOf('\n', at);
     const fields = table
@@ -48,14 +48,14 @@ interface Watched extends TableKey {
   counted: number;
 }
 
-/** The watched sockets of all fences. A table in /proc lists them all, so it is read only once. */
+/** The watched sockets of all fences. One table in /proc lists them all, so it is read once for all fences. */
 const watches = new Set<Watched>();
 let timer: NodeJS.Timeout | undefined;
 let reading = false;
 
 /**
- * Counts the drops of the unconnected socket that is bound to `at`, every few seconds. Returns a function that stops the counting. The
- * socket must be new, without any drops yet.
+ * Counts the drops of the unconnected socket that is bound to `at`, every few seconds. Returns a function that stops
+ * the counting. The socket must be new, without any drops yet.
  */
 export function watchKernelDrops(at: Endpoint, counters: Pick<Counters, 'dropped'>): () => void {
   const key = tableKey(at);
@@ -91,9 +91,9 @@ async function readTables(): Promise<void> {
 }
 
 /**
- * How many datagrams this network namespace lost to full receive buffers (RcvbufErrors of /proc/net/snmp and snmp6);
- * undefined where the kernel does not say. A socket's own count also has what its filter dropped; this number tells the
- * two apart, as long as no other socket overflows. `read` is there for tests.
+ * Returns how many datagrams this network namespace has lost to full receive buffers (RcvbufErrors in /proc/net/snmp
+ * and snmp6), or undefined if the kernel does not report it. A socket's own drop count also includes its filter's
+ * drops. This number separates the two, as long as no other socket overflows. Tests can replace `read`.
  */
 export function udpOverflows(read: (file: string) => string = readText): number | undefined {
   const v4 = overflowsOf(read('/proc/net/snmp'));
@@ -102,7 +102,7 @@ export function udpOverflows(read: (file: string) => string = readText): number 
   return v4 + Number(v6 ?? 0);
 }
 
-/** The table has two lines `Udp:`, one of names and one of values. */
+/** The table has two `Udp:` lines: one with names and one with values. */
 function overflowsOf(table: string): number | undefined {
   const [names = [], values = []] = table
     .split('\n')
@@ -112,7 +112,7 @@ function overflowsOf(table: string): number | undefined {
   return Number.isFinite(value) ? value : undefined;
 }
 
-/** The file's text; empty where there is no such file, or no descriptor left. */
+/** Returns the file's text, or an empty string if the file does not exist or file descriptors have run out. */
 function readText(file: string): string {
   try {
     return readFileSync(file, 'utf8');

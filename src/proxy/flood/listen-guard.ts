@@ -1,6 +1,6 @@
 /**
- * The flood guard (guard.ts) on node's UDP sockets, for listen mode. Filters need koffi. Without it the fence reads and
- * rejects every packet, and counts what full receive buffers lost all the same.
+ * The flood guard (guard.ts) on Node.js UDP sockets, for listen mode. Socket filters need koffi. Without koffi the
+ * fence reads and rejects every packet, but still counts receive buffer overflows.
  */
 import type { Socket as UdpSocket } from 'node:dgram';
 import { readdirSync } from 'node:fs';
@@ -16,17 +16,20 @@ import { watchKernelDrops } from './kernel-drops.ts';
 export interface ListenGuard {
   /** Watches a bound socket until `stop`. */
   watch(socket: UdpSocket): void;
-  /** To be called for every rejection of the fence. */
+  /** Must be called for every rejection by the fence. */
   rejected(rejection: Rejection): void;
-  /** To be called when the rules have changed: once it returns, nothing is dropped that they would pass. */
+  /** Must be called when the rules change. After it returns, no packet that the new rules allow is dropped. */
   takeRules(): void;
-  /** Whether the kernel drops foreign packets now; undefined where it cannot. */
+  /** Whether the kernel is currently dropping foreign packets. Undefined if filtering is unavailable. */
   active(): boolean | undefined;
-  /** Counts the last drops. To be called before the sockets are closed. */
+  /** Stops the guard and counts the final drops. Must be called before the sockets are closed. */
   stop(): void;
 }
 
-/** Without `flood`, or with a limit of 0, drops are only counted. The same happens when koffi is missing, which is reported as a fault. */
+/**
+ * Without `flood`, or with a limit of 0, drops are only counted. The same happens when koffi is missing, which is
+ * reported as a fault.
+ */
 export async function createListenGuard(context: FenceContext, flood?: FloodOptions): Promise<ListenGuard> {
   if (flood === undefined || flood.packetsPerSecond === 0) return countingGuard(context);
   try {
@@ -85,8 +88,8 @@ function countingGuard({ counters }: FenceContext): ListenGuard {
 }
 
 /**
- * Returns the descriptor of a bound socket, or nothing. Node.js does not expose it, so this searches the descriptors of the process for the
- * socket's address.
+ * Returns the file descriptor of a bound socket, or an empty list. Node.js does not expose it, so this searches the
+ * process's descriptors for the socket's address.
  */
 function descriptorsOf(calls: Syscalls, socket: UdpSocket): number[] {
   const { address, port } = socket.address();

@@ -1,16 +1,21 @@
-/** When a flood of foreign packets is on, and which addresses it comes from. Pure: the clock is an argument. */
+/**
+ * Detects when a flood of foreign packets starts and ends, and which addresses it comes from. The code is pure: the
+ * time is an argument.
+ */
 
-/** The shortest interval over which a rate is meaningful, in ms. */
+/** The shortest interval over which a rate is meaningful. */
 const LOOK_MIN_MS = 50;
-/** How long the rate must stay low before a flood is over, at first and at most, in ms. */
+/**
+ * The quiet period: how long the rate must stay low before a flood is over. These are its initial and maximum values.
+ */
 export const QUIET_MS = 5_000;
 export const QUIET_MAX_MS = 60_000;
-/** A flood that begins this soon after the last one, in ms, is assumed to be the same attack. */
+/** A flood that starts within this time after the previous one is assumed to be the same attack. */
 const SOON_MS = 60_000;
 
 /**
- * Whether a flood is on, with hysteresis: it begins at a rate, and is over once the rate has stayed below half of that for a quiet period.
- * That period doubles each time a flood comes back soon.
+ * Detects a flood, with hysteresis. A flood starts when the rate reaches the limit, and ends once the rate has stayed
+ * below half of the limit for the quiet period. That period doubles each time a flood returns within SOON_MS.
  */
 export class FloodMeter {
   readonly #onPerSecond: number;
@@ -23,7 +28,10 @@ export class FloodMeter {
   #highAtMs = 0;
   #endedAtMs = Number.NEGATIVE_INFINITY;
 
-  /** `onPerSecond` is the packet rate that counts as a flood; 0 disables the meter. `total` is the number of foreign packets so far. */
+  /**
+   * `onPerSecond` is the packet rate that counts as a flood; 0 disables the meter. `total` is the number of foreign
+   * packets so far.
+   */
   constructor(onPerSecond: number, nowMs: number, total: number) {
     this.#onPerSecond = onPerSecond;
     this.#lookedAtMs = nowMs;
@@ -34,12 +42,12 @@ export class FloodMeter {
     return this.#active;
   }
 
-  /** Foreign packets a second, as of the last check. */
+  /** Foreign packets per second, as of the last check. */
   get perSecond(): number {
     return this.#perSecond;
   }
 
-  /** Begins a flood without waiting for the next check. `total`: foreign packets so far. */
+  /** Starts a flood without waiting for the next check. `total` is the number of foreign packets so far. */
   beginNow(nowMs: number, total: number): void {
     this.#measure(nowMs, total);
     this.#begin(nowMs);
@@ -57,12 +65,12 @@ export class FloodMeter {
     return true;
   }
 
-  /** Records that no foreign packet came until `nowMs`, so the next rate is measured from then on. */
+  /** Records that no foreign packet arrived until `nowMs`, so that the next rate is measured from that time. */
   rested(nowMs: number): void {
     this.#lookedAtMs = nowMs;
   }
 
-  /** Ends the flood at once. False when none was on. */
+  /** Ends the flood immediately. Returns false if there was none. */
   end(): boolean {
     const was = this.#active;
     this.#active = false;
@@ -84,34 +92,37 @@ export class FloodMeter {
   }
 }
 
-/** Addresses that are counted in one window; further ones wait for the next. */
+/** The most addresses that are counted in one window. Further addresses are ignored until the next window. */
 const COUNTED_MAX = 4_096;
-/** Addresses on the list: more than the filter has room for (BLOCKED_MAX). */
+/** The most addresses on the block list. This is more than a filter can hold (BLOCKED_MAX). */
 const LISTED_MAX = 512;
-/** Rejections within a window that put an address on the list. */
+/** How many rejections within one window put an address on the block list. */
 export const LISTED_REJECTIONS = 50;
 export const WINDOW_MS = 1_000;
-/** A flood is scattered, and a list cannot stop it, when one window has this many addresses, or this many rejections of unlisted addresses. */
+/**
+ * A flood is scattered, which means that a block list cannot stop it, if one window has this many addresses, or this
+ * many rejections from addresses that are not on the list.
+ */
 export const SCATTERED_ADDRESSES = 25;
 export const SCATTERED_REJECTIONS = 200;
 /**
- * An address leaves the list when none of its packets was rejected for this long, in ms. While a filter is attached, only a sample of its
- * packets is seen.
+ * An address is removed from the block list when none of its packets has been rejected for this long. While a filter is
+ * attached, the fence sees only a sample of its packets.
  */
 export const FORGIVEN_MS = 10_000;
 
-/** The addresses whose unlabelled packets are rejected so often that the kernel should drop them. */
+/** The block list: addresses whose unlabelled packets are rejected so often that the kernel should drop them. */
 export class FloodSources {
   readonly #counts = new Map<string, number>();
   /** When each listed address last had a packet rejected. */
   readonly #listed = new Map<string, number>();
   #windowFromMs = Number.NEGATIVE_INFINITY;
   #changed = false;
-  /** Rejections in this window of addresses that are not on the list. */
+  /** The number of rejections in this window from addresses that are not on the list. */
   #unlisted = 0;
   #isScattered = false;
 
-  /** An unlabelled packet of `address`, written as formatAddress does, was rejected. */
+  /** Records that an unlabelled packet from `address` (in the format of `formatAddress`) was rejected. */
   note(address: string, nowMs: number): void {
     if (this.#listed.has(address)) {
       this.#listed.set(address, nowMs);
@@ -133,7 +144,7 @@ export class FloodSources {
     this.#changed = true;
   }
 
-  /** Forgets the addresses that stopped. True when the list has changed since the last call. */
+  /** Removes the addresses that have stopped flooding. Returns whether the list has changed since the last call. */
   refresh(nowMs: number): boolean {
     for (const [address, atMs] of this.#listed) {
       if (nowMs - atMs < FORGIVEN_MS) continue;
@@ -145,12 +156,15 @@ export class FloodSources {
     return changed;
   }
 
-  /** Whether the flood comes from too many addresses to list them. A filter then hides its sources, so this holds until the next flood. */
+  /**
+   * Whether the flood comes from too many addresses to list. The filter then hides the sources from the fence, so this
+   * stays true until the next flood starts.
+   */
   get isScattered(): boolean {
     return this.#isScattered;
   }
 
-  /** Call when a flood begins. It forgets whether the last flood was scattered. */
+  /** Must be called when a flood starts. Re-evaluates `isScattered`, ignoring the previous flood. */
   begin(nowMs: number): void {
     this.#isScattered = nowMs - this.#windowFromMs < WINDOW_MS && this.#areMany();
     this.refresh(nowMs);

@@ -1,7 +1,7 @@
 /**
- * A FrameSource as bytes, for inspection queues (queue.ts): f64 atMs, u8 direction, transport, kind, label state, flags
- * (1 rejected, 2 answer), address length, label length, unused, u16 port, 6 unused; then the address as text, then the
- * label. It begins at a multiple of 8.
+ * Serialises a FrameSource for the inspection queues (queue.ts). Layout: f64 atMs; one u8 each for direction,
+ * transport, kind, label state, flags (1 rejected, 2 answer), address length, label length and padding; u16 port; 6
+ * bytes of padding; the address as text; the label. It starts at a multiple of 8.
  */
 
 import type { FrameSource } from '../../core/gossip/gossip.ts';
@@ -20,7 +20,7 @@ export function sourceBytes({ peer, label }: FrameSource): number {
   return HEAD_BYTES + Math.min(peer.address.length, ADDRESS_MAX_CHARACTERS) + Math.min(label.length, LABEL_MAX_BYTES);
 }
 
-/** Writes `source` at `at`; returns where it ends. */
+/** Writes `source` at offset `at`, and returns the end offset. */
 export function writeSource(block: Buffer, at: number, source: FrameSource): number {
   const { address, port } = source.peer;
   const addressBytes = Math.min(address.length, ADDRESS_MAX_CHARACTERS);
@@ -36,13 +36,13 @@ export function writeSource(block: Buffer, at: number, source: FrameSource): num
   block[at + 16] = port & 0xff;
   block[at + 17] = (port >> 8) & 0xff;
   const labelAt = at + HEAD_BYTES + addressBytes;
-  // Copied byte by byte: for so few, a call into node or V8 costs more.
+  // Copy byte by byte, because a call into Node.js or V8 costs more for so few bytes.
   for (let i = 0; i < addressBytes; i++) block[at + HEAD_BYTES + i] = address.charCodeAt(i);
   for (let i = 0; i < labelBytes; i++) block[labelAt + i] = source.label[i] as number;
   return labelAt + labelBytes;
 }
 
-/** Copies out the source at `at`; `end` is where it ends. */
+/** Reads a copy of the source at offset `at`, and returns it with its end offset. */
 export function readSource(block: Buffer, at: number): { readonly source: FrameSource; readonly end: number } {
   const byte = (offset: number): number => block[at + offset] ?? 0;
   const labelAt = at + HEAD_BYTES + byte(13);

@@ -1,8 +1,8 @@
 /**
- * Inspection: reading the payload of a frame after it was forwarded or rejected, so nothing that is forwarded waits for it. Whatever thread
- * forwards copies frames into its inspection queues (queue.ts); the main thread reads them when it has time (scheduler.ts). Packets and
- * streams, passed and rejected, have a queue each, so that a flood of foreign frames cannot hide what the own members say, nor the other
- * way round.
+ * Inspection reads the payload of a frame after it was forwarded or rejected, so forwarding never waits for it. The
+ * forwarding thread copies frames into its inspection queues (queue.ts), and the main thread reads them when it has
+ * time (scheduler.ts). Packets and streams, passed and rejected, each have their own queue, so that a flood of foreign
+ * frames cannot crowd out the ring's own gossip, or vice versa.
  */
 import { UDP_PAYLOAD_MAX_BYTES } from '../../core/protocol/limits.ts';
 import type { InspectionQueues, PayloadAccess } from '../contract.ts';
@@ -18,27 +18,27 @@ import {
 import type { InspectionScheduler } from './scheduler.ts';
 
 /**
- * Holds more than a second of a busy member's packets. Older packets would be of less use, and a hundred fences that each receive more than
- * they can inspect fill their queues completely.
+ * Holds more than a second of a busy member's packets. It is no larger because older packets are less useful, and
+ * because a hundred overloaded fences would each fill their queues completely.
  */
 const PACKET_QUEUE_BYTES = 256 * 1024;
 /**
- * A push/pull with ten thousand members, or with several MB of dskit's keys, fits whole: it arrives faster than it is
- * read.
+ * A push/pull arrives faster than it is read, so it must fit completely, even with ten thousand members or several MB
+ * of dskit's keys.
  */
 const STREAM_QUEUE_BYTES = 8 * 1024 * 1024;
 const REJECTED_STREAM_QUEUE_BYTES = 1024 * 1024;
 
-/** Rejected streams that are inspected at once. */
+/** The most rejected streams that are inspected concurrently. */
 export const INSPECTED_REJECTED_MAX = 64;
 
 /**
- * The bytes of passed packets that may wait for the reader's regular run. Beyond that the reader is woken, and the rest of the queue holds
- * what arrives until it runs.
+ * How many bytes of passed packets may wait for the reader's regular run. Above that the reader is woken, and the rest
+ * of the queue holds the packets that arrive until it runs.
  */
 const PATIENT_BYTES = (PACKET_QUEUE_BYTES / 8) * 3;
 
-/** The queues of one thread of one fence. */
+/** Creates the queues for one thread of one fence. */
 export function createInspectionQueues(): InspectionQueues {
   return {
     own: createInspectionQueue(PACKET_QUEUE_BYTES),
@@ -50,14 +50,16 @@ export function createInspectionQueues(): InspectionQueues {
 
 interface InspectionWriter extends Pick<PayloadAccess, 'room' | 'packet' | 'stream'> {
   /**
-   * Whether the reader should be woken. That is so for streams, whose rest need not be written once the reader has enough, for rejected
-   * frames, and when packets could fill their queue before the reader's regular run.
+   * Whether the reader should be woken now. That is the case for rejected frames, when packets could fill their queue
+   * before the reader's regular run, and for streams, because the writer can stop copying a stream once the reader has
+   * seen enough.
    */
   isUrgent(): boolean;
 }
 
 /**
- * The writing end of `queues`. `now`: the clock of the sources. `onWritten` is called whenever something was written.
+ * Creates the writing end of `queues`. `now` must be the clock of FrameSource.atMs. `onWritten` is called after each
+ * write.
  */
 export function createInspectionWriter(
   queues: InspectionQueues,
@@ -69,7 +71,7 @@ export function createInspectionWriter(
   const rejected = write(queues.rejected, 0);
   const ownStreams = write(queues.ownStreams, INSPECTED_STREAMS_MAX);
   const rejectedStreams = write(queues.rejectedStreams, INSPECTED_REJECTED_MAX);
-  /** A packet that is longer than a datagram came by TCP and may be as large as a stream. */
+  /** A packet that is longer than a datagram arrived over TCP, and may be as large as a stream. */
   const queueFor = (isRejected: boolean, bytes: number) => {
     if (bytes > UDP_PAYLOAD_MAX_BYTES) return isRejected ? rejectedStreams : ownStreams;
     return isRejected ? rejected : own;
@@ -87,15 +89,15 @@ export function createInspectionWriter(
 interface InspectionOptions {
   readonly bytesPerSecond: number;
   readonly scheduler: InspectionScheduler;
-  /** The clock of the sources. */
+  /** The clock of FrameSource.atMs. */
   now(): number;
   readonly inspector: Inspector;
-  /** The queues that the engine's thread writes into. The main thread has queues of its own. */
+  /** The queues that the engine thread writes to. The main thread has its own. */
   readonly threadQueues: InspectionQueues;
 }
 
 interface Inspection extends Pick<PayloadAccess, 'room' | 'packet' | 'stream'> {
-  /** How many frames were skipped since the start. */
+  /** Returns how many frames have been skipped since startup. */
   skipped(): InspectionSkipped;
   /** Stops the inspection and discards the queued frames. */
   stop(): void;

@@ -1,27 +1,34 @@
 /**
- * A bounded queue of what waits to be inspected: a queue of bytes in shared memory, with one writer and one reader, each in any thread. The
- * writer never waits. A frame that finds no room is skipped and counted. It was forwarded before, so only information is lost. A stream is
- * read up to where the first of its bytes found no room, and then ends as incomplete.
+ * A fixed-size queue of frames that wait for inspection. It is a ring buffer in shared memory with one writer and one
+ * reader, each in any thread. The writer never blocks: a frame that does not fit is skipped and counted. The frame has
+ * already been forwarded, so only information is lost. A stream is read up to the first bytes that did not fit, and
+ * then ends as incomplete.
  *
- * Layout, in 32-bit words: bytes written and bytes taken (both wrap at 2^32), a count for each of INSPECTION_SKIP_REASONS, where the
- * records begin (ORIGIN), unused words up to SLOTS_AT, a slot for each open stream (FREE, OPEN or SATISFIED). Then the records, each at a
- * multiple of 16: its size, its type with the stream's slot above the lowest byte, the length of its payload, ms since its stream was
- * opened; then a FrameSource (PACKET and STREAM_OPENED) and the payload. A record that would cross the end starts at the beginning, and
- * WRAP stands in its place.
+ * The queue header consists of 32-bit words:
+ * - bytes written and bytes read (both wrap at 2^32)
+ * - one counter for each of INSPECTION_SKIP_REASONS
+ * - the position at which the records begin (ORIGIN)
+ * - unused words up to SLOTS_AT
+ * - one slot for each open stream (FREE, OPEN or SATISFIED)
+ *
+ * The records follow, each at a multiple of 16. A record starts with four words: its size, its type (with the stream's
+ * slot above the lowest byte), the length of its payload, and the milliseconds since its stream was opened. Then come a
+ * FrameSource (for PACKET and STREAM_OPENED) and the payload. A record that would cross the end of the buffer starts at
+ * the beginning instead, and a WRAP marker is written at its original position.
  */
 import type { FrameSource } from '../../core/gossip/gossip.ts';
 import type { StreamTap } from '../contract.ts';
 import { readSource, SOURCE_MAX_BYTES, sourceBytes, writeSource } from './frame-source.ts';
 
 /**
- * Why a frame, or the rest of a stream, was forwarded without being inspected: the reasons of
- * `inspection_skipped_total`. Only append.
+ * Why a frame, or the rest of a stream, was forwarded without being inspected. These are the `reason` values of
+ * `inspection_skipped_total`. Add new ones only at the end.
  */
 export const INSPECTION_SKIP_REASONS = ['queue_full', 'frame_too_large', 'streams_limit', 'stream_cut_short'] as const;
 type InspectionSkipReason = (typeof INSPECTION_SKIP_REASONS)[number];
 export type InspectionSkipped = Readonly<Record<InspectionSkipReason, number>>;
 
-/** Reads frames. Never throws, and may keep the bytes that it is given. */
+/** Reads frames. It never throws, and may retain the bytes that it receives. */
 export interface Inspector {
   packet(source: FrameSource, bytes: Uint8Array): void;
   /** Called when the first bytes of a stream are read. */
@@ -31,8 +38,8 @@ export interface Inspector {
 /** Reads one direction of a stream to its end. */
 interface StreamInspector {
   /**
-   * Takes the next bytes, and the time at which they passed, because frames are not read in their order of arrival. Returns false when the
-   * rest is of no interest.
+   * Receives the next bytes, and the time at which they were forwarded, because frames are not read in order of
+   * arrival. Returns false if the rest is not needed.
    */
   push(chunk: Uint8Array, atMs: number): boolean;
   end(complete: boolean): void;
@@ -46,18 +53,21 @@ const FRAME_TOO_LARGE = 3;
 const STREAMS_LIMIT = 4;
 const STREAM_CUT_SHORT = 5;
 /**
- * The value of WRITTEN that corresponds to the start of the memory. It changes only while the queue is empty, so it never changes under the
- * reader.
+ * The value of WRITTEN that corresponds to the start of the buffer. It changes only while the queue is empty, so never
+ * while the reader is using it.
  */
 const ORIGIN = 6;
 const SLOTS_AT = 16;
-/** Directions of streams that are inspected at once; memberlist itself takes at most 128 push/pulls. */
+/**
+ * The most stream directions that are inspected concurrently. memberlist itself accepts at most 128 concurrent
+ * push/pulls.
+ */
 export const INSPECTED_STREAMS_MAX = 128;
 const HEAD_BYTES = (SLOTS_AT + INSPECTED_STREAMS_MAX) * Int32Array.BYTES_PER_ELEMENT;
 
 const FREE = 0;
 const OPEN = 1;
-/** The inspector wants no more of this stream: its bytes need not be written. */
+/** The inspector needs no more of this stream, so the writer can skip its remaining bytes. */
 const SATISFIED = 2;
 
 const PACKET = 0;
@@ -66,30 +76,36 @@ const STREAM_BYTES = 2;
 const STREAM_COMPLETE = 3;
 const STREAM_INCOMPLETE = 4;
 
-/** The head of a record; records begin at its multiples. */
+/** The size of a record header, and the alignment of records. */
 const RECORD_BYTES = 16;
 const WRAP = 0xffff_ffff;
 const AGE_MAX_MS = 0xffff_ffff;
-/** Longer chunks of a stream become several records, because a record is inspected in one go. */
+/** Longer chunks of a stream are split into several records, because inspecting a record cannot be interrupted. */
 const CHUNK_MAX_BYTES = 16 * 1024;
-/** The writer of an empty queue goes back to its beginning once it has written this much, so that a queue that is seldom full uses little memory. */
+/**
+ * When the queue is empty and the writer is at least this far into the buffer, it returns to the start. A queue that is
+ * rarely full therefore touches little memory.
+ */
 const RESTART_BYTES = 4 * 1024;
 /** Up to this length, copying byte by byte is cheaper than making a view and calling `set`. */
 const SMALL_BYTES = 512;
-/** The share of the stream slots that one peer may use, so that a peer that keeps its streams open cannot hide what others say. */
+/**
+ * The share of the stream slots that one peer may use, so that a peer that keeps its streams open cannot crowd out the
+ * others.
+ */
 const PEER_PART = 1 / 4;
 
 const sizeOf = (contentBytes: number): number => (RECORD_BYTES + contentBytes + RECORD_BYTES - 1) & -RECORD_BYTES;
 
 /**
- * Makes the memory of a queue with room for `capacity` bytes of records, a power of two. Memory is used only as far as
- * the queue was ever filled.
+ * Allocates a queue for `capacity` bytes of records, which must be a power of two. Physical memory is used only up to
+ * the highest level that the queue has reached.
  */
 export function createInspectionQueue(capacity: number): SharedArrayBuffer {
   return new SharedArrayBuffer(HEAD_BYTES + capacity);
 }
 
-/** The memory of a queue, for either end. */
+/** Returns typed views of a queue's memory, for the writer or the reader. */
 function viewsOf(buffer: ArrayBufferLike) {
   const capacity = buffer.byteLength - HEAD_BYTES;
   if (capacity < 4 * CHUNK_MAX_BYTES || (capacity & (capacity - 1)) !== 0) {
@@ -108,35 +124,39 @@ function viewsOf(buffer: ArrayBufferLike) {
 }
 
 export interface QueueWriterOptions {
-  /** How many streams may be open at once, until their end was read; at most INSPECTED_STREAMS_MAX. */
+  /**
+   * How many streams may be open at once, up to INSPECTED_STREAMS_MAX. A stream is open until the reader has read its
+   * end.
+   */
   readonly streams: number;
-  /** The clock of the sources. */
+  /** The clock of FrameSource.atMs. */
   now(): number;
   /** Called after each record. */
   readonly onWritten?: (() => void) | undefined;
 }
 
-/** The writing end of a queue. A queue has one, in one thread. */
+/** Creates the writing end of a queue. A queue must have only one writer, in one thread. */
 export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterOptions) {
   const { capacity, words, records, heads, place } = viewsOf(buffer);
   const { streams, now, onWritten } = options;
-  /** A larger record could find no room even in an empty queue, because it must not cross the end. */
+  /** A record must not cross the end of the buffer, so a larger one might not fit even into an empty queue. */
   const recordMaxBytes = capacity / 2;
   /** The peer of each slot in use. */
   const peers = new Array<string | undefined>(streams).fill(undefined);
-  /** Streams whose end is not written yet: room for it is kept free. */
+  /** The number of streams whose end record has not been written yet. Space is reserved for those records. */
   let unended = 0;
   let next = 0;
 
   /**
-   * Only this thread writes the counts, so they need no locked addition: that would be the largest cost of a full queue.
+   * Only this thread writes the counters, so it needs no atomic addition, which would be the largest cost of a full
+   * queue.
    */
   const skip = (reason: number): void => {
     words[reason] = ((words[reason] ?? 0) + 1) | 0;
   };
   const waitingBytes = (): number => ((words[WRITTEN] ?? 0) - Atomics.load(words, TAKEN)) >>> 0;
 
-  /** Returns how many bytes must stay unused before a record of `size`, or -1 if it has no room. */
+  /** Returns how many bytes must be skipped before a record of `size`, or -1 if the record does not fit. */
   const gapFor = (size: number): number => {
     const used = waitingBytes();
     const written = words[WRITTEN] ?? 0;
@@ -146,14 +166,14 @@ export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterO
     const gap = toEnd < size ? toEnd : 0;
     return gap <= free ? gap : -1;
   };
-  /** The same for a packet, counted when it has no room. */
+  /** Like `gapFor`, but also counts a packet that does not fit as skipped. */
   const gapForPacket = (size: number): number => {
     const isTooLarge = size > recordMaxBytes;
     const gap = isTooLarge ? -1 : gapFor(size);
     if (gap < 0) skip(isTooLarge ? FRAME_TOO_LARGE : QUEUE_FULL);
     return gap;
   };
-  /** Begins a record after `gap`; returns where its content goes. */
+  /** Writes a record header after `gap`, and returns the offset for the record's content. */
   const begin = (gap: number, size: number, type: number, payloadBytes: number, ageMs = 0): number => {
     const written = words[WRITTEN] ?? 0;
     if (gap > 0) heads[place(written) / 4] = WRAP;
@@ -169,7 +189,7 @@ export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterO
     if (end - start > SMALL_BYTES) records.set(from.subarray(start, end), to);
     else for (let i = start; i < end; i++) records[to + i - start] = from[i] as number;
   };
-  /** Hands the record to the reader. */
+  /** Publishes the record to the reader. */
   const finish = (): void => {
     Atomics.store(words, WRITTEN, next);
     onWritten?.();
@@ -222,9 +242,9 @@ export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterO
 
   return {
     waitingBytes,
-    /** Whether a packet of `bytes` has room, however long its source is; if not, that is counted. */
+    /** Whether a packet of `bytes` fits, with a source of any size. If not, it is counted as skipped. */
     room: (bytes: number): boolean => gapForPacket(sizeOf(SOURCE_MAX_BYTES + bytes)) >= 0,
-    /** Copies the bytes of `memory` from `at` to `end`. Returns false, and counts that, when they have no room. */
+    /** Copies the bytes of `memory` from `at` to `end`. If they do not fit, counts the skip and returns false. */
     packet(source: FrameSource, memory: Uint8Array, at: number, end: number): boolean {
       const size = sizeOf(sourceBytes(source) + end - at);
       const gap = gapForPacket(size);
@@ -233,7 +253,7 @@ export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterO
       finish();
       return true;
     },
-    /** Opens one direction of a stream. Returns undefined, and counts that, when it has no slot or no room. */
+    /** Opens one direction of a stream. If there is no slot or no space, counts the skip and returns undefined. */
     stream(source: FrameSource): StreamTap | undefined {
       const slot = slotFor(source.peer.address);
       if (slot < 0) {
@@ -257,16 +277,19 @@ export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterO
   };
 }
 
-/** The reading end of a queue, which gives `inspector` copies of what it reads. A queue has one, in one thread. */
+/**
+ * Creates the reading end of a queue, which passes copies of the records to `inspector`. A queue must have only one
+ * reader, in one thread.
+ */
 export function createQueueReader(buffer: ArrayBufferLike, inspector: Inspector) {
   const { capacity, words, records, heads, place } = viewsOf(buffer);
-  /** By slot. */
+  /** The open streams, indexed by slot. */
   const streams: ({ readonly source: FrameSource; reader: StreamInspector | undefined } | undefined)[] = [];
   const copy = (from: number, bytes: number): Buffer => Buffer.from(records.subarray(from, from + bytes));
 
   /**
-   * Inspects the record whose head is at `at`; returns the length of its payload, or undefined when there was nothing
-   * to inspect.
+   * Inspects the record at offset `at`. Returns the length of its payload, or undefined if there was nothing to
+   * inspect.
    */
   const inspect = (at: number): number | undefined => {
     const type = heads[at / 4 + 1] ?? 0;
@@ -299,9 +322,11 @@ export function createQueueReader(buffer: ArrayBufferLike, inspector: Inspector)
   };
 
   return {
-    /** Whether the queue has a record. Every queue is polled all the time, so this is a plain read, which may be stale. */
+    /**
+     * Whether the queue has a record. Every queue is polled constantly, so this is a non-atomic read and may be stale.
+     */
     waiting: (): boolean => words[WRITTEN] !== words[TAKEN],
-    /** Inspects the next packet, chunk or end of a stream. Returns its length; undefined: nothing waits. */
+    /** Inspects the next packet, chunk or end of a stream. Returns its length, or undefined if the queue is empty. */
     inspectNext(): number | undefined {
       let bytes: number | undefined;
       while (bytes === undefined && Atomics.load(words, WRITTEN) !== words[TAKEN]) {
@@ -313,7 +338,7 @@ export function createQueueReader(buffer: ArrayBufferLike, inspector: Inspector)
       }
       return bytes;
     },
-    /** How many frames the writer has skipped for `reason` since the start. */
+    /** Returns how many frames the writer has skipped for `reason` since startup. */
     skipped: (reason: InspectionSkipReason): number =>
       Atomics.load(words, QUEUE_FULL + INSPECTION_SKIP_REASONS.indexOf(reason)) >>> 0,
   };

@@ -1,36 +1,41 @@
 /**
- * Schedules inspection: a few milliseconds at a time, so that forwarding in the same thread keeps its pace. One scheduler serves every
- * fence of the process. It may use a share of the thread's time, small under load and larger while the thread is idle; if a frame takes
- * longer, the next one waits until that time is made up. The queues take turns (deficit round robin), so a flood in one keeps no other
- * waiting.
+ * Schedules inspection in runs of a few milliseconds, so that forwarding in the same thread is not delayed. One
+ * scheduler serves all fences of the process. It may use a share of the thread's time, which is small under load and
+ * larger while the thread is idle. If a frame overruns that share, the next frame waits until the excess is paid back.
+ * The queues take turns (deficit round robin), so a flood in one does not starve the others.
  */
 import { monotonicNow, untilMultiple } from '../../base/process/clock.ts';
 
 /** The share of the process's CPU time that inspection may always use. */
 export const BUSY_SHARE = 0.04;
 /**
- * Inspection may also use IDLE_SHARE of the idle time that exceeds IDLE_FROM of the elapsed time. Idle time is time in which this thread
- * waited and no other thread of the process ran. The threshold is there because a late wake-up by the kernel looks idle too: on a crowded
- * machine, a thread that is idle for less may be forwarding all that it can.
+ * Inspection may also use IDLE_SHARE of the idle time that exceeds IDLE_FROM of the elapsed time. Idle time is time in
+ * which this thread waited and no other thread of the process ran. The threshold exists because a late wake-up by the
+ * kernel also looks like idle time: on an overloaded machine, a thread below the threshold may be forwarding as fast as
+ * it can.
  */
 const IDLE_SHARE = 0.6;
 const IDLE_FROM = 0.5;
 
 /**
- * The longest run, in ms, and the most time that may be saved up for one, so that idle time is no credit for a flood. A frame is never
- * interrupted.
+ * The longest run, and also the most time that can be saved up, so that idle time does not build up credit for a flood.
+ * A frame is never interrupted.
  */
 export const RUN_MS = 4;
-/** The interval between runs while frames are queued, in ms. */
+/** The interval between runs while frames are queued. */
 const BUSY_INTERVAL_MS = 10;
 /**
- * The interval between runs while the queues are empty, in ms. Another thread wakes the scheduler only for urgent frames, so its queues are
- * polled. Each poll evicts the CPU caches that the next datagrams on this core need, so a few long runs are better than many short ones.
+ * The interval between runs while the queues are empty. Other threads wake the scheduler only for urgent frames, so
+ * their queues must be polled. Each poll evicts CPU caches that the next datagrams on this core need, so a few long
+ * runs are better than many short ones.
  */
 const IDLE_INTERVAL_MS = 1_000;
-/** The interval while a fence has used up its byte budget, so that it continues soon after the budget allows. */
+/**
+ * The interval between runs while a fence has used up its byte budget, so that it continues soon after the budget
+ * refills.
+ */
 const THROTTLED_INTERVAL_MS = 100;
-/** Bytes of one queue before the next has its turn. */
+/** How many bytes are read from one queue before the next queue's turn. */
 const TURN_BYTES = 16 * 1024;
 /** Charged for each frame on top of its bytes, because the smallest frames take time too. */
 const FRAME_BYTES = 64;
@@ -39,13 +44,13 @@ const FRAME_BYTES = 64;
 interface InspectionQueue {
   waiting(): boolean;
   /**
-   * Inspects the next frame, or the next piece of a stream, and returns its length; undefined: nothing waits. Never
-   * throws.
+   * Inspects the next frame, or the next piece of a stream. Returns its length, or undefined if the queue is empty.
+   * Never throws.
    */
   inspectNext(): number | undefined;
 }
 
-/** The inspection of one fence. */
+/** One fence's queues and byte budget. */
 export interface InspectedFence {
   readonly queues: readonly InspectionQueue[];
   readonly bytesPerSecond: number;
@@ -53,13 +58,13 @@ export interface InspectedFence {
 
 /** The thread's clock and timers. */
 export interface SchedulerHost {
-  /** Monotonic, ms, with fractions. */
+  /** Returns monotonic time in fractional milliseconds. */
   now(): number;
-  /** How long the thread's event loop has waited for something to happen since it started, in ms. */
+  /** Returns the total time that the thread's event loop has been idle. */
   idleMs(): number;
-  /** How long the process has run on a core, ms, all its threads together. */
+  /** Returns the total CPU time of the process, across all threads. */
   cpuMs(): number;
-  /** Calls back once; must not keep the process alive. */
+  /** Calls `call` once after the delay. It must not keep the process alive. */
   after(delayMs: number, call: () => void): void;
 }
 
@@ -84,7 +89,7 @@ interface Budget {
 interface Turns {
   readonly budget: Budget;
   readonly queue: InspectionQueue;
-  /** By how many bytes the last turn went over, as a negative number. */
+  /** How many bytes the last turn overran by, as a negative number. */
   deficit: number;
 }
 
@@ -94,11 +99,13 @@ export class InspectionScheduler {
   #turns: Turns[] = [];
   /** The position of the round robin in `#turns`. */
   #next = 0;
-  /** The time that may be used now, in ms. Negative after the last run went over. */
+  /** The time that inspection may use now. Negative if the last run overran. */
   #allowanceMs = 0;
   /** The host's clocks at the last run. */
   #last = { nowMs: 0, idleMs: 0, cpuMs: 0 };
-  /** The id of the scheduled call that counts. A call that is due earlier replaces one that is due later. */
+  /**
+   * The ID of the current timer. Scheduling an earlier run supersedes a later one, whose callback then does nothing.
+   */
   #scheduled = 0;
   #dueMs = Number.POSITIVE_INFINITY;
 
@@ -106,7 +113,7 @@ export class InspectionScheduler {
     this.#host = host;
   }
 
-  /** Starts to inspect the queues of a fence. Returns a function that stops that. */
+  /** Starts inspecting a fence's queues, and returns a function that stops it. */
   add({ queues, bytesPerSecond }: InspectedFence): () => void {
     if (this.#budgets.size === 0) this.#last = this.#clocks();
     const budget = { bytesPerSecond, bytes: bytesPerSecond };
@@ -119,7 +126,7 @@ export class InspectionScheduler {
     };
   }
 
-  /** Runs soon: something was queued in this thread, or is urgent in another's queues. */
+  /** Schedules a run soon, because this thread has queued a frame or another thread has an urgent one. */
   wake(): void {
     if (this.#budgets.size > 0) this.#schedule(BUSY_INTERVAL_MS);
   }
@@ -167,11 +174,11 @@ export class InspectionScheduler {
     const last = this.#last;
     this.#last = this.#clocks();
     const passedMs = this.#last.nowMs - last.nowMs;
-    // Use CPU time: on a crowded machine the clock runs on while the thread waits for a core, and a share of that would
-    // be a large part of the CPU that the thread gets.
+    // Use CPU time, not elapsed time. On an overloaded machine time passes while the thread waits for a core, and a
+    // share of that time would be a large part of the CPU that the thread gets.
     const ranMs = Math.min(passedMs, this.#last.cpuMs - last.cpuMs);
-    // While another thread of the process forwards, this thread's idle time does not count: they may have to share a
-    // core.
+    // While another thread of the process is forwarding, this thread's idle time does not count, because the two may
+    // share a core.
     const idleMs = Math.min(this.#last.idleMs - last.idleMs, passedMs - ranMs);
     const earnedMs = ranMs * BUSY_SHARE + Math.max(0, idleMs - passedMs * IDLE_FROM) * IDLE_SHARE;
     this.#allowanceMs = Math.min(RUN_MS, this.#allowanceMs + earnedMs);
@@ -181,7 +188,7 @@ export class InspectionScheduler {
     }
   }
 
-  /** Inspects TURN_BYTES of one queue, less its deficit, until `endMs`; returns the time. */
+  /** Inspects up to TURN_BYTES of one queue, minus its deficit, stopping at `endMs`. Returns the current time. */
   #turn(turns: Turns, startMs: number, endMs: number): number {
     let nowMs = startMs;
     let left = TURN_BYTES + turns.deficit;

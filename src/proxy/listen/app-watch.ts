@@ -1,20 +1,24 @@
 /**
- * Whether the app is there, by probes of its TCP port. A probe connects, sends nothing and closes, so the app is probed only while no real
- * connection shows its state: before its first connection, while it is down, and while the fence drains.
+ * Checks whether the app is up by probing its TCP port. A probe connects and closes without sending anything. So the
+ * app is probed only while real connections do not reveal its state: before the first connection, while it is down, and
+ * while the fence drains.
  */
 import { connect } from 'node:net';
 import type { AppHealth } from '../app.ts';
 import type { Endpoint } from '../contract.ts';
 
-/** The interval between probes while the app is down or was never reached, and the timeout of a probe, in ms. */
+/** The interval between probes while the app is down or has never been reached. It is also the timeout of a probe. */
 const PROBE_INTERVAL_MS = 1_000;
 
-/** The interval between probes while the fence drains, in ms: memberlist takes a few seconds to leave, and the shutdown waits for the fence. */
+/**
+ * The interval between probes while the fence drains. It is short because memberlist takes only a few seconds to leave,
+ * and the shutdown waits for the fence.
+ */
 const DRAIN_PROBE_INTERVAL_MS = 250;
 
 /**
- * Errors that show that the app is gone. After a time-out it may only be slow, and a lack of descriptors is the fence's
- * own fault.
+ * Errors that prove that the app is gone. A timeout may only mean that it is slow, and running out of file descriptors
+ * is the fence's own problem.
  */
 const GONE: ReadonlySet<string> = new Set(['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH']);
 
@@ -22,7 +26,8 @@ const GONE: ReadonlySet<string> = new Set(['ECONNREFUSED', 'EHOSTUNREACH', 'ENET
 function probeApp(app: Endpoint): Promise<NodeJS.ErrnoException | undefined> {
   return new Promise((resolve) => {
     const socket = connect({ host: app.address, port: app.port });
-    // If this process was stalled, the connection may be established already. Node.js then reports it after the timer, so wait for that.
+    // If this process was stalled, the connection may be established already. Node.js then reports it after the timer,
+    // so wait for that.
     const timer = setTimeout(
       () => setImmediate(finish, new Error(`no connection within ${PROBE_INTERVAL_MS} ms`)),
       PROBE_INTERVAL_MS,
@@ -38,12 +43,14 @@ function probeApp(app: Endpoint): Promise<NodeJS.ErrnoException | undefined> {
 }
 
 export interface AppWatch {
-  /** Whether the last probe was refused, so that nothing listens on the port. */
+  /** Whether the last probe was refused, which means that nothing listens on the port. */
   isRefused(): boolean;
   stop(): void;
 }
 
-/** Keeps `health` up to date while the app is down or was never reached; otherwise real connections do that. */
+/**
+ * Keeps `health` up to date while the app is down or has never been reached. At other times real connections update it.
+ */
 export function watchApp(app: Endpoint, health: AppHealth): AppWatch {
   let isRefused = false;
   let stopped = false;
@@ -69,7 +76,7 @@ export function watchApp(app: Endpoint, health: AppHealth): AppWatch {
   };
 }
 
-/** Waits until nobody listens on the app's port any more, at most `graceMs`, or until `cancelled`. */
+/** Waits until nothing listens on the app's port, `graceMs` have passed, or `cancelled` returns true. */
 export async function waitForAppToLeave(app: Endpoint, graceMs: number, cancelled: () => boolean): Promise<void> {
   const end = performance.now() + graceMs;
   while (performance.now() < end && !cancelled()) {

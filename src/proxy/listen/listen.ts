@@ -1,7 +1,7 @@
 /**
- * Listen mode, on node's sockets: the fence binds the advertised address and forwards what peers send there to the app, which binds another
- * one. It needs no capabilities, runs on any platform, and guards inbound gossip. An app in the same process can also send through it (the
- * demo's members).
+ * The data path for listen mode, on Node.js sockets. The fence binds the advertised address, and forwards peers'
+ * traffic to the app, which binds a different address. It needs no capabilities, runs on any platform, and filters only
+ * inbound gossip. An app in the same process, such as one of the demo's members, can also send through it.
  */
 import type { Socket as UdpSocket } from 'node:dgram';
 import { connect, isIPv6, type Server, type Socket } from 'node:net';
@@ -21,7 +21,10 @@ import { BoundedSender, SentCounter } from './sender.ts';
 import { type Remote, Remotes, Sessions } from './sessions.ts';
 import { type BoundSockets, bindBoth, LocalSockets } from './sockets.ts';
 
-/** Faults of the listening sockets are reported at most this often, in ms: without descriptors every accept fails. */
+/**
+ * The minimum interval between fault reports for the listening sockets. When file descriptors run out, every accept
+ * fails.
+ */
 const FAULT_INTERVAL_MS = 1_000;
 
 const UNREACHABLE: ReadonlySet<string> = new Set(['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH']);
@@ -31,7 +34,7 @@ interface Arrived {
   readonly packet: Uint8Array;
   readonly direction: Direction;
   readonly remote: Remote;
-  /** Sends from the local address that an inbound packet was sent to. */
+  /** For an inbound packet, the sender for the local address that the packet was sent to. */
   readonly asked: BoundedSender | undefined;
   readonly atMs: number;
 }
@@ -54,7 +57,9 @@ export class ListenPath implements DataPath {
   #appWatch: AppWatch | undefined;
   #stopped = false;
   #lastFaultMs = Number.NEGATIVE_INFINITY;
-  /** The packet that is judged now. `#keep` reads it, so that no function is made for each packet. */
+  /**
+   * The packet that is being evaluated. `#keep` reads it from here, which avoids allocating a closure for each packet.
+   */
   #arrived: Arrived | undefined;
   readonly #keep: Keep = () => {
     const arrived = this.#arrived;
@@ -114,14 +119,17 @@ export class ListenPath implements DataPath {
     const dial = () => connect({ host, port, allowHalfOpen: true });
     server.on('connection', (socket) => {
       const { remoteAddress, remotePort } = socket;
-      // Without an address it is closed already.
+      // A socket without an address is already closed.
       if (remoteAddress === undefined || remotePort === undefined || this.#stopped) socket.destroy();
       else this.#streams.accept(socket, { direction: 'inbound', peer: endpointOf(remoteAddress, remotePort), dial });
     });
     server.on('error', (error) => this.#reportFault('accept_failed', error));
   }
 
-  /** Forwards what peers send to `udp`. Returns the sender for that socket, because an answer must leave from the address that the peer sent to. */
+  /**
+   * Forwards the packets that peers send to `udp`. Returns the sender for that socket, because a reply must come from
+   * the address that the peer sent to.
+   */
   #servePackets(udp: UdpSocket): BoundedSender {
     const { counters } = this.#context;
     const onFailure = ({ code }: NodeJS.ErrnoException) => {
@@ -143,14 +151,14 @@ export class ListenPath implements DataPath {
     this.#context.onFault({ code, message: `${formatEndpoint(this.listening())}: ${error.message}` });
   }
 
-  /** Where peers reach the fence; once it has started, with the port that was really bound. */
+  /** Returns the address at which peers reach the fence. After `start` it has the port that was actually bound. */
   listening(): Endpoint {
     return this.#bound?.at ?? this.#options.listen;
   }
 
   /**
-   * Sends a datagram of an app in this process to a peer, judged as outbound, from the advertised address. Never
-   * throws.
+   * Evaluates a datagram from an app in this process as outbound, and sends it to the peer from the advertised address.
+   * Never throws.
    */
   outboundPacket(packet: Uint8Array, to: Endpoint): void {
     const socketAddress = socketAddressFor(to.address, this.#options.listen.address);
@@ -158,8 +166,8 @@ export class ListenPath implements DataPath {
   }
 
   /**
-   * Carries a stream that an app in this process dialled to a peer, judged as outbound, from the advertised host
-   * address. `socket` is the fence's end of it, accepted as Streams.accept demands.
+   * Evaluates a stream from an app in this process as outbound, and relays it to the peer from the advertised address.
+   * `socket` is the fence's end of the app's connection, and must meet the requirements of Streams.accept.
    */
   outboundStream(socket: Socket, to: Endpoint): void {
     if (this.#stopped) {
@@ -233,7 +241,7 @@ export class ListenPath implements DataPath {
     this.#bound = undefined;
     bound?.udp.close();
     this.#localSockets?.stop();
-    // The server has closed once all of its connections have, so cut them before waiting for it.
+    // The server finishes closing only after all of its connections have closed, so reset them before waiting for it.
     const closed = new Promise<unknown>((resolve) => {
       if (bound === undefined) resolve(undefined);
       else bound.tcp.close(resolve);
@@ -253,7 +261,8 @@ export class ListenPath implements DataPath {
   #pass({ packet, direction, remote, asked, atMs }: Arrived, nowMs: number, keep?: Keep): void {
     const gate = this.#gates[direction];
     if (!gate.pass(packet, 0, packet.length, remote.peer, nowMs, keep)) return;
-    // Only for a packet that passes: a forged datagram must not change where a member's answers leave from.
+    // Do this only for a packet that passes: a spoofed datagram must not change the source address of replies to a
+    // member.
     if (asked !== undefined) remote.asked = asked;
     const out = passedPacket(gate);
     if (this.#bound === undefined || this.#stopped || out.length > UDP_PAYLOAD_MAX_BYTES) {

@@ -1,14 +1,15 @@
-/** Sending on node's UDP sockets: bounded, and counted once node reports what became of a datagram. */
+/** Sends on Node.js UDP sockets, with a limited queue. Each datagram is counted when Node.js reports its result. */
 import type { Socket } from 'node:dgram';
 import type { Counters } from '../../core/policy/counters.ts';
 import type { Direction } from '../../core/policy/decide.ts';
 
 /**
- * Datagrams that node may hold for a socket while the kernel takes no more. Further ones are dropped as `backlog_full`.
+ * How many datagrams Node.js may queue for a socket while the kernel accepts no more. Further datagrams are dropped as
+ * `backlog_full`.
  */
 export const SEND_QUEUE_MAX = 1_024;
 
-/** Counts the datagrams of one direction that the kernel took, once for each turn of the event loop. */
+/** Counts the datagrams of one direction that the kernel accepted, in one batch per iteration of the event loop. */
 export class SentCounter {
   readonly #counters: Pick<Counters, 'forwarded'>;
   readonly #direction: Direction;
@@ -27,12 +28,18 @@ export class SentCounter {
     this.#now = now;
   }
 
-  /** Sets the arrival time of the datagrams that are sent from now on. One that Node.js has to queue is counted with a later one's time. */
+  /**
+   * Sets the arrival time for the datagrams that are sent next. A datagram that Node.js has to queue is counted with
+   * the arrival time of a later one.
+   */
   arrived(atMs: number): void {
     this.#arrivedMs = atMs;
   }
 
-  /** Records that the kernel took a datagram. Node.js runs the callbacks of one turn in a row, and the next tick counts them together. */
+  /**
+   * Records that the kernel accepted a datagram. Node.js runs the send callbacks of one iteration back to back, and the
+   * next tick counts them together.
+   */
   sent(): void {
     if (this.#count++ === 0) process.nextTick(this.#report);
   }
@@ -41,7 +48,7 @@ export class SentCounter {
 interface SenderOptions {
   readonly counters: Pick<Counters, 'dropped'>;
   readonly sentCounter: SentCounter;
-  /** The kernel refused a datagram. */
+  /** Called when the kernel refuses a datagram. */
   onFailure(error: NodeJS.ErrnoException): void;
 }
 
@@ -50,8 +57,8 @@ export class BoundedSender {
   readonly #socket: Socket;
   readonly #counters: Pick<Counters, 'dropped'>;
   /**
-   * Sends that node has not reported on yet. It reports even those that the kernel took at once a little later, so the
-   * queue may be shorter.
+   * The number of sends whose callback has not run yet. Node.js defers the callback even if the kernel accepted the
+   * datagram immediately, so the real queue may be shorter.
    */
   #unreported = 0;
   readonly #done: (error: NodeJS.ErrnoException | null) => void;
@@ -97,12 +104,12 @@ export class BoundedSender {
     try {
       return this.#socket.getSendQueueCount();
     } catch {
-      // The socket has closed meanwhile; `send` counts that.
+      // The socket has been closed. `send` counts that failure.
       return 0;
     }
   }
 
-  /** The socket has closed meanwhile, or node refuses the address. */
+  /** Counts a send that threw, because the socket is closed or Node.js refuses the address. */
   #refused(): void {
     this.#unreported--;
     this.#counters.dropped('send_failed');

@@ -1,6 +1,7 @@
 /**
- * UDP towards the app in listen mode. Each remote peer has a session, a socket of its own that is connected to the app, so that the fence
- * knows which peer the app answers. When there are too many sessions the least recently used one is closed; idle ones expire.
+ * Forwards UDP to the app in listen mode. Each remote peer has a session: a dedicated socket that is connected to the
+ * app, so that the fence knows which peer the app is replying to. When there are too many sessions, the least recently
+ * used one is closed. Idle sessions expire.
  */
 import { createSocket, type Socket } from 'node:dgram';
 import { isIPv6 } from 'node:net';
@@ -10,18 +11,18 @@ import type { Endpoint, FenceContext, PathLimits } from '../contract.ts';
 import { CachedPeer } from '../judge.ts';
 import { BoundedSender, SentCounter } from './sender.ts';
 
-/** Datagrams of a session that wait for its socket, where node does not connect it at once. */
+/** How many datagrams a session queues if Node.js does not connect its socket immediately. */
 const PENDING_PACKETS_MAX = 64;
 
 interface SessionsOptions {
   readonly context: Pick<FenceContext, 'counters' | 'now' | 'onFault'>;
   readonly app: Endpoint;
   readonly limits: Pick<PathLimits, 'sessions' | 'sessionIdleMs'>;
-  /** The app answered on the session of `remote`. The receiver may keep the buffer. */
+  /** Called when the app replies on the session of `remote`. The callee may keep the buffer. */
   onAnswer(packet: Buffer, remote: Remote): void;
 }
 
-/** A session is open while its remote refers to it. */
+/** A session is open as long as `remote.session` refers to it. */
 interface Session extends Listed<Session> {
   readonly remote: Remote;
   readonly socket: Socket;
@@ -48,8 +49,8 @@ export class Sessions {
   }
 
   /**
-   * Sends a packet that arrived at `atMs` to the app, on the session of `remote`, and opens one if there is none. Never
-   * throws: it counts failures.
+   * Sends a packet that arrived at `atMs` to the app, on the session of `remote`. Opens the session if necessary. Never
+   * throws: failures are counted.
    */
   send(packet: Uint8Array, remote: Remote, nowMs: number, atMs = nowMs): void {
     this.#sentCounter.arrived(atMs);
@@ -58,7 +59,7 @@ export class Sessions {
       if (!this.#ports.mayTry(nowMs)) return;
       while (this.#sessions.size >= this.#options.limits.sessions) this.#evict();
       session = this.#open(remote, nowMs);
-      // Without a free descriptor it has failed and closed already, and the datagram is counted.
+      // If no file descriptor was free, the session has already failed and closed, and the datagram has been counted.
       if (remote.session !== session) return;
     } else this.#touch(session, nowMs);
     if (session.pending === undefined) session.out.send(packet);
@@ -92,17 +93,17 @@ export class Sessions {
     const out = new BoundedSender(socket, { counters, sentCounter: this.#sentCounter, onFailure: countFailure });
     const links = { linked: false, before: undefined, after: undefined };
     const session: Session = { remote, socket, out, pending: [], lastMs: nowMs, ...links };
-    /** The app's address as the kernel writes it, to compare with the source of a datagram. */
+    /** The app's address in the kernel's format, for comparison with the source of a datagram. */
     let appAddress: { readonly address: string; readonly port: number } | undefined;
     socket.on('message', (packet, from) => {
-      // While the socket was bound and not yet connected, anybody could send to it.
+      // Between bind and connect, any host could send to this socket, so check the source.
       if (from.port !== appAddress?.port || from.address !== appAddress.address) return;
       this.#touch(session, now());
       onAnswer(packet, remote);
     });
     const onConnect = (): void => {
       const waiting = session.pending;
-      // The session has closed meanwhile, or this was called before.
+      // The session has been closed, or this function has already run.
       if (waiting === undefined) return;
       appAddress = socket.remoteAddress();
       session.pending = undefined;
@@ -111,8 +112,8 @@ export class Sessions {
     socket.on('connect', onConnect);
     socket.on('error', (error: NodeJS.ErrnoException) => {
       countFailure(error);
-      // The socket could not be connected (no descriptor, no port): what waited is lost, and the next datagram opens
-      // another session.
+      // If the socket could not be connected (no descriptor or no port), the queued datagrams are lost, and the next
+      // datagram opens a new session.
       if (session.pending === undefined) return;
       this.#ports.failed(error.code, now());
       session.pending.shift();
@@ -122,7 +123,7 @@ export class Sessions {
     this.#sessions.append(session);
     socket.connect(app.port, app.address);
     try {
-      // With a numeric address node has connected the socket already, though it emits 'connect' later.
+      // With a numeric address Node.js has already connected the socket, although it emits 'connect' later.
       onConnect();
     } catch {
       // Not connected yet.
@@ -172,16 +173,16 @@ function isOpen(session: Session): boolean {
   return session.remote.session === session;
 }
 
-/** After the kernel found no free port, no session is opened for so long, in ms. */
+/** How long no new session is opened after the kernel has found no free port. */
 export const SEARCH_PAUSE_MS = 100;
 
 /** Errors of connect and bind when no port is left. */
 const PORTLESS: ReadonlySet<string> = new Set(['EAGAIN', 'EADDRINUSE']);
 
 /**
- * Whether to ask the kernel for another session's port. Sessions share the ports of a network namespace (28,232 by default) with every
- * other socket that chooses none. Once all are taken, the kernel searches for milliseconds in vain. It would do so for every datagram of a
- * peer without a session, and delay all other peers' datagrams.
+ * Backs off when ephemeral ports run out. Sessions share the ephemeral ports of the network namespace (28,232 by
+ * default) with all other sockets. Once all are taken, the kernel spends milliseconds on each failed search. Without a
+ * backoff that would happen for every datagram from a peer without a session, and delay all other peers' datagrams.
  */
 class PortSearch {
   readonly #context: Pick<FenceContext, 'counters' | 'onFault'>;
@@ -191,14 +192,14 @@ class PortSearch {
     this.#context = context;
   }
 
-  /** False while a search would be in vain; the packet that needs the session is counted as dropped. */
+  /** Whether a session may be opened now. If not, the packet that needs the session is counted as dropped. */
   mayTry(nowMs: number): boolean {
     if (nowMs >= this.#untilMs) return true;
     this.#context.counters.dropped('send_failed');
     return false;
   }
 
-  /** A session could not be opened, because of `errno`. */
+  /** Records that a session could not be opened because of `errno`. */
   failed(errno: string | undefined, nowMs: number): void {
     if (!PORTLESS.has(errno ?? '')) return;
     this.#untilMs = nowMs + SEARCH_PAUSE_MS;
@@ -207,16 +208,19 @@ class PortSearch {
   }
 }
 
-/** How many peers without a session are remembered. Their packets are rejected, or the app in this process only sends to them. */
+/**
+ * How many peers without a session are cached. A peer has no session if its packets are rejected, or if an app in this
+ * process only sends to it.
+ */
 const IDLE_REMOTES_MAX = 1_024;
 
-/** What a fence knows of one remote peer from packet to packet. */
+/** The state that a fence keeps for one remote peer across packets. */
 export class Remote {
   readonly peer: CachedPeer;
-  /** The address in the form of node's sockets: with its zone, and IPv4 as IPv4-mapped IPv6 on an IPv6 socket. */
+  /** The address in the format of Node.js sockets: with its zone, and with IPv4 mapped to IPv6 on an IPv6 socket. */
   readonly socketAddress: string;
   session: Session | undefined;
-  /** Sends from the local address that this peer sent to last; undefined: it has sent nothing that passed. */
+  /** The sender for the local address that this peer last sent to. Undefined until one of its packets has passed. */
   asked: BoundedSender | undefined;
 
   constructor(socketAddress: string, port: number) {
@@ -227,13 +231,13 @@ export class Remote {
 }
 
 export class Remotes {
-  /** By address, then by port, so that a look-up has to make no key. */
+  /** Keyed by address, then by port, so that a lookup does not have to build a key. */
   readonly #known = new Map<string, Map<number, Remote>>();
   #count = 0;
-  /** The count at which peers without a session are forgotten. */
+  /** The count at which peers without a session are evicted. */
   #sweepAt = IDLE_REMOTES_MAX;
 
-  /** The peer at an address and port. Without a session it may be forgotten by the next call. */
+  /** Returns the peer at an address and port. If it has no session, the next call may evict it. */
   of(socketAddress: string, port: number): Remote {
     let ports = this.#known.get(socketAddress);
     const known = ports?.get(port);
@@ -253,7 +257,7 @@ export class Remotes {
     return this.#count;
   }
 
-  /** Forgets the peers without a session. Those with one are bounded by the limit of sessions. */
+  /** Evicts the peers without a session. The number of the others is capped by the session limit. */
   #sweep(): void {
     for (const [address, ports] of this.#known) {
       for (const [port, { session }] of ports) if (session === undefined && ports.delete(port)) this.#count--;

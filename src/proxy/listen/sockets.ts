@@ -1,6 +1,6 @@
 /**
- * The sockets that a fence in listen mode binds: TCP and UDP on one address and port, and on a wildcard a UDP socket
- * for each local address.
+ * The sockets that a fence binds in listen mode: TCP and UDP on one address and port. For a wildcard address there is
+ * also one UDP socket per local address.
  */
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { once } from 'node:events';
@@ -11,13 +11,15 @@ import { isWildcard, numericLookup, socketAddressFor } from '../addresses.ts';
 import { type Endpoint, StartError } from '../contract.ts';
 
 /**
- * The receive buffer that is asked for. Linux gives as much of it as it allows (net.core.rmem_max). Other systems
- * refuse what is more than they allow (kern.ipc.maxsockbuf), and are asked for half as much, down to the minimum.
+ * The receive buffer size to request. Linux silently caps it at net.core.rmem_max. Other systems refuse a size above
+ * their limit (kern.ipc.maxsockbuf), so the request is halved until it succeeds or reaches the minimum.
  */
 export const RECEIVE_BUFFER_BYTES = 8 * 1024 * 1024;
 const RECEIVE_BUFFER_MIN_BYTES = 256 * 1024;
 
-/** How many ports are tried when port 0 is asked for: the one that the system chooses for TCP may be taken on UDP. */
+/**
+ * How many ports are tried if the configured port is 0. The port that the system chooses for TCP may be taken on UDP.
+ */
 const PORT_TRIES_MAX = 16;
 
 const WHY: Readonly<Record<string, string>> = {
@@ -32,13 +34,13 @@ const WHY: Readonly<Record<string, string>> = {
 export interface BoundSockets {
   readonly tcp: Server;
   readonly udp: UdpSocket;
-  /** The address with the port that was really bound. */
+  /** The address, with the port that was actually bound. */
   readonly at: Endpoint;
 }
 
 /**
- * Binds TCP and UDP on `listen`. Rejects with a StartError that names address, port and protocol; then nothing stays
- * open.
+ * Binds TCP and UDP on `listen`. On failure it closes everything, and rejects with a StartError that includes the
+ * address, port and protocol.
  */
 export async function bindBoth(listen: Endpoint): Promise<BoundSockets> {
   for (let tries = 1; ; tries++) {
@@ -61,8 +63,8 @@ export async function bindBoth(listen: Endpoint): Promise<BoundSockets> {
 }
 
 /**
- * Binds UDP on `at`, or rejects with a StartError. With `shared`, sockets may have the same port on the wildcard and on
- * single addresses at once.
+ * Binds UDP on `at`, or rejects with a StartError. `shared` allows the same port to be bound both on the wildcard and
+ * on individual addresses.
  */
 async function bindUdp(at: Endpoint, { shared }: { readonly shared: boolean }): Promise<UdpSocket> {
   const { address, port } = at;
@@ -80,14 +82,14 @@ async function bindUdp(at: Endpoint, { shared }: { readonly shared: boolean }): 
   }
 }
 
-/** Asks for a large receive buffer. Where even the minimum is refused, the socket keeps the system's default. */
+/** Requests a large receive buffer. If even the minimum is refused, the socket keeps the system's default. */
 function enlargeBuffer(udp: UdpSocket): void {
   for (let bytes = RECEIVE_BUFFER_BYTES; bytes >= RECEIVE_BUFFER_MIN_BYTES; bytes /= 2) {
     try {
       udp.setRecvBufferSize(bytes);
       return;
     } catch {
-      // Too much for this system: ask for half.
+      // Too large for this system, so try half.
     }
   }
 }
@@ -104,15 +106,15 @@ function startError(protocol: 'TCP' | 'UDP', at: Endpoint, cause: unknown): Star
 }
 
 /**
- * With more local addresses than this, peers that send to the others are answered from the address that the kernel
- * chooses.
+ * The most local addresses that get their own socket. Replies from any further address use the source address that the
+ * kernel chooses.
  */
 const LOCAL_SOCKETS_MAX = 64;
 
 /**
- * The UDP sockets of a fence on a wildcard, one for each local address. An answer must leave from the address that the
- * peer sent to, or the peer and the firewalls on the way do not recognise it, and node does not tell to which address a
- * datagram was sent. The kernel prefers the socket that is bound to that very address to the one on the wildcard.
+ * One UDP socket per local address, for a fence that listens on a wildcard. A reply must come from the address that the
+ * peer sent to, or the peer and any firewalls on the way will not recognise it. Node.js does not report a datagram's
+ * destination address, but the kernel prefers a socket bound to that exact address over the wildcard socket.
  */
 export class LocalSockets {
   readonly #at: Endpoint;
@@ -121,7 +123,7 @@ export class LocalSockets {
   readonly #sockets: UdpSocket[] = [];
   #stopped = false;
 
-  /** `at`: the wildcard and port of the socket that stays open beside these. */
+  /** `at` is the address and port of the wildcard socket, which stays open alongside these sockets. */
   constructor(at: Endpoint, onOpen: (socket: UdpSocket) => void) {
     this.#at = at;
     this.#onOpen = onOpen;
@@ -133,9 +135,9 @@ export class LocalSockets {
   }
 
   /**
-   * Opens a socket for `address`, unless there is one. To be called with the local address of connections too: it may
-   * be new, or one that no interface lists, such as 127.0.0.2. Where it cannot be opened, the socket on the wildcard
-   * goes on serving that address.
+   * Opens a socket for `address`, unless one exists. Also call it with the local address of each accepted connection,
+   * because that address may be new, or may not be listed on any interface (such as 127.0.0.2). If the socket cannot be
+   * opened, the wildcard socket keeps serving the address.
    */
   async open(address: string): Promise<void> {
     const local = socketAddressFor(address, this.#at.address);
@@ -163,7 +165,7 @@ function interfaceAddresses(): string[] {
   try {
     return Object.values(networkInterfaces()).flatMap((list = []) => list.map(({ address }) => address));
   } catch {
-    // Some sandboxes do not allow it.
+    // Some sandboxes do not allow listing the interfaces.
     return [];
   }
 }

@@ -1,36 +1,39 @@
 /**
- * Budgets of bytes that the streams of one direction share. A stream that finds no room waits for it, and is not refused before its own
- * time-out.
+ * Memory budgets that the streams of one direction share. If a budget is full, a stream waits for capacity, and is only
+ * refused when it times out.
  */
 import { LinkedList, type Listed } from '../collections.ts';
 
-/** The streams of one peer together may use a quarter of a budget, so that one peer cannot keep the others waiting. A single stream may use more. */
+/**
+ * The streams of one peer may together use a quarter of a budget, so that one peer cannot starve the others. A single
+ * stream may use more.
+ */
 const PEERS_TO_FILL = 4;
 
-/** The memory that a held chunk takes beside its bytes, roughly. It counts, because a stream may arrive byte by byte. */
+/** The approximate memory overhead of a buffered chunk. It is counted because a stream may arrive byte by byte. */
 const CHUNK_OVERHEAD_BYTES = 512;
 
 /** One stream's share of a HoldBudget. */
 export interface HoldClaim {
-  /** Counts bytes that are held. Returns false when nothing more should be read before `onRoom` is called. */
+  /** Accounts for buffered bytes. Returns false if the caller must stop reading until `onRoom` is called. */
   take(bytes: number): boolean;
-  /** Gives everything back; may be called again. */
+  /** Returns all of the claim's bytes to the budget. Safe to call repeatedly. */
   release(): void;
 }
 
 /**
- * Bounds the bytes that are buffered while a rule waits for more of a stream. Room for one whole stream is reserved, and only one stream at
- * a time may use it: otherwise streams that together fill the budget would wait for each other. The budget may be exceeded by one read of
- * each stream. The streams of one peer have a share of it; beyond that they go one at a time.
+ * Limits the bytes that are buffered while a rule waits for more of a stream. Streams that together fill the budget
+ * would deadlock, so capacity for one whole stream is reserved, and only one stream at a time may use that reserve. The
+ * budget may be exceeded by one read per stream. Once a peer has used its share, its streams proceed one at a time.
  */
 export class HoldBudget {
   readonly #sharedBytes: number;
-  /** In the order of arrival. */
+  /** In order of arrival. */
   readonly #claims = new LinkedList<Claim>();
-  /** How many of them wait for room. */
+  /** The number of claims that are waiting for capacity. */
   #waiting = 0;
   readonly #ofPeer = new PeerSums();
-  /** The stream that uses the reserved room. */
+  /** The stream that is using the reserve. */
   #reserveUser: Claim | undefined;
   #used = 0;
 
@@ -39,14 +42,17 @@ export class HoldBudget {
     this.#sharedBytes = totalBytes - streamBytes;
   }
 
-  /** `onRoom` is called once for each time that `take` returned false, as soon as there is room. The bytes count towards the share of `peer`. */
+  /**
+   * Creates a claim whose bytes count towards the share of `peer`. Each time that `take` returns false, `onRoom` is
+   * called once, as soon as there is capacity.
+   */
   claim(peer: string, onRoom: () => void): HoldClaim {
     const claim = new Claim(this, peer, onRoom);
     this.#claims.append(claim);
     return claim;
   }
 
-  /** Called by its claims (HoldClaim). */
+  /** Implements HoldClaim.take. */
   take(claim: Claim, bytes: number): boolean {
     if (!claim.linked) return true;
     this.#count(claim, bytes);
@@ -79,7 +85,7 @@ export class HoldBudget {
     return this.#used < this.#sharedBytes && this.#isWithinShare(claim);
   }
 
-  /** Whether the peer's streams keep to their share, or this is its only one. */
+  /** Whether the peer's streams are within their share, or this is the peer's only stream. */
   #isWithinShare({ peer, bytes }: Claim): boolean {
     const ofPeer = this.#ofPeer.get(peer);
     return ofPeer === bytes || ofPeer < this.#sharedBytes / PEERS_TO_FILL;
@@ -98,13 +104,13 @@ export class HoldBudget {
       if (this.#hasRoom(claim)) this.#resume(claim);
       else if (next === undefined || (!this.#isWithinShare(next) && this.#isWithinShare(claim))) next = claim;
     }
-    // The streams that were just resumed may have released it, or have taken the reserved room.
+    // The streams that were just resumed may have released `next`, or taken the reserve.
     if (next?.waiting !== true || this.#reserveUser !== undefined) return;
     this.#reserveUser = next;
     this.#resume(next);
   }
 
-  /** A copy, because the streams that are resumed may add and release claims. */
+  /** Returns a copy, because resumed streams may add and release claims during the iteration. */
   #waitingClaims(): readonly Claim[] {
     const out: Claim[] = [];
     if (this.#waiting === 0) return out;
@@ -144,12 +150,12 @@ class Claim implements HoldClaim, Listed<Claim> {
   }
 }
 
-/** What a chunk counts for in a HoldBudget. */
+/** Returns the size that a chunk is charged in a HoldBudget. */
 export function weightOf(chunk: Uint8Array): number {
   return chunk.length + CHUNK_OVERHEAD_BYTES;
 }
 
-/** Bytes by peer. A peer without any is forgotten. */
+/** Byte totals per peer. An entry is deleted when it reaches 0. */
 class PeerSums {
   readonly #sums = new Map<string, number>();
 
@@ -166,15 +172,15 @@ class PeerSums {
 
 /** One stream's share of an AnnouncedBudget. */
 export interface AnnouncedClaim {
-  /** Gives the room back, or ends the waiting; may be called again. */
+  /** Releases the bytes, or cancels the wait for them. Safe to call repeatedly. */
   release(): void;
 }
 
 const NOTHING_ANNOUNCED: AnnouncedClaim = { release: () => undefined };
 
 /**
- * Bounds the memory that open streams make their receiver reserve by the counts and lengths that they announce (StreamShield). When room becomes
- * free, the oldest stream that fits gets it. The streams of one peer have a share of it.
+ * Limits the memory that open streams make their receiver allocate through the counts and lengths that they announce
+ * (StreamShield). When capacity is freed, the oldest stream that fits gets it. Each peer is limited to a share.
  */
 export class AnnouncedBudget {
   readonly #totalBytes: number;
@@ -186,7 +192,10 @@ export class AnnouncedBudget {
     this.#totalBytes = totalBytes;
   }
 
-  /** Calls `onRoom` as soon as there is room for `bytes`, maybe at once. Returns undefined when there can never be. */
+  /**
+   * Calls `onRoom` as soon as there is capacity for `bytes`, possibly synchronously. Returns undefined if `bytes`
+   * exceeds the whole budget.
+   */
   claim(peer: string, bytes: number, onRoom: () => void): AnnouncedClaim | undefined {
     if (bytes > this.#totalBytes) return undefined;
     if (bytes === 0) {
@@ -239,7 +248,7 @@ export class AnnouncedBudget {
 export interface StreamBudgets {
   readonly held: HoldBudget;
   readonly announced: AnnouncedBudget;
-  /** For dskit packets that are collected only to inspect them. Rejected streams have a budget of their own. */
+  /** For dskit packets that are buffered only for inspection. Rejected streams have a separate budget. */
   readonly watched: HoldBudget;
   readonly watchedRejected: HoldBudget;
 }

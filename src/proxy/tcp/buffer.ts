@@ -1,7 +1,9 @@
 /**
- * Buffers (holds) a stream until a rule has seen what it needs: a request before the other side is dialled (HeldRequest), an answer on its
- * way through the relay (HeldAnswer). Time, the bytes of one stream and the bytes of all streams are bounded. This is unrelated to "the
- * hold" in the kernel (transparent/hold).
+ * Buffers a stream until a rule has seen enough of it. HeldRequest buffers a request before the other side is dialled,
+ * and HeldAnswer buffers a response inside the relay. The time, the bytes per stream and the bytes of all streams are
+ * limited.
+ *
+ * "Hold" in this file means buffering. It is unrelated to the kernel fallback (transparent/hold).
  */
 import type { PathLimits } from '../contract.ts';
 import type { Timer, Timers } from '../timers.ts';
@@ -10,7 +12,7 @@ import type { Flow, FlowOf, FlowSink } from './relay.ts';
 import type { StreamScan } from './scan.ts';
 import { confirmFin, type SocketOwner, type StreamSocket } from './socket.ts';
 
-/** Why holding ended without a result. */
+/** The reason why buffering was aborted. */
 export type HoldRefusal = 'hold_timeout' | 'hold_limit' | 'shield_memory';
 
 export interface HoldSettings {
@@ -23,36 +25,39 @@ export interface HoldSettings {
 }
 
 /**
- * The share of the budgets that one stream uses. It is given back in two steps: the buffered bytes once they are written, and the memory
- * that the message announces when the stream ends.
+ * One stream's share of the budgets. It is released in two steps: the buffered bytes once they are written, and the
+ * memory that the message announces when the stream ends.
  */
 export interface Held {
-  /** The held bytes have been written. */
+  /** Signals that the buffered bytes have been written. */
   written(): void;
-  /** The stream is over. */
+  /** Signals that the stream has ended. */
   close(): void;
 }
 
-/** What HeldRequest and HeldAnswer have in common. Calls either `ready` or `refused`, once. */
+/** The base class of HeldRequest and HeldAnswer. Calls either `ready` or `refused`, once. */
 export abstract class Hold implements Held {
   protected readonly settings: HoldSettings;
-  /** Created with the first bytes, because an answer may take long to begin. */
+  /** Created when the first bytes arrive, because a response may take a long time to start. */
   #claim: HoldClaim | undefined;
   #announced: AnnouncedClaim | undefined;
   #timer: Timer | undefined;
   #bytes = 0;
   #waiting = false;
-  /** `room`: all is read, but the budget has no room yet for what the message announces. */
+  /**
+   * `room` means that reading is complete, but the budget has no capacity yet for the memory that the message
+   * announces.
+   */
   #state: 'reading' | 'room' | 'settled' = 'reading';
 
   constructor(settings: HoldSettings) {
     this.settings = settings;
   }
 
-  /** Stops, and continues, reading. */
+  /** Pause and resume reading. */
   protected abstract pause(): void;
   protected abstract resume(): void;
-  /** The scan is done, whether it found an exploit or not, and there is room for what the message announces. */
+  /** Called when the scan is done, with or without an exploit, and the announced memory has been reserved. */
   protected abstract ready(): void;
   protected abstract refused(reason: HoldRefusal): void;
 
@@ -79,7 +84,7 @@ export abstract class Hold implements Held {
     this.#done();
   }
 
-  /** Whether reading waits for room in a budget. */
+  /** Whether reading is waiting for capacity in a budget. */
   protected waiting(): boolean {
     return this.#waiting || this.#state === 'room';
   }
@@ -134,16 +139,21 @@ export abstract class Hold implements Held {
   }
 }
 
-/** Gets the result of a HeldRequest: one call, once, maybe before `start` returns. */
+/** Receives the result of a HeldRequest. Exactly one method is called, once, possibly before `start` returns. */
 export interface HeldRequestHandler {
-  /** The scan is done and the socket is paused. Close `held` with the stream. `ended`: the request is certainly complete. */
+  /**
+   * The scan is done and the socket is paused. The handler must close `held` when the stream ends. `ended` is true if
+   * the request is known to be complete.
+   */
   requestHeld(held: Held, ended: boolean): void;
   requestRefused(reason: HoldRefusal): void;
-  /** The dialler closed or reset the connection before that. */
+  /** The client closed or reset the connection before the scan was done. */
   requestGone(): void;
 }
 
-/** Reads a dialler's socket until the scan is done. It must get the socket's events from `start` on. */
+/**
+ * Reads the client's socket until the scan is done. From `start` on, the caller must forward the socket's events to it.
+ */
 export class HeldRequest extends Hold implements SocketOwner {
   readonly #socket: StreamSocket;
   readonly #handler: HeldRequestHandler;
@@ -155,7 +165,7 @@ export class HeldRequest extends Hold implements SocketOwner {
     this.#handler = handler;
   }
 
-  /** `first` was read already. */
+  /** Starts buffering. `first` contains the bytes that were already read. */
   start(first: Uint8Array): void {
     this.take(first);
     if (this.settled()) return;
@@ -210,8 +220,9 @@ export class HeldRequest extends Hold implements SocketOwner {
 }
 
 /**
- * Holds an answer, then passes it on. `release` returns what is written in place of the held bytes, or undefined if it has cut the stream.
- * `onHeld` gets a Held, which the caller must close when the stream ends.
+ * Returns a flow that buffers a response, then forwards it. `release` returns the bytes to write in place of the
+ * buffered ones, or undefined if it has aborted the stream. `onHeld` receives a Held, which the caller must close when
+ * the stream ends.
  */
 export function holding(
   settings: HoldSettings,
@@ -227,7 +238,10 @@ export function holding(
 
 class HeldAnswer extends Hold implements Flow {
   readonly #sink: FlowSink;
-  /** Dropped after its one call: it may keep much memory alive, and a hold lives as long as its stream. */
+  /**
+   * Cleared after its only call, because the closure may retain a lot of memory and this object lives as long as the
+   * stream.
+   */
   #release: (() => readonly Uint8Array[] | undefined) | undefined;
   #flowing = false;
   #ended = false;

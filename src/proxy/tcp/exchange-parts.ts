@@ -6,12 +6,12 @@ import type { StreamBudgets } from './budget.ts';
 import type { PeerCache } from './peer-cache.ts';
 import type { Md5 } from './scan.ts';
 
-/** What an exchange needs. All exchanges of one fence and direction share it. */
+/** Shared by all exchanges of one fence and direction. */
 export interface ExchangeParts {
   readonly context: FenceContext;
   readonly settings: StreamSettings;
   readonly health: AppHealth;
-  /** The own label, as encodeLabelHeader encodes it. */
+  /** The ring's label, encoded by `encodeLabelHeader`. */
   readonly labelHeader: Uint8Array;
   readonly budgets: StreamBudgets;
   readonly peers: PeerCache;

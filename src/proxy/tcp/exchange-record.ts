@@ -1,4 +1,4 @@
-/** Judges one exchange, and counts and reports what becomes of it. */
+/** Evaluates one exchange, and counts and reports its outcome. */
 
 import type { FrameSource } from '../../core/gossip/gossip.ts';
 import type { TrafficClass } from '../../core/policy/counters.ts';
@@ -21,7 +21,7 @@ import { PROGRESS, type Progress } from './slots.ts';
 
 const NO_LABEL = new Uint8Array(0);
 
-/** Which counters a judged stream belongs to, and its label for reports. */
+/** Identifies the counters of an evaluated stream, and holds its label for reports. */
 interface Judged extends TrafficClass {
   readonly labelState: LabelState;
   readonly label: Uint8Array;
@@ -31,7 +31,7 @@ export class ExchangeRecord {
   readonly #context: FenceContext;
   readonly #stream: AcceptedStream;
   readonly #peer: CachedPeer;
-  /** When the header was complete, before anything of the stream was held. */
+  /** When the header was complete, before any buffering. */
   #headerAtMs: number | undefined;
   #judged: Judged | undefined;
   #verdict: { readonly frame: SeenFrame; readonly decision: Decision } | undefined;
@@ -46,26 +46,29 @@ export class ExchangeRecord {
     this.#peer = peer;
   }
 
-  /** Whether the header was judged, or a limit has ended the stream. */
+  /** Whether the stream has been evaluated, or was ended by a limit. */
   judged(): boolean {
     return this.#judged !== undefined;
   }
 
-  /** Returns what the label alone would lead to, and counts nothing. `isProbe`: SeenFrame.isProbe. */
+  /** Returns the decision without scanning the payload, and counts nothing. `isProbe` is true for a ping. */
   preview(header: StreamHeader, isProbe: boolean): Decision {
     this.#headerAtMs ??= this.#context.now();
     return preview(this.#context, this.#frame(header, 0, isProbe, undefined), this.#peer);
   }
 
   /**
-   * Whether the member that the app dials must confirm its name before it gets broadcasts or ring state, because its address may have a new
-   * owner.
+   * Whether the member that the app dials must confirm its name before it receives broadcasts or ring state, because
+   * its address may have a new owner.
    */
   checksMember(): boolean {
     return this.#stream.direction === 'outbound' && this.#context.admission().asksMembers;
   }
 
-  /** Whether the handshake will probably confirm the member, so that it is dialled without a ping by name. */
+  /**
+   * Whether the handshake will probably confirm the member's identity, so that it can be dialled without a ping by
+   * name.
+   */
   expectsTag(): boolean {
     return this.#peer.wasTagged && !this.#context.admission().hasNewOwner(this.#peer.address);
   }
@@ -74,12 +77,12 @@ export class ExchangeRecord {
     this.#peer.wasTagged = isTagged;
   }
 
-  /** Describes the peer for a look-up. */
+  /** Describes the peer for a lookup. */
   unclearPeer(mayHaveLeft: boolean, isUrgent = false): UnclearPeer {
     return unclearPeerOf(this.#stream.peer, this.#stream.direction, true, mayHaveLeft, isUrgent);
   }
 
-  /** Judges, counts and reports the stream; once. `isProbe`: SeenFrame.isProbe. */
+  /** Evaluates, counts and reports the stream. Call it only once. `isProbe` is true for a ping. */
   judge(
     header: StreamHeader,
     bytes: number,
@@ -95,12 +98,12 @@ export class ExchangeRecord {
     return decision;
   }
 
-  /** Counts and reports an exploit that was found only after the stream was passed on (`observe`). */
+  /** Counts and reports an exploit that was found only after the stream was forwarded, which happens at `observe`. */
   judgeLate(reason: LateReason): void {
     if (this.#verdict !== undefined) judgeLate(this.#context, this.#verdict.frame, this.#verdict.decision, reason);
   }
 
-  /** Counts and reports a stream that a limit ended before it was judged. */
+  /** Counts and reports a stream that hit a limit before it was evaluated. */
   limited(where: TrafficClass, labelState: LabelState, label: Uint8Array, bytes: number, reason: LimitedReason): void {
     this.#bytes = bytes;
     const { direction, transport, kind } = where;
@@ -109,13 +112,13 @@ export class ExchangeRecord {
     this.#report(this.#judged, reason);
   }
 
-  /** The same for a stream whose header did not come in time. `head`: what did come. */
+  /** Counts and reports a stream whose header timed out. `head` contains the bytes that did arrive. */
   headerLate(head: Uint8Array, transport: Transport): void {
     const where = { direction: this.#stream.direction, transport, kind: 'stream' } as const;
     this.limited(where, 'malformed', NO_LABEL, head.length, 'header_timeout');
   }
 
-  /** The same for a stream whose header is known. */
+  /** Counts and reports a stream that hit a limit after its header was read. */
   limitedAfterHeader(header: StreamHeader, bytes: number, reason: LimitedReason): void {
     const frame = this.#frame(header, bytes, false, undefined);
     this.limited(frame, labelStateOf(frame.state), header.label, bytes, reason);
@@ -126,13 +129,13 @@ export class ExchangeRecord {
     return this.#judged === undefined && this.#headerAtMs !== undefined ? PROGRESS.held : PROGRESS.idle;
   }
 
-  /** Counts and reports a stream that is closed to make room for another, unless it was rejected before. */
+  /** Counts and reports a stream that is evicted for another one, unless it was already rejected. */
   displaced(reason: LimitedReason): void {
     if (this.#judged === undefined) refuseUnreadStream(this.#context, this.#stream, reason);
     else if (this.progress() === PROGRESS.passing) this.cut(reason);
   }
 
-  /** The other side has accepted the connection. */
+  /** Records that the other side has accepted the connection. */
   connected(): void {
     this.#connected = true;
     this.#noteForwarded();
@@ -142,7 +145,10 @@ export class ExchangeRecord {
     return this.#connected;
   }
 
-  /** Counts bytes of either direction. Those that come before the verdict are counted with it, because it decides which counter they belong to. */
+  /**
+   * Counts bytes in either direction. The verdict determines which counter they belong to, so bytes that arrive before
+   * the verdict are counted after it.
+   */
   count(bytes: number): void {
     this.#bytes += bytes;
     this.#uncounted += bytes;
@@ -151,14 +157,17 @@ export class ExchangeRecord {
     this.#uncounted = 0;
   }
 
-  /** Counts and reports a stream that was cut while it flowed. One that was never judged had sent no byte: that was a probe of the port. */
+  /**
+   * Counts and reports a stream that was aborted during forwarding. A stream that was never evaluated had sent no
+   * bytes, so it is treated as a port probe and not counted.
+   */
   cut(reason: RejectReason): void {
     if (this.#judged === undefined) return;
     this.#context.counters.cut(this.#judged, reason);
     this.#report(this.#judged, reason);
   }
 
-  /** Describes the frame to inspection. */
+  /** Describes the frame for inspection. */
   source(header: StreamHeader, rejected: boolean, answer: boolean): FrameSource {
     const { direction, peer } = this.#stream;
     const { transport, kind, label } = header;
@@ -195,7 +204,7 @@ export class ExchangeRecord {
     };
   }
 
-  /** Measures the delay once, when the stream has passed and the other side is connected. */
+  /** Records the forwarding delay, once, when the stream has passed and the other side is connected. */
   #noteForwarded(): void {
     if (this.#verdict === undefined || !this.#connected || this.#forwarded || this.#headerAtMs === undefined) return;
     this.#forwarded = true;

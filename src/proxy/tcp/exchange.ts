@@ -1,9 +1,10 @@
 /**
- * One accepted TCP connection and the one that is dialled for it, from the first byte to the last.
+ * An exchange is one accepted TCP connection plus the connection that the fence dials for it.
  *
- * In `observe` the other side is dialled at once and every byte passes untouched; the header is read along the way, to count it. From
- * `accept` on the exchange reads the header, buffers the stream as long as a rule needs to see more of it, judges it once, and only then
- * dials. So nothing of a rejected stream reaches the other side, not even a connection.
+ * At `observe` the other side is dialled immediately and every byte passes unchanged. The header is parsed in passing,
+ * only for the counters. At `accept` or higher the exchange reads the header, buffers the stream for as long as a rule
+ * needs more of it, evaluates it once, and only then dials. So the other side never sees a rejected stream, not even
+ * its connection.
  */
 
 import { type Rewrite, VIEW } from '../../core/policy/decide.ts';
@@ -31,59 +32,71 @@ import { IdleOwner, reset, type SocketOwner, type StreamSocket } from './socket.
 const NO_BYTES = Buffer.alloc(0);
 const NOBODY: SocketOwner = new IdleOwner();
 
-/** A dial that took longer than this, ms, may have been answered by a new owner of the address. */
+/** If a dial takes longer than this, a new owner of the address may have accepted it. */
 const PROMPT_CONNECT_MS = 20;
 
-/** The kernel takes this much in one write even when it is short of memory, so such a packet needs no relay and no time-out. */
+/**
+ * The kernel accepts this much in one write even under memory pressure, so a packet up to this size needs no relay and
+ * no timeout.
+ */
 const ONE_WAY_MAX_BYTES = 4_096;
 
-/** How many pods one stream to a ClusterIP may wait for, one after the other. Each may take two seconds, and memberlist allows a join ten seconds. */
+/**
+ * How many pods a stream to a ClusterIP may wait for, one after the other. Each may take two seconds, and memberlist's
+ * timeout for a join is ten seconds.
+ */
 const PODS_ASKED_MAX = 3;
 
-/** What is relayed of a stream that passes. */
+/** The data to relay for a stream that passes. */
 interface Passing {
-  /** The bytes of the request that were read already, as they are to be sent. */
+  /** The request bytes that were already read, in the form in which they are to be sent. */
   readonly first: readonly Uint8Array[];
   readonly request: FlowOf;
-  /** The same bytes as they came, after the label: for inspection. */
+  /** The same bytes as they were received, after the label. Used for inspection. */
   readonly seen: readonly Uint8Array[];
-  /** The dskit packet after its label, if it was held whole. */
+  /** The dskit packet after its label, if it was buffered completely. */
   readonly packet: Uint8Array | undefined;
-  /** The request is certainly complete. */
+  /** Whether the request is known to be complete. */
   readonly ended: boolean;
 }
 
 export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler {
   readonly #parts: ExchangeParts;
   readonly #socket: StreamSocket;
-  /** As it was accepted. */
+  /** The stream as it was accepted, before any redirection. */
   readonly #stream: AcceptedStream;
-  /** These two are replaced when a pod is chosen in place of a ClusterIP (`#redirectToPod`). */
+  /** These two fields are replaced when the stream is redirected from a ClusterIP to a pod (`#redirectToPod`). */
   #record: ExchangeRecord;
   #inspection: StreamPayload;
   /** The pod that is dialled in place of the ClusterIP that the app dialled. */
   #pod: Endpoint | undefined;
   #podsAsked = 0;
-  /** The current handler for the events of both sockets: the header reader, a HeldRequest, the relay, or the drain of a rejected stream. */
+  /**
+   * The current handler for the events of both sockets: the header reader, a HeldRequest, the relay, or the drain of a
+   * rejected stream.
+   */
   #phase: SocketOwner = NOBODY;
   #upstream: StreamSocket | undefined;
   #dialTimer: Timer | undefined;
   #dialledMs = 0;
   /** Called when the other side has accepted the connection. Undefined if the relay does not wait for that. */
   #onceConnected: (() => void) | undefined;
-  /** Whether it has waited for an answer about its peer (`#wait`). */
+  /** Whether the exchange has already waited for a lookup of its peer (`#wait`). */
   #waited = false;
-  /** Whether it has waited for the app to confirm the stream's label. */
+  /** Whether the exchange has already waited for the app to confirm the stream's label. */
   #waitedForApp = false;
-  /** Only the member that the app dialled may get the request (`#needsMember`). */
+  /** Whether only the member that the app dialled may receive the request (`#needsMember`). */
   #isForMember = false;
-  /** Reads the header in `observe`, while the bytes flow. */
+  /** Parses the header at `observe`, while the bytes are being relayed. */
   #headerTap: ((chunk: Uint8Array, ended: boolean) => void) | undefined;
-  /** What the tap has read, until inspection gets it. */
+  /** The data that the header tap has read, until it is passed to inspection. */
   #observed: { readonly header: StreamHeader; readonly seen: Uint8Array } | undefined;
-  /** What was read of a request that is held. */
+  /** The data that has been read of a buffered request. */
   #holding: { readonly header: StreamHeader; readonly head: Buffer; readonly scan: StreamScan } | undefined;
-  /** The exchange was closed to make room for another, and was counted for that. The bytes that had arrived are not judged. */
+  /**
+   * Whether the exchange was evicted for another one. It was counted as evicted, so the bytes that had arrived are not
+   * evaluated.
+   */
   #isDisplaced = false;
   #onDone: (() => void) | undefined;
 
@@ -91,7 +104,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     this.#parts = parts;
     this.#socket = socket;
     this.#stream = stream;
-    // The source port of an inbound stream says nothing about its peer.
+    // The source port of an inbound stream is ephemeral, so it does not identify the peer.
     const peer = parts.peers(stream.peer.address, stream.direction === 'inbound' ? 0 : stream.peer.port);
     this.#record = new ExchangeRecord(parts.context, stream, peer);
     this.#inspection = new StreamPayload(parts, stream, peer, this.#record);
@@ -101,7 +114,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   start(onDone: () => void): void {
     this.#onDone = onDone;
     this.#socket.owner = this;
-    // Read nothing until the stage is known.
+    // Read nothing until the initial stage is known.
     if (!this.#parts.context.starting() || !this.#wait(() => this.#begin())) this.#begin();
   }
 
@@ -109,7 +122,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     return this.#record.progress();
   }
 
-  /** Resets both sides now. `reason`: as in Connection. */
+  /** Resets both sides immediately. If the exchange is being evicted, `reason` is the limit that was reached. */
   cut(reason?: LimitedReason): void {
     if (reason !== undefined) {
       this.#record.displaced(reason);
@@ -157,7 +170,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   #begin(): void {
-    // It was cut while it waited.
+    // The stream was aborted while it waited.
     if (this.#socket.destroyed) return;
     if (this.#inspection.observes()) {
       this.#observe();
@@ -170,8 +183,9 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   /**
-   * Waits, with the socket paused, until it is known who the peer is or at which stage the fence is; calls `again` then. An exchange waits once
-   * at most, or once for each pod that stands in for a ClusterIP. Returns whether it waits.
+   * Waits, with the socket paused, until the peer has been looked up or the initial stage is known, and then calls
+   * `again`. An exchange waits at most once, or once for each pod that is tried in place of a ClusterIP. Returns
+   * whether it waits.
    */
   #wait(again: () => void, mayHaveLeft = false, isUrgent = false): boolean {
     if (this.#waited) return false;
@@ -182,8 +196,9 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   /**
-   * If the app dialled a ClusterIP of its ring, picks the pod that the stream is judged by and goes to (policy/ring-services.ts). It picks another one if
-   * the first has turned out to be unfit. In `observe` the stream still goes to the ClusterIP. Returns whether the pod is the app's own.
+   * If the app dialled a ClusterIP of its ring, picks the pod that the stream is evaluated against and sent to
+   * (policy/ring-services.ts). A later call picks another pod if the first turned out to be unsuitable. At `observe`
+   * the stream still goes to the ClusterIP. Returns whether the chosen pod is the app's own.
    */
   #redirectToPod(): boolean {
     const { context, peers } = this.#parts;
@@ -207,14 +222,17 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     return other === undefined;
   }
 
-  /** If the app's stream has an unexpected label, waits once while the app is asked whether that is its label now. Returns whether it waits. */
+  /**
+   * If the app's stream has an unexpected label, waits once while the fence checks whether the app has changed its
+   * label. Returns whether it waits.
+   */
   #waitForApp({ label, transport, kind, bodyAt, malformed }: StreamHeader, head: Buffer, again: () => void): boolean {
     const { context } = this.#parts;
     const isReadable = malformed === undefined && transport !== 'tls' && transport !== 'unknown';
     if (this.#waitedForApp || this.#stream.direction === 'inbound' || !isReadable) return false;
     if (!isUnexpectedLabel(context.snapshot().settings, context.label, label)) return false;
     this.#waitedForApp = true;
-    // The question must be encrypted if the app's gossip is, and this may be the app's first frame.
+    // The check must be encrypted if the app's gossip is, and this may be the app's first frame, so record that now.
     noteDialOfApp(context, kind, head.subarray(bodyAt));
     const peer = {
       ...this.#record.unclearPeer(false),
@@ -233,21 +251,21 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   headerRead(header: StreamHeader, head: Buffer): void {
     if (this.#waitForApp(header, head, () => this.headerRead(header, head))) return;
     if (this.#redirectToPod() && !this.#socket.destroyed) {
-      // The app joins itself. That passes untouched, as it does when the app dials its own address.
+      // The app is joining itself. Relay the stream unchanged, as happens when the app dials its own address.
       this.#relay([head], passing, passing, false);
       return;
     }
     const isProbe = isPingStream(header, head);
     const { reason } = this.#record.preview(header, isProbe);
     const checksMember = this.#record.checksMember();
-    // Only a packet that was read whole shows whether it carries broadcasts.
+    // Whether a packet carries broadcasts is only known once it has been read completely.
     const checksLater = checksMember && header.kind === 'packet';
     const checksNow = checksMember && !checksLater && !isProbe && reason === undefined && !this.#expectsTag();
     const isRejected = reason !== undefined && !(checksLater && reason === 'peer_changed');
     const isUnclear = checksNow || (isRejected && isAboutPeer(reason));
     if (isUnclear && this.#wait(() => this.headerRead(header, head), checksNow)) return;
     if (this.#socket.destroyed) {
-      // The dialler has gone while the stream waited.
+      // The client disconnected while the stream waited.
       this.#record.judge(header, head.length, isProbe);
       return;
     }
@@ -261,7 +279,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     }
   }
 
-  /** Counts the stream, unless it never sent a byte: that was a probe of the port, not a frame. */
+  /** Counts the stream. A connection that never sent a byte is a port probe, not a frame, and is not counted. */
   headerGone(header: StreamHeader | undefined, head: Buffer): void {
     if (header === undefined || this.#isDisplaced) return;
     this.#record.judge(header, head.length, isPingStream(header, head));
@@ -311,19 +329,19 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     else this.#reject(header, seen, reason, scan);
   }
 
-  /** A pod behind a ClusterIP is always pinged first, so that another one can be chosen if it has died. */
+  /** A pod behind a ClusterIP is always pinged first, so that another pod can be chosen if it has died. */
   #expectsTag(): boolean {
     return this.#pod === undefined && this.#record.expectsTag();
   }
 
-  /** Whether the request may carry broadcasts or ring state, which only the member that was dialled may get. */
+  /** Whether the request may carry broadcasts or ring state, which only the dialled member may receive. */
   #needsMember({ kind }: StreamHeader, scan: StreamScan | undefined, isProbe = false): boolean {
     if (!this.#record.checksMember()) return false;
-    // To read the tag costs less than to decode the packet.
+    // Checking the tag is cheaper than decoding the packet.
     return kind === 'packet' ? this.#record.expectsTag() || scan?.hasBroadcasts() === true : !isProbe;
   }
 
-  /** Judges the stream and carries out the verdict. */
+  /** Evaluates the stream and applies the verdict. */
   #decide(
     known: StreamHeader,
     head: Buffer,
@@ -358,7 +376,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
 
   #reject(header: StreamHeader, seen: readonly Uint8Array[], reason: RejectReason, scan: StreamScan | undefined): void {
     if (reason === 'dskit_oversize') {
-      // Do not drain it: it is too long already.
+      // Do not drain the stream, because it is already too long.
       reset(this.#socket);
       return;
     }
@@ -369,7 +387,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     this.#phase = rejectStream(this.#socket, { header, direction, reason, seal, watch, timers }, settings);
   }
 
-  /** Passes a dskit packet that no rule needs to scan: it is rewritten while it flows. */
+  /** Forwards a dskit packet that no rule needs to scan. It is rewritten on the fly. */
   #passPacket(header: StreamHeader, head: Buffer, rewrite: Rewrite, seen: readonly Uint8Array[]): void {
     const transform = packetTransform(header, rewrite, this.#headerToAdd());
     const first = transform.push(head);
@@ -383,7 +401,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   #pass(header: StreamHeader, { first, request, seen, packet, ended }: Passing): void {
-    // Before the relay starts, because it may report the request's end at once.
+    // Do this before the relay starts, because the relay may report the end of the request immediately.
     if (packet === undefined) this.#inspection.watchPassing(header, seen);
     const answer = this.#inspection.answerFlow(header, () => this.cut());
     const isOneWay = packet !== undefined && ended && first.length === 1 && sizeOf(first) <= ONE_WAY_MAX_BYTES;
@@ -404,7 +422,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     this.#relay([], passing, passing, false);
   }
 
-  /** Starts inspection of an observed stream once its header has gone on. Returns whether this call started it. */
+  /** Starts inspecting an observed stream once its header has been forwarded. Returns whether this call started it. */
   #watchObserved(): boolean {
     if (this.#observed === undefined) return false;
     const { header, seen } = this.#observed;
@@ -413,7 +431,10 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     return true;
   }
 
-  /** Dials the other side and joins both. `isOneWay`: `first` is a whole dskit packet, which nobody answers. */
+  /**
+   * Dials the other side and relays between the two. `isOneWay` means that `first` is a complete dskit packet, which
+   * gets no response.
+   */
   #relay(first: readonly Uint8Array[], request: FlowOf, answer: FlowOf, requestEnded: boolean, isOneWay = false): void {
     const upstream = this.#dial();
     if (upstream === undefined) return;
@@ -434,7 +455,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
         onFirstWritten: () => this.#inspection.firstWritten(),
         onRequest: (chunk) => {
           this.#headerTap?.(chunk, false);
-          // The tap may just have rejected the stream.
+          // The header tap may have just rejected the stream.
           if (!this.#socket.destroyed) this.#record.count(chunk.length);
         },
         onAnswer: (chunk) => this.#record.count(chunk.length),
@@ -451,7 +472,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
         },
         onAnswerEnd: () => this.#inspection.answerEnded(),
         onCut: (reason) => {
-          // If the header of an observed stream never ended, judge the part that came.
+          // If the header of an observed stream is incomplete, evaluate the part that arrived.
           this.#headerTap?.(NO_BYTES, true);
           this.#record.cut(reason);
         },
@@ -461,7 +482,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     else start();
   }
 
-  /** Opens the connection to the other side, bounded in time. Returns undefined if not even a socket could be opened. */
+  /** Opens the connection to the other side, with a timeout. Returns undefined if no socket could be created. */
   #dial(): StreamSocket | undefined {
     const { connectTimeoutMs } = this.#parts.settings.limits;
     let upstream: StreamSocket;
@@ -481,8 +502,9 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   /**
-   * Calls `start` once it is certain that the member has answered the connection: by the ring's tag in its handshake, or else by a ping. An earlier ping
-   * counts only after a prompt dial, because TCP retries a SYN for seconds, and another pod may have got the address meanwhile.
+   * Calls `start` once it is certain that the expected member accepted the connection, based on the ring's tag in the
+   * handshake or else on a ping. An earlier ping counts only if the dial was fast: TCP retries a SYN for seconds, and
+   * the address may have been reassigned to another pod in that time.
    */
   #confirmMember(upstream: StreamSocket, start: () => void): void {
     const { context, settings } = this.#parts;
@@ -508,7 +530,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     if (!context.pendingFrames.wait(peer, 0, go)) go();
   }
 
-  /** The other side could not be dialled: counts the fault and resets the dialler. */
+  /** Handles a failed dial: counts the fault and resets the client's connection. */
   #unreachable(why: string): void {
     const isInbound = this.#stream.direction === 'inbound';
     const { context, health } = this.#parts;
@@ -523,14 +545,14 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 }
 
-/** Whether a label header goes in front of what is sent. */
+/** Whether the forwarded stream starts with a label header. */
 function sendsLabel({ label }: StreamHeader, rewrite: Rewrite): boolean {
   return rewrite === 'add' || (rewrite === 'keep' && label.length > 0);
 }
 
 /**
- * Returns what is sent before the message: non-empty views, with the label header as a separate one. `head` is everything that was read of
- * the stream.
+ * Returns the bytes to send before the message, as non-empty views with the label header in a view of its own. `head`
+ * is everything that has been read from the stream.
  */
 function rewriteHead(
   { labelAt, bodyAt }: StreamHeader,
@@ -546,10 +568,13 @@ function rewriteHead(
   return out;
 }
 
-/** First bytes up to this length are joined: a copy costs less than a second write. */
+/** Initial chunks up to this total length are concatenated, because a copy is cheaper than a second write. */
 const JOINED_MAX_BYTES = 16 * 1024;
 
-/** Joins the first bytes of a stream where that saves a write. Alertmanager needs them apart (tls-socket.ts). */
+/**
+ * Concatenates the initial chunks of a stream if that saves a write. Alertmanager needs separate writes
+ * (tls-socket.ts).
+ */
 function inFewWrites({ transport }: StreamHeader, first: readonly Uint8Array[]): readonly Uint8Array[] {
   if (first.length < 2 || transport === 'alertmanager') return first;
   let bytes = 0;
@@ -562,7 +587,7 @@ function packetTransform(header: StreamHeader, rewrite: Rewrite, labelHeader: Ui
   return rewrite === 'keep' ? capPacket(header) : createDskitRewriter({ header, rewrite, labelHeader });
 }
 
-/** Passes a dskit packet as it is, but bounds its size, because dskit's receiver reads without a cap. */
+/** Forwards a dskit packet unchanged, but limits its size, because dskit's receiver has no limit of its own. */
 function capPacket({ labelAt }: StreamHeader): Transform {
   let bytes = 0;
   return {

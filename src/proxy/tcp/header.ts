@@ -1,23 +1,32 @@
-/** Reads the start of a stream: before anything of it is passed on (HeaderReader), or while it flows (createHeaderTap). */
+/**
+ * Reads the header of a stream, either before anything is forwarded (HeaderReader) or during forwarding
+ * (createHeaderTap).
+ */
 import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
 import { isFencePing } from '../../core/protocol/messages.ts';
 import { decodeStreamHeader, type StreamHeader, type TransportSetting } from '../../core/protocol/stream-header.ts';
 import type { Timer, Timers } from '../timers.ts';
 import { IdleOwner, type StreamSocket } from './socket.ts';
 
-/** Gets the result of a HeaderReader: one call, once. */
+/** Receives the result of a HeaderReader. Exactly one method is called, once. */
 export interface HeaderHandler {
   /** The header is known, and the socket is paused. `head` is everything read so far. */
   headerRead(header: StreamHeader, head: Buffer): void;
-  /** The dialler closed or reset the connection; with a header if it had sent anything. The socket is closed or closing. */
+  /**
+   * The client closed or reset the connection, and the socket is closed or closing. `header` is undefined if the client
+   * sent nothing.
+   */
   headerGone(header: StreamHeader | undefined, head: Buffer): void;
-  /** Time is up, and the socket is paused. `head` may be empty. */
+  /** The header timed out, and the socket is paused. `head` may be empty. */
   headerLate(head: Buffer): void;
 }
 
 const NO_BYTES = Buffer.alloc(0);
 
-/** Reads until the header is known. It must get the socket's events from `start` on. Holds at most STREAM_HEADER_MAX_BYTES and one chunk. */
+/**
+ * Reads until the header is known. From `start` on, the caller must forward the socket's events to it. Buffers at most
+ * STREAM_HEADER_MAX_BYTES plus one chunk.
+ */
 export class HeaderReader extends IdleOwner {
   readonly #transport: TransportSetting;
   readonly #handler: HeaderHandler;
@@ -78,8 +87,9 @@ export class HeaderReader extends IdleOwner {
 }
 
 /**
- * Reads the header of a stream while it flows. Give it every chunk, and `ended` when no more will come. It calls `onHeader` once, with
- * everything read so far. Holds at most STREAM_HEADER_MAX_BYTES and one chunk.
+ * Returns a function that parses the header of a stream during forwarding. Pass it every chunk, and set `ended` at the
+ * end of the stream. It calls `onHeader` once, with everything read so far. Buffers at most STREAM_HEADER_MAX_BYTES
+ * plus one chunk.
  */
 export function createHeaderTap(
   transport: TransportSetting,
@@ -103,9 +113,11 @@ export function hasMessage({ transport, malformed }: StreamHeader): boolean {
 }
 
 /**
- * Whether it is a ping, as far as the header and the first bytes after it show. An encrypted ping is found later (StreamScan.isProbe). A ping does
- * not show whether its sender's app uses labels: fences ping members with labels (protocol/messages.ts), and memberlist pings on a stream only when
- * its datagrams fail (state.go `probeNode`).
+ * Whether the stream is a ping, based on the header and the first bytes after it. An encrypted ping is detected later
+ * (StreamScan.isProbe).
+ *
+ * A ping does not reveal whether the sender's app uses labels: fences send their own labelled pings to members
+ * (protocol/messages.ts), and memberlist pings over TCP only when its UDP pings fail (state.go `probeNode`).
  */
 export function isPingStream({ kind, messageType, bodyAt }: StreamHeader, head: Uint8Array): boolean {
   return kind === 'stream' ? messageType === MESSAGE_TYPE.ping : isFencePing(head.subarray(bodyAt));

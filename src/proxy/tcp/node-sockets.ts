@@ -1,4 +1,7 @@
-/** The streams of a fence over node's sockets, for listen mode, TLS and Alertmanager: NodeSocket makes a StreamSocket of one. */
+/**
+ * A fence's streams on Node.js sockets, used for listen mode, TLS and Alertmanager. NodeSocket adapts a Node.js socket
+ * to StreamSocket.
+ */
 import { Socket } from 'node:net';
 import { type AppHealth, createAppHealth } from '../app.ts';
 import type { AcceptedStream, Endpoint, FenceContext, StreamSettings } from '../contract.ts';
@@ -12,8 +15,9 @@ import type { SocketOwner, StreamSocket } from './socket.ts';
 import { type Connection, createStreamsOf, type Streams } from './streams.ts';
 
 /**
- * Makes node's sockets ten times cheaper (1 µs instead of 13) on V8 before version 12. Socket copies its options. As long as V8 has seen few shapes
- * of options there, it gives every copy a hidden class of its own, and each access misses the inline caches. So let it see many.
+ * Makes Node.js sockets about ten times cheaper to create (1 µs instead of 13) on V8 before version 12. The Socket
+ * constructor copies its options. While V8 has seen only a few object shapes there, it gives every copy its own hidden
+ * class, and each access misses the inline caches. Passing many different shapes up front avoids that.
  */
 function warmUpSocketOptions(): void {
   const [major = ''] = process.versions.v8.split('.');
@@ -21,7 +25,7 @@ function warmUpSocketOptions(): void {
   for (let made = 0; made < WARM_UP_SOCKETS; made++) new Socket({ [`shape${made % SHAPES}`]: made });
 }
 
-/** More shapes than V8 tells apart in one place (4), and enough sockets that it has begun to collect them. */
+/** More shapes than V8 tracks at one call site (4), and enough sockets that V8 has started to collect type feedback. */
 const SHAPES = 8;
 const WARM_UP_SOCKETS = 20 * SHAPES;
 warmUpSocketOptions();
@@ -30,8 +34,8 @@ warmUpSocketOptions();
 type Adapted = Socket & { adapter?: NodeSocket };
 
 /**
- * A StreamSocket over a Node.js socket. Pausing and resuming a Node.js socket is expensive, so when an owner does both while it handles a
- * chunk, only the last call takes effect.
+ * A StreamSocket over a Node.js socket. Pausing and resuming a Node.js socket is expensive, so when an owner does both
+ * while it handles a chunk, only the last call takes effect.
  */
 export class NodeSocket implements StreamSocket {
   owner: SocketOwner | undefined = undefined;
@@ -44,14 +48,17 @@ export class NodeSocket implements StreamSocket {
   #isFlowing: boolean;
   #isTakingChunk = false;
 
-  /** Takes over `socket`. What was read of it before must have been put back (unshift). A paused socket flows once it is resumed, a new one at once. */
+  /**
+   * Takes ownership of `socket`. Any bytes already read from it must have been put back with `unshift`. A new socket
+   * starts reading immediately, and a paused socket when it is resumed.
+   */
   constructor(socket: Socket) {
     this.#socket = socket;
     if ('endIsFin' in socket) this.endIsFin = true;
     this.#isFlowing = !socket.isPaused();
     this.#shouldFlow = this.#isFlowing;
     (socket as Adapted).adapter = this;
-    // A TLS socket reports `connect` once it is secure, and need not be `connecting` before.
+    // A TLS socket emits `connect` once it is secure, even if `connecting` was not set.
     if (socket.connecting || this.endIsFin) socket.on('connect', onConnect);
     socket.on('data', onData).on('end', onEnd).on('drain', onDrain).on('error', onError).on('close', onClose);
   }
@@ -104,7 +111,7 @@ export class NodeSocket implements StreamSocket {
     return this;
   }
 
-  /** Called by the listener of `data`. */
+  /** Called by the `data` listener. */
   onData(chunk: Buffer): void {
     this.#isTakingChunk = true;
     this.owner?.onData(this, chunk);
@@ -150,7 +157,10 @@ function onClose(this: Adapted, hadError: boolean): void {
   adapter.owner?.onClose(adapter, hadError);
 }
 
-/** Makes the streams of one fence, TLS and Alertmanager's included. `health` is shared with everything else that dials the app. */
+/**
+ * Creates the streams of one fence, with support for TLS and Alertmanager. `health` is shared with all other code that
+ * dials the app.
+ */
 export function createNodeStreams(
   context: FenceContext,
   settings: StreamSettings,
@@ -159,7 +169,7 @@ export function createNodeStreams(
   const { tls: terms, transport } = settings;
   const plain = (parts: ExchangeParts, socket: Socket, stream: AcceptedStream<Socket>): Connection => {
     const dial = (to?: Endpoint) => new NodeSocket(stream.dial(to));
-    // Pause it first: a socket inside TLS would flow as soon as it has a listener.
+    // Pause first, because a socket inside TLS would start reading as soon as it has a listener.
     const exchange = () => new Exchange(parts, new NodeSocket(socket.pause()), { ...stream, dial });
     if (transport !== 'alertmanager') return exchange();
     return new AlertmanagerConnection(parts, socket, stream, exchange);
@@ -175,7 +185,7 @@ export function createNodeStreams(
   return {
     ...streams,
     accept(socket, stream) {
-      // Without a listener a reset would end the process. `close` reports it too.
+      // Without an `error` listener a reset would crash the process. The `close` event reports the error too.
       socket.on('error', () => undefined);
       streams.accept(socket, stream);
     },

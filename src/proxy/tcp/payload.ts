@@ -1,7 +1,7 @@
 /**
- * Everything that one exchange does with the payload, which is what follows the label. Before bytes are forwarded, it chooses the scans
- * that the rules need, and how an encrypted message is encrypted again. After they are forwarded, it feeds inspection, and at `observe` the
- * shield counts what it would have rejected.
+ * Handles the payload of one exchange, which is the part after the label. Before bytes are forwarded, it chooses the
+ * scans that the rules need, and how to re-encrypt an encrypted message. After they are forwarded, it feeds inspection,
+ * and at `observe` lets the shield count what it would have rejected.
  */
 
 import type { FrameSource } from '../../core/gossip/gossip.ts';
@@ -27,10 +27,16 @@ import { type FlowOf, passing } from './relay.ts';
 import { createStreamScan, joined, needsScan, PacketScan, type StreamRules, type StreamScan } from './scan.ts';
 
 const NO_BYTES = new Uint8Array(0);
-/** The encryption version that members of protocol version 2 and later write, and that all can read (memberlist net.go `encryptionVersion`). */
+/**
+ * The encryption version that members of protocol version 2 and later write, and that all can read (memberlist net.go
+ * `encryptionVersion`).
+ */
 const SEAL_VERSION = 1;
 
-/** The longest dskit packet that is collected only to inspect it. Members' packets are far shorter, even those with values of the KV store. */
+/**
+ * The largest dskit packet that is buffered only for inspection. Members' packets are far smaller, even those with KV
+ * store values.
+ */
 export const INSPECTED_PACKET_MAX_BYTES = 1024 * 1024;
 
 export class StreamPayload {
@@ -39,9 +45,12 @@ export class StreamPayload {
   readonly #peer: CachedPeer;
   readonly #record: ExchangeRecord;
   readonly #held: Held[] = [];
-  /** How the dialler encrypted its request. It can read an answer that is encrypted in the same way. */
+  /** How the client encrypted its request. The client can read a response that is encrypted in the same way. */
   #requestSeal: OpenedSeal | undefined;
-  /** The answer is held and scanned. After a step down to `observe` a second scan would take the room in the budget that the first one needs. */
+  /**
+   * Whether the response is already being buffered and scanned. If the stage is then lowered to `observe`, no second
+   * scan may start, because it would use budget that the first scan needs.
+   */
   #holdsAnswer = false;
   #requestWatch: Watch | undefined;
   #openAnswerWatch: (() => Watch | undefined) | undefined;
@@ -54,12 +63,15 @@ export class StreamPayload {
     this.#record = record;
   }
 
-  /** Whether the stage is `observe`: nothing is changed, held or cut. */
+  /** Whether the stage is `observe`, where nothing is modified, buffered or aborted. */
   observes(): boolean {
     return this.#parts.context.snapshot().settings.stage === 'observe';
   }
 
-  /** The scan that must see the request before it may go on; undefined if no rule needs one. `head` is what was read of the request. */
+  /**
+   * Returns the scan that the request must pass before it is forwarded, or undefined if no rule needs one. `head` is
+   * the part of the request that has been read.
+   */
   scanRequest(header: StreamHeader, head: Uint8Array): StreamScan | undefined {
     if (!hasMessage(header) || this.observes()) return undefined;
     if (header.kind === 'stream') {
@@ -73,7 +85,7 @@ export class StreamPayload {
     return new PacketScan({ receivedLabel, labelHeader, md5: this.#parts.md5, payload });
   }
 
-  /** Returns the flow that the answer goes through. `cut` resets both sides. */
+  /** Returns the flow that the response goes through. `cut` resets both sides. */
   answerFlow(header: StreamHeader, cut: () => void): FlowOf {
     const scan = this.#scanAnswer(header);
     if (scan === undefined) return passing;
@@ -95,7 +107,7 @@ export class StreamPayload {
     return { scan, budgets, timers, limits: settings.limits, peer: this.#stream.peer.address };
   }
 
-  /** What is sent in place of a held request; undefined when quarantine leaves nothing of it. */
+  /** Returns the bytes to send in place of a buffered request, or undefined if quarantine removed all of it. */
   releaseRequest(scan: StreamScan, labelled: boolean): readonly Uint8Array[] | undefined {
     this.#requestSeal = scan.opened();
     const { context } = this.#parts;
@@ -106,9 +118,9 @@ export class StreamPayload {
   }
 
   /**
-   * Returns a function that encrypts the fence's own answer so that the dialler can read it, or undefined without keys. If the request was
-   * decrypted, the answer is encrypted in the same way. A stream that is rejected for its label was not decrypted, so its answer uses the
-   * ring's key, and the associated data that fits the label.
+   * Returns a function that encrypts the fence's own response so that the client can read it, or undefined without
+   * keys. If the request was decrypted, the response is encrypted in the same way. A stream that is rejected for its
+   * label was not decrypted, so its response uses the ring's key, and the associated data that matches the label.
    */
   sealerOf(header: StreamHeader, scan: StreamScan | undefined): ((answer: Uint8Array) => Uint8Array) | undefined {
     const { payload, snapshot } = this.#parts.context;
@@ -125,7 +137,7 @@ export class StreamPayload {
     return (answer) => sealStream(keyring, answer, aad, SEAL_VERSION, keyOfRing(keyring));
   }
 
-  /** Closes `held` when the exchange is over. */
+  /** Registers `held` to be closed when the exchange ends. */
   keep(held: Held): void {
     this.#held.push(held);
   }
@@ -134,7 +146,7 @@ export class StreamPayload {
     this.#held[0]?.written();
   }
 
-  /** Starts to read along with a stream that passes. `seen` is what was read after its label so far. */
+  /** Starts inspecting a stream that passes. `seen` contains the bytes read so far after the label. */
   watchPassing(header: StreamHeader, seen: readonly Uint8Array[]): void {
     if (!hasMessage(header)) {
       if (this.observes()) inspectHead(this.#parts.context.payload, this.#record.source(header, false, false), seen[0]);
@@ -142,12 +154,12 @@ export class StreamPayload {
     }
     if (this.#stream.direction === 'outbound') noteDialOfApp(this.#parts.context, header.kind, seen[0]);
     this.#requestWatch = this.#watch(header, false, false);
-    // Open it only when the answer comes, because many streams have none.
+    // Create this lazily, because many streams have no response.
     this.#openAnswerWatch = () => this.#watch(header, false, true);
     for (const bytes of seen) this.#requestWatch?.push(bytes);
   }
 
-  /** Hands a dskit packet that was held whole, and passes, to inspection. `body` is what follows its label. */
+  /** Submits a fully buffered dskit packet that passed for inspection. `body` is the part after its label. */
   passed(header: StreamHeader, body: Uint8Array): void {
     const { payload } = this.#parts.context;
     if (this.#stream.direction === 'outbound') noteDialOfApp(this.#parts.context, header.kind, body);
@@ -155,7 +167,10 @@ export class StreamPayload {
       payload.packet(this.#record.source(header, false, false), body, 0, body.length);
   }
 
-  /** Reads along with a rejected stream. `seen` is what was read after its label so far; the caller feeds the rest to the result. */
+  /**
+   * Starts inspecting a rejected stream. `seen` contains the bytes read so far after the label. The caller pushes the
+   * rest to the returned Watch.
+   */
   watchRejected(header: StreamHeader, seen: readonly Uint8Array[]): Watch | undefined {
     if (!hasMessage(header)) {
       inspectHead(this.#parts.context.payload, this.#record.source(header, true, false), seen[0]);
@@ -179,7 +194,7 @@ export class StreamPayload {
     this.#answerWatch?.push(chunk);
   }
 
-  /** Whether inspection or the shield wants more bytes of a direction. */
+  /** Whether inspection or the shield needs more bytes in this direction. */
   isWatching(direction: 'request' | 'answer'): boolean {
     return (direction === 'request' ? this.#requestWatch : this.#answerWatch)?.wantsMore() === true;
   }
@@ -192,14 +207,14 @@ export class StreamPayload {
     this.#answerWatch?.end(true);
   }
 
-  /** The exchange is over. */
+  /** Releases everything at the end of the exchange. */
   close(): void {
     for (const held of this.#held) held.close();
     this.#requestWatch?.end(false);
     this.#answerWatch?.end(false);
   }
 
-  /** Whether a rule must see dskit packets. */
+  /** Whether any rule needs to scan dskit packets. */
   #scansPackets(): boolean {
     const { payload, snapshot } = this.#parts.context;
     const toApp = this.#stream.direction === 'inbound';
@@ -207,7 +222,7 @@ export class StreamPayload {
     return (toApp || resealsForWire(this.#parts.context)) && payload.keyring() !== undefined;
   }
 
-  /** Reads a dskit packet as a datagram is read. `body`: what follows its label. */
+  /** Wraps a dskit packet so that it can be processed like a datagram. `body` is the part after its label. */
   #packetInside({ transport }: StreamHeader, body: Uint8Array): PacketPayload {
     const { direction } = this.#stream;
     const payload = new PacketPayload(this.#parts.context, { direction, transport });
@@ -215,7 +230,7 @@ export class StreamPayload {
     return payload;
   }
 
-  /** Returns the rules by which a message is scanned now. `changes` is false if exploits are only counted. */
+  /** Returns the current rules for scanning a message. `changes` is false if exploits are only counted. */
   #rulesOf(header: StreamHeader, answer: boolean, changes: boolean): StreamRules {
     const { context, settings } = this.#parts;
     const { payload } = context;
@@ -243,7 +258,10 @@ export class StreamPayload {
     return createStreamScan(rules);
   }
 
-  /** What is sent in place of a held answer. Answers have no label header, however they are encrypted. */
+  /**
+   * Returns the bytes to send in place of a buffered response. Responses never have a label header, however they are
+   * encrypted.
+   */
   #releaseAnswer(scan: StreamScan): readonly Uint8Array[] | undefined {
     const { context } = this.#parts;
     if (this.#stream.direction === 'inbound') noteSealOfMember(scan.opened());
@@ -257,7 +275,7 @@ export class StreamPayload {
   }
 
   #release(scan: StreamScan, labelled: boolean, form: SealForm | undefined): readonly Uint8Array[] | undefined {
-    // The stage has changed while it was held.
+    // The stage was lowered while the message was buffered.
     if (this.observes()) return scan.taken();
     const { counters } = this.#parts.context;
     const { direction } = this.#stream;
@@ -289,7 +307,7 @@ export class StreamPayload {
     if (exploit !== undefined) this.#record.judgeLate(exploit);
   }
 
-  /** Creates the scan for an observed stream, in which the shield only counts. */
+  /** Creates the scan for a stream at `observe`, where the shield counts exploits but does not reject them. */
   #lateScan(header: StreamHeader, answer: boolean): LateScan | undefined {
     const rules = this.#rulesOf(header, answer, false);
     if (!rules.shield) return undefined;
@@ -300,23 +318,26 @@ export class StreamPayload {
   }
 }
 
-/** Hands the first bytes of a connection without readable gossip to inspection, which adds to the rejection what kind of traffic it was. */
+/**
+ * Submits the first bytes of a connection without readable gossip for inspection, which identifies the kind of traffic
+ * and adds that to the rejection.
+ */
 export function inspectHead(payload: PayloadAccess, source: FrameSource, head: Uint8Array = NO_BYTES): void {
   const tap = payload.stream(source);
   tap?.push(head.subarray(0, NOT_GOSSIP_HEAD_BYTES));
   tap?.end(false);
 }
 
-/** Reads one direction of a stream after its bytes have gone on. */
+/** Reads one direction of a stream after its bytes have been forwarded. */
 export interface Watch {
-  /** Takes the bytes after the label, in order. They must not change any more. */
+  /** Receives the next bytes after the label. The caller must not modify them afterwards. */
   push(chunk: Uint8Array): void;
-  /** No more bytes will come. `complete` is false if the stream was cut. Further calls do nothing. */
+  /** Signals the end of the stream. `complete` is false if the stream was aborted. Further calls do nothing. */
   end(complete: boolean): void;
   wantsMore(): boolean;
 }
 
-/** Gives a stream of messages to inspection, for as long as inspection wants more, and to the shield. */
+/** Feeds a stream of messages to the shield, and to inspection for as long as it needs more. */
 function watchStream(source: FrameSource, tap: StreamTap | undefined, late: LateScan | undefined): Watch {
   const interest = createStreamInterest(source);
   let inspects = tap !== undefined;
@@ -336,7 +357,10 @@ function watchStream(source: FrameSource, tap: StreamTap | undefined, late: Late
   };
 }
 
-/** Collects a dskit packet. Calls `onPacket` with what follows its label once it is whole, if there was room for it. */
+/**
+ * Buffers a dskit packet. Once it is complete, calls `onPacket` with the part after its label, unless the budget ran
+ * out.
+ */
 function watchPacket(
   budgets: StreamBudgets,
   { rejected, peer }: FrameSource,
@@ -369,11 +393,11 @@ function watchPacket(
 }
 
 /**
- * Scans a stream that is not buffered, to find out whether a later stage would reject it. It uses the budget of held bytes, and gives up
- * where that has no room.
+ * Scans a stream that is not buffered, to find out whether a later stage would reject it. It uses the budget for
+ * buffered bytes, and stops if that budget is full.
  */
 class LateScan implements Watch {
-  /** Dropped at the end, because the scan may hold much memory. */
+  /** Cleared at the end, because the scan may retain a lot of memory. */
   #settings: HoldSettings | undefined;
   readonly #announcedMax: number;
   readonly #onReason: (reason: LateReason) => void;

@@ -1,13 +1,16 @@
-/** Keeps what the rules said about a peer from one TCP connection to the next. */
+/** Caches each peer's state across TCP connections. */
 import { CachedPeer } from '../judge.ts';
 
-/** Peers that are cached for each direction; half a kilobyte each. A whole ring must fit, because a member whose tag is forgotten is pinged before its next broadcast. */
+/**
+ * The cache size for each direction, at half a kilobyte per peer. A whole ring must fit, because a member whose tag is
+ * evicted is pinged before the next broadcast to it.
+ */
 const PEERS_MAX = 10_000;
 
-/** Returns what is cached of a peer from one connection to the next. */
+/** Returns the cached state of a peer, creating it if needed. */
 export type PeerCache = (address: string, port: number) => CachedPeer;
 
-/** Makes a bounded cache. It is emptied when it is full, because its entries can be made again. */
+/** Creates a size-limited cache. It is simply cleared when it is full, because its entries can be rebuilt. */
 export function createPeerCache(): PeerCache {
   const peers = new Map<string, CachedPeer>();
   return (address, port) => {

@@ -1,6 +1,7 @@
 /**
- * Tells the dialler of a rejected stream why. The dialler of a push/pull writes its whole state before it reads, so the answer must wait in its
- * receive buffer while the fence reads the rest: closing earlier would reset the connection, and the answer would be lost.
+ * Sends the client of a rejected stream the reason. A push/pull client writes its whole state before it reads, so the
+ * fence must drain the rest of the request while the error waits in the client's receive buffer. Closing earlier would
+ * reset the connection, and the error would be lost.
  */
 import type { Direction } from '../../core/policy/decide.ts';
 import { type RejectReason, SHIELD_REASONS } from '../../core/policy/reason.ts';
@@ -13,7 +14,7 @@ import type { Timer, Timers } from '../timers.ts';
 import type { Watch } from './payload.ts';
 import { IdleOwner, reset, type SocketOwner, type StreamSocket } from './socket.ts';
 
-/** Characters of a foreign label in an error text: enough to recognise it. */
+/** How many characters of a foreign label an error message includes. This is enough to recognise the label. */
 const LABEL_TEXT_MAX_CHARS = 128;
 
 const MALFORMED: ReadonlySet<string> = new Set(MALFORMED_REASONS);
@@ -23,19 +24,22 @@ export interface RejectedStream {
   readonly header: StreamHeader;
   readonly direction: Direction;
   readonly reason: RejectReason;
-  /** Encrypts an answer to an encrypted request; undefined for one that is not encrypted, and without keys. */
+  /** Encrypts the response to an encrypted request. Undefined if the request is not encrypted, or there are no keys. */
   readonly seal: ((answer: Uint8Array) => Uint8Array) | undefined;
-  /** Inspects the bytes that are drained. It already has the bytes that were read before. */
+  /** Inspects the drained bytes. It has already received the bytes that were read earlier. */
   readonly watch: Watch | undefined;
   readonly timers: Timers;
 }
 
-/** Answers the dialler as `rejectStreams` says, and closes the socket within the bounds. The result must get the socket's events. */
+/**
+ * Responds to the client as configured in `rejectStreams`, and closes the socket within the drain limits. The caller
+ * must forward the socket's events to the returned owner.
+ */
 export function rejectStream(socket: StreamSocket, stream: RejectedStream, settings: StreamSettings): SocketOwner {
   const { header, seal } = stream;
   const { rejectStreams } = settings;
   const drain = new Drain(stream, settings);
-  // Only memberlist streams can read an error frame, and the dialler of an encrypted one would refuse plaintext.
+  // Only memberlist streams can read an error frame, and the client of an encrypted stream would refuse plaintext.
   const explainable =
     header.kind === 'stream' &&
     (header.transport === 'native' || header.transport === 'dskit' || isAlertmanagerStream(header)) &&
@@ -50,12 +54,15 @@ export function rejectStream(socket: StreamSocket, stream: RejectedStream, setti
   return drain;
 }
 
-/** Whether the dialler sent a STREAM frame of Alertmanager's. Another dialler may only write packets: it should dial again rather than be drained. */
+/**
+ * Whether the client sent an Alertmanager STREAM frame. Other Alertmanager clients may only write packets, so they are
+ * reset instead of drained, which makes them reconnect.
+ */
 function isAlertmanagerStream({ transport, labelAt }: StreamHeader): boolean {
   return transport === 'alertmanager' && labelAt > 0;
 }
 
-/** Reads and forgets what the dialler still writes, then closes; bounded in bytes and time. */
+/** Discards the rest of the client's data, then closes the socket. Limited in bytes and time. */
 class Drain extends IdleOwner {
   readonly #watch: Watch | undefined;
   readonly #timers: Timers;
@@ -93,7 +100,10 @@ class Drain extends IdleOwner {
   }
 }
 
-/** The sentence in the error frame. It names the dialler's label and never ours: a rejected peer is not told what would be accepted. */
+/**
+ * Returns the text of the error frame. It includes the client's label but never the ring's, so that a rejected peer
+ * does not learn which label would be accepted.
+ */
 function explain({ header, direction, reason }: RejectedStream): string {
   if (MALFORMED.has(reason)) return `ringfence: the stream's label header is malformed (${reason})`;
   if (reason === 'label_foreign') return `ringfence: label "${escapeLabel(header.label)}" is not accepted here`;
@@ -104,7 +114,7 @@ function explain({ header, direction, reason }: RejectedStream): string {
   return `ringfence: ${side} is not admitted (stream ${label})`;
 }
 
-/** Label bytes as printable ASCII, everything else as \\xNN, bounded; safe in any log line. */
+/** Formats a label for any log line: printable ASCII stays, other bytes become \\xNN, and long labels are truncated. */
 export function escapeLabel(label: Uint8Array): string {
   let out = '';
   for (const byte of label) {

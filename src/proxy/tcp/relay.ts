@@ -1,49 +1,52 @@
 /**
- * Joins two sockets. Bytes go both ways with backpressure. A FIN is passed on as a FIN, after everything before it; an error or a reset is passed
- * on as a reset. The difference matters: a dskit reader delivers whatever a FIN ended (tcp_transport.go `handleConnection`), so an exchange that
- * broke off must never look complete.
+ * Relays bytes between two sockets in both directions, with backpressure. A FIN is forwarded as a FIN, after all
+ * preceding bytes. An error or a reset is forwarded as a reset. The difference matters: dskit treats any data that ends
+ * in a FIN as a complete packet (tcp_transport.go `handleConnection`), so an aborted exchange must never look complete.
  *
- * The sockets must leave the other half open after a half-close (`allowHalfOpen: true`). Each direction holds at most 128 KiB: reading stops when
- * 64 KiB wait to be written, and the last read may bring 64 KiB more.
+ * The sockets must support half-close (`allowHalfOpen: true`). Each direction buffers at most 128 KiB: reading stops
+ * when 64 KiB are waiting to be written, and the last read may add 64 KiB more.
  */
 import type { RejectReason } from '../../core/policy/reason.ts';
 import type { MalformedReason, Parsed } from '../../core/protocol/reason.ts';
 import type { Timer, Timers } from '../timers.ts';
 import { confirmFin, reset, type SocketOwner, type StreamSocket } from './socket.ts';
 
-/** What the bytes of one direction go through. A flow may hold them back, so it writes to its sink by itself. */
+/** Processes the bytes of one direction. A flow may buffer them, so it is responsible for writing to its sink. */
 export interface Flow {
-  /** Takes bytes as they arrived. They must not change any more. */
+  /** Receives the next bytes. The caller must not modify them afterwards. */
   push(chunk: Uint8Array): void;
-  /** The side that sent them has ended with a FIN. */
+  /** Signals that the sender has finished with a FIN. */
   end(): void;
-  /** Whether all further bytes pass as they are. */
+  /** Whether all further bytes pass through unchanged. */
   isOpen?(): boolean;
 }
 
 /** The other side of the relay, as a flow sees it. */
 export interface FlowSink {
-  /** Calls `written` once the kernel has the bytes. Does nothing when that side is gone. */
+  /** Writes the bytes, and calls `written` once the kernel has them. Does nothing if the destination is closed. */
   write(bytes: Uint8Array, written?: () => void): void;
-  /** Sends a FIN, after every byte. */
+  /** Sends a FIN after all pending bytes. */
   finish(): void;
   /** Resets both sides. */
   cut(reason: RejectReason): void;
-  /** Stops, and continues, reading the side that the bytes come from. */
+  /** Pause and resume reading from the source socket. */
   pause(): void;
   resume(): void;
 }
 
 export type FlowOf = (sink: FlowSink) => Flow;
 
-/** Passes bytes as they are. */
+/** A flow that forwards bytes unchanged. */
 export const passing: FlowOf = (sink) => ({
   push: (chunk) => sink.write(chunk),
   end: () => sink.finish(),
   isOpen: () => true,
 });
 
-/** Changes the dialler's bytes as they pass, as DskitRewriter does. `push` returns what can go on; `end` returns what is left at the FIN. */
+/**
+ * Rewrites the client's bytes on the fly, as DskitRewriter does. `push` returns the bytes that can be forwarded now,
+ * and `end` returns the remainder at the FIN.
+ */
 export interface Transform {
   push(chunk: Uint8Array): Parsed<readonly Uint8Array[], MalformedReason>;
   end(): Parsed<readonly Uint8Array[], MalformedReason>;
@@ -66,42 +69,43 @@ export function transforming(transform: Transform): FlowOf {
   };
 }
 
-/** The two sides of a relay, what their bytes go through, and what is called as they pass. */
+/** The two sockets of a relay, their flows, and the relay's callbacks. */
 export interface Relayed {
-  /** The dialler's side. It may be paused, and may have ended already. */
+  /** The client's socket. It may be paused, and may have ended already. */
   readonly downstream: StreamSocket;
-  /** The side that was dialled; it may still be connecting. */
+  /** The socket that the fence dialled. It may still be connecting. */
   readonly upstream: StreamSocket;
-  /** The request is complete. That is certain, so the end of its socket needs no confirmation. */
+  /** Whether the request is known to be complete, so that its FIN needs no confirmation (`confirmFin`). */
   readonly requestEnded: boolean;
-  /** What the rest of the request goes through, and the answer. */
+  /** The flows for the rest of the request, and for the response. */
   readonly request: FlowOf;
   readonly answer: FlowOf;
   readonly timers: Timers;
-  /** Both sides are reset after this long without a byte either way. */
+  /** Both sides are reset after this long without data in either direction. */
   readonly idleTimeoutMs: number;
-  /** The kernel has all of the first bytes. */
+  /** Called when the kernel has accepted all of the initial bytes. */
   onFirstWritten(): void;
-  /** Bytes arrived, and have not gone on yet. */
+  /** Called when bytes arrive, before they are forwarded. */
   onRequest(chunk: Uint8Array): void;
   onAnswer(chunk: Uint8Array): void;
-  /** The same bytes have gone on, or are held. */
+  /** Called with the same bytes after they were forwarded or buffered. */
   afterRequest(chunk: Uint8Array): void;
   afterAnswer(chunk: Uint8Array): void;
-  /** Whether the four above must still get the bytes of a direction. */
+  /** Whether the four callbacks above still need the bytes of this direction. */
   isWatched(direction: 'request' | 'answer'): boolean;
-  /** Bytes have gone on inside the kernel, unseen. */
+  /** Called when bytes were forwarded inside the kernel, without being read. */
   onMoved(bytes: number): void;
-  /** The request, or the answer, ended with a FIN. */
+  /** Called when the request or the response has ended with a FIN. */
   onRequestEnd(): void;
   onAnswerEnd(): void;
-  /** A limit was reached and both sides were reset. */
+  /** Called when a limit was reached and both sides were reset. */
   onCut(reason: RejectReason): void;
 }
 
 /**
- * Starts to pass bytes between the two sockets, until both have closed. The caller must hand all events of both sockets to the result. `first` is
- * what was read of the request before, as it is to be sent: already transformed, and counted by the caller.
+ * Starts relaying between the two sockets, until both have closed. The caller must forward all events of both sockets
+ * to the returned owner. `first` is the part of the request that was already read. The caller must have transformed and
+ * counted it.
  */
 export function startRelay(first: readonly Uint8Array[], relayed: Relayed): SocketOwner {
   const relay = new Relay(relayed);
@@ -135,7 +139,7 @@ class Relay implements SocketOwner {
 
   start(first: readonly Uint8Array[]): void {
     const { downstream, requestEnded } = this.#relayed;
-    // Resume before the first write, so that its backpressure can pause the dialler again.
+    // Resume before the first write, so that backpressure from that write can pause the client again.
     downstream.resume();
     const last = first.at(-1);
     for (const bytes of first) {
@@ -161,7 +165,7 @@ class Relay implements SocketOwner {
     if (chunk.length >= BULK_BYTES) this.#moveInKernel(socket);
   }
 
-  /** Leaves the rest of a direction to the kernel, once nobody holds, changes or reads it any more. */
+  /** Lets the kernel forward the rest of one direction, once nothing needs to buffer, modify or read it. */
   #moveInKernel(from: StreamSocket): void {
     const relayed = this.#relayed;
     const isRequest = from === this.#downstream;
@@ -207,7 +211,10 @@ class Relay implements SocketOwner {
     this.#relayed.onAnswerEnd();
   }
 
-  /** Bytes for a side that is gone do not count: otherwise a sender that never reads could keep its half open for ever. */
+  /**
+   * Resets the idle timer, unless the destination is closed. Otherwise a sender that never reads could keep its half
+   * open forever.
+   */
   #notIdle(to: StreamSocket): void {
     if (!to.destroyed) this.#idle.refresh();
   }
@@ -226,7 +233,7 @@ class RelayDirection implements FlowSink {
   readonly #from: StreamSocket;
   readonly #to: StreamSocket;
   readonly cut: (reason: RejectReason) => void;
-  /** Writes that the kernel has not taken whole. */
+  /** The number of writes that the kernel has not fully accepted yet. */
   #unwritten = 0;
   #finished = false;
   #broken = false;
@@ -248,18 +255,21 @@ class RelayDirection implements FlowSink {
     if (!this.#to.write(chunk, done)) this.#from.pause();
   }
 
-  /** The side that is written to takes bytes again. */
+  /** Called when the destination accepts bytes again. */
   drained(): void {
     if (!this.#from.destroyed) this.#from.resume();
   }
 
-  /** Waits for every byte before it ends the socket: libuv could not reset it any more while its FIN is on the way (EINVAL). */
+  /**
+   * Ends the destination socket only after every byte is written, because libuv cannot reset a socket while its FIN is
+   * pending (EINVAL).
+   */
   finish(): void {
     this.#finished = true;
     this.#settle();
   }
 
-  /** Resets the side that is written to, after what had arrived before. */
+  /** Resets the destination socket, after the bytes that have already arrived are written. */
   break(): void {
     this.#broken = true;
     this.#settle();

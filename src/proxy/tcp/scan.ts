@@ -1,6 +1,7 @@
 /**
- * Scans the message of a stream before it is forwarded, for the shield and for quarantine. An encrypted message is decrypted first.
- * Afterwards the scan returns the bytes to forward in its place. It neither waits nor writes: buffer.ts feeds it.
+ * Scans a stream's message for the shield and for quarantine before it is forwarded. An encrypted message is decrypted
+ * first. Afterwards the scan returns the bytes to forward in place of the message. A scan does no I/O: buffer.ts feeds
+ * it.
  */
 
 import { createHash, hash } from 'node:crypto';
@@ -33,33 +34,39 @@ const NO_BYTES = new Uint8Array(0);
 
 /** The form in which a scanned message is forwarded. */
 export interface ReleaseAs {
-  /** Whether a label header goes in front of it. */
+  /** Whether a label header precedes the message. */
   readonly labelled: boolean;
-  /** The form in which a decrypted message is encrypted again; undefined: the form in which it came. */
+  /** The form in which a decrypted message is re-encrypted. If undefined, it keeps its original form. */
   readonly form: SealForm | undefined;
 }
 
 export interface Released {
-  /** The bytes to forward in place of those that were taken: the same memory if nothing changed, and undefined if nothing may be forwarded. */
+  /**
+   * The bytes to forward in place of the received ones: the same memory if nothing changed, or undefined if nothing may
+   * be forwarded.
+   */
   readonly bytes: readonly Uint8Array[] | undefined;
   readonly resealed: boolean;
-  /** Entries that quarantine took out. */
+  /** The number of entries that quarantine removed. */
   readonly stripped: number;
   readonly dropped: number;
 }
 
-/** Reads one message as it arrives. Never throws, whatever the bytes are. */
+/** Parses one message as it arrives. Never throws, whatever the input is. */
 export abstract class StreamScan {
-  /** Takes the next bytes after the label. Returns true once it needs no more. It may keep the chunk, which must not change. */
+  /**
+   * Receives the next bytes after the label. Returns true once it needs no more. It may retain the chunk, so the caller
+   * must not modify it.
+   */
   abstract push(chunk: Uint8Array): boolean;
 
-  /** The bytes that were taken, as they came. */
+  /** Returns the bytes received so far, unmodified. */
   abstract taken(): readonly Uint8Array[];
 
-  /** Returns the bytes to forward, and forgets them. Call it once, when the scan needs no more. */
+  /** Returns the bytes to forward, and drops its references to them. Call it once, when the scan is done. */
   abstract release(as: ReleaseAs): Released;
 
-  /** No more bytes will come. */
+  /** Signals the end of the stream. */
   end(): void {}
 
   /** The exploit that would harm the receiver; undefined if none was found. */
@@ -67,35 +74,35 @@ export abstract class StreamScan {
     return undefined;
   }
 
-  /** Why this is no valid frame; undefined when it may be one. */
+  /** Returns the reason why the frame is invalid, or undefined if it may be valid. */
   malformed(): MalformedReason | undefined {
     return undefined;
   }
 
-  /** How many bytes of memory the message makes its receiver reserve. */
+  /** Returns how many bytes of memory the message makes its receiver allocate. */
   announcedBytes(): number {
     return 0;
   }
 
-  /** How many bytes the scan needs in all; 0 as long as that is not known. */
+  /** Returns the total number of bytes that the scan needs, or 0 while that is unknown. */
   needsBytes(): number {
     return 0;
   }
 
   /**
-   * The associated data with which the message was decrypted, or `no_key`; undefined for a message that is not encrypted, or that was not
-   * read whole.
+   * Returns the kind of associated data that decrypted the message, or `no_key`. Undefined if the message is not
+   * encrypted or is incomplete.
    */
   sealed(): SealOutcome | undefined {
     return undefined;
   }
 
-  /** Undefined when the message was not encrypted, or no key decrypts it. */
+  /** Returns how the message was encrypted. Undefined if it is not encrypted, or no key decrypts it. */
   opened(): OpenedSeal | undefined {
     return undefined;
   }
 
-  /** SeenFrame.isProbe, as far as the bytes that were taken show it. */
+  /** Whether the bytes received so far are a ping (SeenFrame.isProbe). */
   isProbe(): boolean {
     return false;
   }
@@ -105,12 +112,15 @@ export abstract class StreamScan {
     return false;
   }
 
-  /** Whether it is a packet with a probe that can be sent without the broadcasts (PacketPayload.isUrgent). */
+  /** Whether the message is a packet with a probe that can be sent without the broadcasts (PacketPayload.isUrgent). */
   isUrgent(): boolean {
     return false;
   }
 
-  /** Strips the broadcasts from what is released (PacketPayload.stripNews). Returns false for streams, and where nothing would be left. */
+  /**
+   * Strips the broadcasts from the bytes to forward (PacketPayload.stripBroadcasts). Returns false for streams, and if
+   * nothing would be left.
+   */
   stripBroadcasts(): boolean {
     return false;
   }
@@ -120,18 +130,21 @@ export abstract class StreamScan {
     return false;
   }
 
-  /** The dskit packet after its label, once it was taken whole; undefined for anything else. Call it before `release`. */
+  /**
+   * Returns the dskit packet after its label once it is complete, and undefined for anything else. Call it before
+   * `release`.
+   */
   packet(): Uint8Array | undefined {
     return undefined;
   }
 }
 
-/** Forwards bytes as they came. */
+/** Returns a result that forwards the bytes unchanged. */
 function unchanged(bytes: readonly Uint8Array[]): Released {
   return { bytes, resealed: false, stripped: 0, dropped: 0 };
 }
 
-/** Chunks as one buffer; the same memory where there is only one. */
+/** Concatenates the chunks. A single chunk is returned without copying. */
 export function joined(chunks: readonly Uint8Array[]): Uint8Array {
   const [only] = chunks;
   return chunks.length === 1 && only !== undefined ? only : Buffer.concat(chunks);
@@ -141,7 +154,7 @@ export function sizeOf(chunks: readonly Uint8Array[]): number {
   return chunks.reduce((sum, { length }) => sum + length, 0);
 }
 
-/** What a stream's message is scanned for; a rule that is false or undefined does not apply. */
+/** The rules that a stream's message is scanned for. A rule that is false or undefined does not apply. */
 export interface StreamRules extends SealLabels {
   readonly shield: boolean;
   /** How large a message may be, for the shield and for quarantine. */
@@ -149,7 +162,7 @@ export interface StreamRules extends SealLabels {
   readonly quarantine: QuarantineSet | undefined;
   readonly keyring: Keyring | undefined;
   readonly source: FrameSource;
-  /** False: the scan only looks for exploits, and keeps nothing for `release`. */
+  /** If false, the scan only looks for exploits, and keeps nothing for `release`. */
   readonly releases: boolean;
 }
 
@@ -160,7 +173,7 @@ export function needsScan({ shield, quarantine, keyring }: StreamRules, messageT
   return shield || quarantine !== undefined;
 }
 
-/** Makes a scan for the message of a native stream. */
+/** Creates a scan for the message of a native stream. */
 export function createStreamScan(rules: StreamRules): StreamScan {
   return new MessageScan(rules);
 }
@@ -232,7 +245,7 @@ class PlainScan extends StreamScan {
   #announcedBytes = 0;
   #clear: boolean;
   #exploit: ShieldReason | undefined;
-  /** Finds the end of a message that quarantine must see whole: any but a user message. */
+  /** Finds the end of the message. Quarantine needs the complete message, unless it is a user message. */
   #reader: StreamReader | undefined;
   #isUser = false;
   #wanted: boolean;
@@ -315,8 +328,8 @@ class PlainScan extends StreamScan {
 }
 
 /**
- * Scans an encrypted message, `10 len32 ciphertext`, which must be whole before it can be decrypted. One that no key decrypts is forwarded
- * as it came.
+ * Scans an encrypted message (`10 len32 ciphertext`), which must be complete before it can be decrypted. A message that
+ * no key decrypts is forwarded unchanged.
  */
 class SealedScan extends StreamScan {
   readonly #rules: StreamRules;
@@ -340,7 +353,7 @@ class SealedScan extends StreamScan {
     this.#bytes += chunk.length;
     this.#frameBytes ??= sealedStreamBytes(this.#chunks.length === 1 ? chunk : joined(this.#chunks));
     if (this.#frameBytes === undefined) return false;
-    // Every member refuses a frame that announces so much (net.go decryptRemoteState).
+    // Every member rejects a frame that announces this size, so stop scanning (net.go decryptRemoteState).
     if (this.#frameBytes > SEALED_STREAM_MAX_BYTES + SEALED_STREAM_HEADER_BYTES) return true;
     if (this.#bytes < this.#frameBytes) return false;
     this.#open();
@@ -408,30 +421,30 @@ class SealedScan extends StreamScan {
     } else if (shield && (opened.reason === 'plaintext_empty' || opened.reason === 'padding')) {
       this.#exploit = 'shield_empty_plaintext';
     } else if (opened.reason === 'no_key') this.#sealed = 'no_key';
-    // Keep one buffer, so that a release need not join the chunks again.
+    // Keep the joined buffer, so that `release` does not have to concatenate the chunks again.
     this.#chunks = [frame];
   }
 }
 
-/** Returns the digest of `bytes`, in memory of its own. */
+/** Returns the digest of `bytes` in a buffer that is not reused. */
 export type Md5 = (bytes: Uint8Array) => Uint8Array;
 
-/** Asks node for a string, because a Buffer from `hash` costs more than the digest itself. */
+/** Requests the digest as a string, because returning a Buffer from `hash` costs more than computing the digest. */
 export const nodeMd5: Md5 = (bytes) => Buffer.from(hash('md5', bytes, 'binary'), 'binary');
 
 export interface PacketScanOptions {
-  /** The label header of the packet as it came; empty if it had none. */
+  /** The packet's label header as it was received. Empty if it had none. */
   readonly receivedLabel: Uint8Array;
-  /** The own label, as encodeLabelHeader encodes it. */
+  /** The ring's label, encoded by `encodeLabelHeader`. */
   readonly labelHeader: Uint8Array;
   readonly md5: Md5;
-  /** Reads the packet after its label (`body`). Called once it is whole. */
+  /** Parses the packet after its label (`body`). Called once the packet is complete. */
   payload(body: Uint8Array): PacketPayload;
 }
 
 /**
- * Scans a dskit packet, which has a connection of its own. It is taken whole, up to the FIN that ends it, and then read as a datagram is
- * (proxy/packets.ts). If it is changed, its digest is changed with it.
+ * Scans a dskit packet, which has a connection of its own. The packet is buffered up to the FIN that ends it, and then
+ * processed like a datagram (proxy/packets.ts). If it is modified, its digest is updated.
  */
 export class PacketScan extends StreamScan {
   readonly #options: PacketScanOptions;
@@ -528,7 +541,7 @@ export class PacketScan extends StreamScan {
   }
 }
 
-/** Up to this length joining label and body costs less than a hash that is fed twice. */
+/** Up to this length, concatenating label and body is cheaper than hashing them in two updates. */
 const JOINED_MAX_BYTES = 16 * 1024;
 
 function md5Of({ md5 }: PacketScanOptions, label: Uint8Array, body: Uint8Array): Uint8Array {

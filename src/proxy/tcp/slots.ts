@@ -1,25 +1,31 @@
-/** The open connections of one direction, and which of them is closed for a new one when a limit is reached. */
+/**
+ * Tracks the open connections of one direction, and chooses which one to evict for a new one when a limit is reached. A
+ * "holder" is a peer address with open connections.
+ */
 import { VIEW } from '../../core/policy/decide.ts';
 import { LinkedList, type Listed } from '../collections.ts';
 
-/** How far a connection has come. `idle`: its header is not finished, or it was rejected. `held`: the fence waits for more of it. */
+/**
+ * The progress of a connection. `idle`: its header is incomplete, or it was rejected. `held`: the fence is buffering it
+ * and waiting for more data. `passing`: it is being forwarded.
+ */
 export const PROGRESS = { idle: 0, held: 1, passing: 2 } as const;
 export type Progress = (typeof PROGRESS)[keyof typeof PROGRESS];
 
-/** How well a peer is known. `proven`: it lately showed the own label. */
+/** How much a peer is trusted. `admitted`: it is on the allowlist. `proven`: it recently sent the ring's label. */
 const TRUST = { unknown: 0, admitted: 1, proven: 2 } as const;
-/** Each degree of trust has two ranks (`rankOf`). */
+/** Each trust level has two ranks (`rankOf`). */
 const RANKS = 6;
 
-/** A member needs no more connections at once: a push/pull, a ping, and dskit's three writers of packets. */
+/** The most connections that a member needs at once. It runs a push/pull, a ping, and dskit's three packet writers. */
 const USUAL_STREAMS = 8;
 
-/** Only so many of the oldest connections are looked at, because in a flood that is done for each new one. */
+/** Only this many of the oldest connections are searched, because during a flood the search runs for each new one. */
 const SEARCHED_MAX = 4_096;
 
 interface Holder {
   readonly address: string;
-  /** As of its latest connection. */
+  /** The trust level at the time of the address's latest connection. */
   trust: number;
   streams: number;
 }
@@ -29,7 +35,7 @@ export interface Slot<C> extends Listed<Slot<C>> {
   readonly holder: Holder;
 }
 
-/** `view` is always the number of a PeerView. */
+/** In all methods, `view` is a bit set of VIEW flags that describes the peer. */
 export class Slots<C extends { progress(): Progress }> {
   readonly #open = new LinkedList<Slot<C>>();
   readonly #holders = new Map<string, Holder>();
@@ -64,19 +70,27 @@ export class Slots<C extends { progress(): Progress }> {
     return all;
   }
 
-  /** The oldest idle connection of an address. Behind NAT, a member shares its address with whoever opened that one. */
+  /**
+   * Returns the oldest idle connection of an address. Behind NAT, another client may have opened it and so be blocking
+   * a member with the same address.
+   */
   idleOf(address: string): Slot<C> | undefined {
     const own = this.#holders.get(address);
     return this.#leastWorth((holder, progress) => holder === own && progress === PROGRESS.idle);
   }
 
-  /** Returns the connection to close for a new one of `address`, or undefined if all open ones have priority. */
+  /**
+   * Returns the connection to evict for a new one from `address`, or undefined if all open connections have priority.
+   */
   yieldingTo(address: string, view: number): Slot<C> | undefined {
     const newcomer = { address, trust: trustOf(view), streams: this.heldBy(address) + 1 };
     return this.#leastWorth((holder, progress) => yields(holder, progress, newcomer));
   }
 
-  /** Among the connections that `mayGo` allows, returns the one with the least progress, then the lowest rank, then the oldest. */
+  /**
+   * Among the connections that `mayGo` allows, returns the one with the least progress, then the lowest rank, then the
+   * oldest.
+   */
   #leastWorth(mayGo: (holder: Holder, progress: Progress) => boolean): Slot<C> | undefined {
     let found: Slot<C> | undefined;
     let least = Number.POSITIVE_INFINITY;
@@ -93,13 +107,13 @@ export class Slots<C extends { progress(): Progress }> {
 function yields(holder: Holder, progress: Progress, newcomer: Holder): boolean {
   const lead = rankOf(newcomer) - rankOf(holder);
   if (lead > 0 || (lead === 0 && progress !== PROGRESS.passing)) return true;
-  // Not even proven peers may take all the room. An unknown peer may be a new member whose label is yet to be read.
+  // Even proven peers must not use up all slots. An unknown peer may be a new member whose label has not been read yet.
   return holdsMany(holder) && !holdsMany(newcomer) && (progress === PROGRESS.idle || newcomer.trust !== TRUST.unknown);
 }
 
 /**
- * Admission rules often name a whole network, so a member and a peer that floods may have the same trust. The one that floods has more
- * connections.
+ * Allowlists often cover a whole network, so a member and a flooding peer may have the same trust level. The flooding
+ * peer has more connections, so it ranks lower.
  */
 function rankOf(holder: Holder): number {
   return 2 * holder.trust + (holdsMany(holder) ? 0 : 1);

@@ -1,19 +1,25 @@
 /**
- * The interface of a TCP connection. Node's sockets (node-sockets.ts) and those of the Linux engine (raw-socket.ts) both implement it, so the same
- * code judges, holds and relays for both. A socket tells its events to its owner, one object for the connection's whole life.
+ * The interface of a TCP connection. Node.js sockets (node-sockets.ts) and the Linux engine's sockets (raw-socket.ts)
+ * both implement it, so the same code evaluates, buffers and relays streams for both. A socket delivers its events to
+ * its owner, which is the same object for the connection's whole life.
  */
 
 const NO_BYTES = Buffer.alloc(0);
 
-/** Gets the events of sockets, one at a time and never while one of the socket's own methods runs. */
+/**
+ * Receives socket events. They are delivered one at a time, and never synchronously from one of the socket's methods.
+ */
 export interface SocketOwner {
-  /** Never called while the socket is paused. The chunk belongs to the owner: the socket does not use its memory again. */
+  /**
+   * Never called while the socket is paused. The owner may keep the chunk, because the socket does not reuse its
+   * memory.
+   */
   onData(socket: StreamSocket, chunk: Buffer): void;
   /** The other side has ended. */
   onEnd(socket: StreamSocket): void;
   onDrain(socket: StreamSocket): void;
   onConnect(socket: StreamSocket): void;
-  /** `onClose` follows. */
+  /** Always followed by `onClose`. */
   onError(socket: StreamSocket, error: Error): void;
   /** Called once, as the last event. */
   onClose(socket: StreamSocket, hadError: boolean): void;
@@ -34,13 +40,13 @@ export interface Resettable {
   /** Closed, or closing. */
   readonly destroyed: boolean;
   readonly connecting: boolean;
-  /** `end` was called here. */
+  /** Whether `end` has been called. */
   readonly writableEnded: boolean;
-  /** The kernel has the FIN. */
+  /** Whether the FIN has been passed to the kernel. */
   readonly writableFinished: boolean;
-  /** Closes. With an error, `onError` is called too. */
+  /** Closes the socket. If `error` is given, `onError` is called too. */
   destroy(error?: Error): this;
-  /** Closes with a RST. */
+  /** Closes the socket with a RST. */
   resetAndDestroy(): this;
 }
 
@@ -54,26 +60,36 @@ export interface StreamSocket extends Resettable {
   pause(): this;
   resume(): this;
   /**
-   * Returns false when more than the high-water mark waits; `onDrain` follows. `bytes` must not change until they are written. `written` gets an
-   * error if they never will be.
+   * Writes `bytes`, which must not be modified until they are written. Returns false if the queued data exceeds the
+   * high-water mark, and then calls `onDrain` later. `written` receives an error if the bytes cannot be written.
    */
   write(bytes: Uint8Array, written?: (error?: Error | null) => void): boolean;
-  /** Sends a FIN after everything written, `bytes` included. */
+  /** Sends a FIN after all written data, including `bytes`. */
   end(): this;
   end(bytes: Uint8Array): this;
-  /** If set, `onEnd` means a FIN and never a reset. Node's sockets may report a reset as an end (confirmFin). */
+  /** If set, `onEnd` always means a FIN. Otherwise it may be a reset that Node.js reports as an end (`confirmFin`). */
   readonly endIsFin?: true;
-  /** The only write of a socket that expects no answer: the bytes and the FIN leave in one segment, and the socket closes. `written` is as above. */
+  /**
+   * Sends the bytes and the FIN in one segment, and closes the socket. Use it as the only write on a socket that
+   * expects no response. `written` works as for `write`.
+   */
   writeAndClose?(bytes: Uint8Array, written: (error?: Error | null) => void): void;
-  /** From now on, bytes may go straight to `to`. `onMoved` is told how many did, and `onData` gets those that `to` does not take at once. */
+  /**
+   * Allows further bytes to be moved directly to `to`. `onMoved` receives the number of moved bytes, and `onData`
+   * receives any bytes that `to` does not accept immediately.
+   */
   moveTo?(to: StreamSocket, onMoved: (bytes: number) => void): void;
-  /** The window that the other side announced in the handshake. Ask before the first write. Undefined where the kernel does not tell. */
+  /**
+   * Returns the TCP window that the other side announced in the handshake. Call it before the first write. Undefined if
+   * the kernel does not report it.
+   */
   firstWindow?(): number | undefined;
 }
 
 /**
- * Resets a connection (RST). A socket that is still connecting is only closed, and so is one whose FIN is on the way: all its bytes are
- * written then, and libuv (uv_tcp_close_reset) would refuse with EINVAL and leave the socket open for ever.
+ * Resets a connection (RST). A socket that is still connecting is only closed. So is a socket whose FIN is pending: all
+ * of its bytes are already written, and libuv (uv_tcp_close_reset) would fail with EINVAL and leave the socket open
+ * forever.
  */
 export function reset(socket: Resettable): void {
   if (socket.destroyed) return;
@@ -85,10 +101,12 @@ export function reset(socket: Resettable): void {
 type FinSource = Pick<StreamSocket, 'writableEnded' | 'destroyed' | 'endIsFin' | 'write'>;
 
 /**
- * Calls `onFin` if the end that `socket` reported is a FIN. libuv reports a reset as an orderly end when it arrives together with
- * data (uv__stream_io, POLLHUP after a partial read), but the kernel still knows: then an empty write fails, and the socket
- * reports its error instead. Once our own side has ended nothing can be written, and the end counts as a FIN. So does that of a
- * socket with `endIsFin`: a raw one, or TLS's (tls-socket.ts), whose peer may be gone by then for good reason.
+ * Calls `onFin` if the end that `socket` reported is really a FIN. When a reset arrives together with data, libuv
+ * reports it as an orderly end (uv__stream_io, POLLHUP after a partial read). An empty write detects that case: it
+ * fails, and the socket reports an error instead.
+ *
+ * Once our side has ended, nothing can be written, so the end counts as a FIN. The check is also skipped for sockets
+ * with `endIsFin`: raw sockets, and TLS sockets (tls-socket.ts), whose peer may legitimately have disconnected by then.
  */
 export function confirmFin(socket: FinSource, onFin: () => void): void {
   if (socket.writableEnded || socket.destroyed || socket.endIsFin === true) onFin();

@@ -1,4 +1,7 @@
-/** The open TCP connections of a fence, the same for every data path: bounds them, counts them, and hands each to the object that carries it. */
+/**
+ * Manages the open TCP connections of a fence on every data path: limits them, counts them, and passes each to the
+ * object that handles it.
+ */
 import type { LimitedReason } from '../../core/policy/reason.ts';
 import { encodeLabelHeader } from '../../core/protocol/label.ts';
 import { type AppHealth, createAppHealth } from '../app.ts';
@@ -14,35 +17,41 @@ import { type Md5, nodeMd5 } from './scan.ts';
 import { type Progress, Slots } from './slots.ts';
 import { type Resettable, reset, type StreamSocket } from './socket.ts';
 
-/** Something that owns a connection from its first byte to its last. */
+/** An object that handles one connection for its whole life. */
 export interface Connection {
-  /** Starts reading; `onDone` is called once, when every socket of it has closed. */
+  /** Starts reading. `onDone` is called once, when all of the connection's sockets have closed. */
   start(onDone: () => void): void;
   progress(): Progress;
-  /** Resets both sides now. `reason`: the limit for which it is closed to make room for another; that is counted and reported. */
+  /**
+   * Resets both sides immediately. If the connection is being evicted, `reason` is the limit that was reached, and the
+   * eviction is counted and reported.
+   */
   cut(reason?: LimitedReason): void;
 }
 
 export interface Streams<S extends Resettable = StreamSocket> {
   /**
-   * Takes over a connection from which nothing was read yet. A Node.js socket must come from a server with `allowHalfOpen: true`, or
-   * half-closes are lost, and with `pauseOnConnect: true`, or the first bytes may be.
+   * Takes ownership of a connection from which nothing has been read yet. A Node.js socket must come from a server with
+   * `allowHalfOpen: true` and `pauseOnConnect: true`. Otherwise half-closes are lost, and the first bytes may be lost.
    */
   accept(socket: S, stream: AcceptedStream<S>): void;
   /** Open streams, including those that are being rejected. */
   counts(): { readonly inbound: number; readonly outbound: number };
-  /** Whether the app was reachable when it was last dialled; undefined before the first time. */
+  /** Whether the app was reachable when it was last dialled. Undefined before the first dial. */
   appUp(): boolean | undefined;
   /** Resets every open stream and returns how many there were. */
   stop(): number;
 }
 
-/** Bytes of dskit packets that are collected at once only to inspect them. A packet that finds no room is not inspected. */
+/**
+ * The total size of the dskit packets that are buffered only for inspection. A packet that does not fit is not
+ * inspected.
+ */
 const WATCHED_PACKETS_BYTES = 16 * 1024 * 1024;
 
 /**
- * Makes the streams of one fence, for plain connections: createNodeStreams also terminates TLS and splits Alertmanager's connections.
- * `health` is shared with everything else that dials the app.
+ * Creates the streams of one fence, for plain connections only. createNodeStreams also terminates TLS and splits
+ * Alertmanager's connections. `health` is shared with all other code that dials the app.
  */
 export function createStreams(
   context: FenceContext,
@@ -57,7 +66,9 @@ export function createStreams(
   );
 }
 
-/** The same for any kind of connection; `createConnection` makes the object that owns one. */
+/**
+ * Creates the streams of one fence for any kind of socket. `createConnection` creates the handler for each connection.
+ */
 export function createStreamsOf<S extends Resettable>(
   common: Omit<ExchangeParts, 'labelHeader' | 'budgets' | 'peers'>,
   createConnection: (parts: ExchangeParts, socket: S, stream: AcceptedStream<S>) => Connection,
@@ -66,16 +77,17 @@ export function createStreamsOf<S extends Resettable>(
   const labelHeader = encodeLabelHeader(context.label);
   const partsOf = () => ({ ...common, labelHeader, peers: createPeerCache(), budgets: createBudgets(settings.limits) });
   const parts = { inbound: partsOf(), outbound: partsOf() };
-  // Each direction has its own bounds: unknown peers that hold connections open must not keep the app from dialling its peers.
+  // Each direction has its own limits, so that unknown peers that keep connections open cannot prevent the app from
+  // dialling its peers.
   const open = { inbound: new Slots<Connection>(), outbound: new Slots<Connection>() };
 
-  /** If a limit is reached, closes a connection of lower priority. Returns the limit if there is no such connection. */
+  /** If a limit is reached, evicts a connection of lower priority. Returns the limit if none can be evicted. */
   const makeRoom = ({ direction, peer: { address } }: AcceptedStream<S>, view: number): LimitedReason | undefined => {
     const slots = open[direction];
     const isPeerFull = slots.heldBy(address) >= settings.limits.streamsPerPeer;
     if (!isPeerFull && slots.size < settings.limits.streams) return undefined;
     const reason = isPeerFull ? 'peer_streams_limit' : 'streams_limit';
-    // All outbound connections are the app's own.
+    // All outbound connections are the app's own, so none is evicted.
     if (direction === 'outbound') return reason;
     const slot = isPeerFull ? slots.idleOf(address) : slots.yieldingTo(address, view);
     if (slot === undefined) return reason;

@@ -1,14 +1,16 @@
 /**
- * A connection that carries Alertmanager's packets: many frames, in one direction only. Each packet is judged, counted and rewritten by
- * itself; a rejected one is left out, and the connection lives on. What passes goes over one connection to the other side, dialled for the
- * first such packet.
+ * Handles a connection that carries Alertmanager's packets: many frames, in one direction only. Each packet is
+ * evaluated, counted and rewritten individually. A rejected packet is omitted, and the connection stays open. Packets
+ * that pass share one connection to the other side, which is dialled for the first of them.
  *
- * Alertmanager keeps these connections open indefinitely and never reads from them (connection_pool.go). So there is no limit on idle time:
- * cutting a connection costs the next packet, and TCP keep-alive finds peers that are gone. There is a timeout on a frame that does not
- * end, and on a receiver that takes nothing while something waits. When the rest cannot be read both sides are closed, or the sender would
- * write to nobody.
+ * Alertmanager keeps these connections open indefinitely and never reads from them (connection_pool.go). So there is no
+ * idle timeout: closing a connection would lose the next packet, and TCP keep-alive detects dead peers. There are
+ * timeouts for an incomplete frame, and for a receiver that stops reading while data is pending. If the rest of the
+ * data cannot be parsed, both sides are closed. Otherwise the sender would keep writing packets that are never
+ * delivered.
  *
- * The fence holds at most one frame and one TLS record, beside what the other side's socket holds: it reads on when that has drained.
+ * The fence buffers at most one frame and one TLS record, plus the write buffer of the other side's socket. It resumes
+ * reading when that buffer has drained.
  */
 import type { Socket } from 'node:net';
 import type { FrameState } from '../../core/policy/decide.ts';
@@ -35,12 +37,12 @@ const WHERE = { transport: 'alertmanager', kind: 'packet' } as const;
 const LENGTH_FIELDS_MAX_BYTES = 8;
 
 /**
- * So many chunks of an unfinished frame are held before they are joined: a chunk of one byte costs far more memory than
- * that.
+ * How many chunks of an incomplete frame are buffered before they are concatenated. A one-byte chunk uses far more than
+ * one byte of memory.
  */
 export const HELD_CHUNKS_MAX = 1024;
 
-/** What a connection needs of its fence. */
+/** The parts of the fence that a connection needs. */
 export interface AlertmanagerParts {
   readonly context: FenceContext;
   readonly settings: StreamSettings;
@@ -55,25 +57,28 @@ export class AlertmanagerPackets implements Connection {
   readonly #peer: CachedPeer;
   /** The connection to the other side. */
   #upstream: Socket | undefined;
-  /** What has arrived and was not passed on yet. */
+  /** The bytes that have arrived and have not been forwarded yet. */
   #chunks: Buffer[] = [];
   #heldBytes = 0;
-  /** How much must have arrived before the frame is worth reading again. */
+  /** How many bytes must be buffered before decoding the frame is attempted again. */
   #needBytes = 0;
-  /** Runs from the first bytes of a frame until it is whole. */
+  /** Runs from the first bytes of a frame until the frame is complete. */
   #frameTimer: NodeJS.Timeout | undefined;
-  /** Runs while the other side takes no more, or has not taken all that came before the end. */
+  /** Runs while the other side is not reading, or has not yet read the remaining data after the sender has finished. */
   #stallTimer: NodeJS.Timeout | undefined;
   #ended = false;
   /**
-   * `waits`: the current frame waits until it is known who the peer is, and nothing is read meanwhile. `waited`: it has waited, and must
-   * not wait again.
+   * `waits` means that the current frame is waiting for a lookup of the peer, and reading is paused. `waited` means
+   * that it has already waited, and must not wait again.
    */
   #pending: 'waits' | 'waited' | undefined;
-  /** The bytes that arrived are not a frame, and everything from there on passes unread. This happens at `observe` only. */
+  /**
+   * Whether the received bytes were not a valid frame, so that everything after them is forwarded unparsed. This
+   * happens only at `observe`.
+   */
   #isUnreadable = false;
 
-  /** `socket` is paused, and its first frame, not yet read, is a packet. */
+  /** `socket` must be paused, and its first frame must be a packet that has not been consumed yet. */
   constructor(parts: AlertmanagerParts, socket: Socket, stream: AcceptedStream<Socket>) {
     this.#parts = parts;
     this.#socket = socket;
@@ -97,7 +102,7 @@ export class AlertmanagerPackets implements Connection {
     socket.on('close', () => {
       clearTimeout(this.#frameTimer);
       const upstream = this.#upstream;
-      // Only whole frames were sent, but a broken connection must not look like one that has ended.
+      // Only whole frames were forwarded, but a broken connection must not look like one that closed cleanly.
       if (upstream !== undefined && !this.#ended) reset(upstream);
       if (upstream === undefined || upstream.closed) onDone();
       else upstream.on('close', onDone);
@@ -115,7 +120,7 @@ export class AlertmanagerPackets implements Connection {
     reset(this.#socket);
   }
 
-  /** Passes on what has arrived, until a frame needs more bytes or the other side is full. */
+  /** Forwards the buffered frames, until a frame is incomplete or the other side's write buffer is full. */
   #read(): void {
     while (!this.#socket.destroyed && !this.#isFull() && this.#pending !== 'waits') {
       if (this.#heldBytes === 0 || this.#heldBytes < this.#needBytes) break;
@@ -130,7 +135,7 @@ export class AlertmanagerPackets implements Connection {
         this.#needBytes = frame.needBytes;
         break;
       }
-      // A stream after packets: Alertmanager never sends that.
+      // Alertmanager never sends a stream frame after packets, so that counts as malformed too.
       if (!frame.ok) this.#malformed(frame.reason);
       else if (frame.kind === 'stream') this.#malformed('alertmanager_malformed');
       else this.#packet(frame, held.subarray(0, frame.end));
@@ -139,8 +144,8 @@ export class AlertmanagerPackets implements Connection {
   }
 
   /**
-   * Waits for more bytes, for the other side or for an answer about the peer, each for a bounded time; or ends both
-   * connections.
+   * Waits for more bytes, for the other side to drain, or for a lookup of the peer, each with a timeout. If the sender
+   * has finished, closes both connections instead.
    */
   #awaitMore(): void {
     const waits = this.#pending === 'waits';
@@ -240,7 +245,7 @@ export class AlertmanagerPackets implements Connection {
     this.cut();
   }
 
-  /** Joins all that is held. */
+  /** Concatenates all buffered chunks. */
   #join(): Buffer {
     if (this.#chunks.length < 2) return this.#chunks[0] ?? NO_BYTES;
     const held = Buffer.concat(this.#chunks);
@@ -248,7 +253,7 @@ export class AlertmanagerPackets implements Connection {
     return held;
   }
 
-  /** Removes the first `bytes` of what is held and returns them. */
+  /** Removes the first `bytes` from the buffer and returns them. */
   #take(bytes: number): Buffer {
     const held = this.#join();
     this.#heldBytes -= bytes;
@@ -263,7 +268,9 @@ export class AlertmanagerPackets implements Connection {
     return this.#upstream?.writableNeedDrain === true;
   }
 
-  /** Sends a frame, in one write of its own: see tls-socket.ts. */
+  /**
+   * Sends a frame in a separate write, because Alertmanager needs each frame in its own TLS records (tls-socket.ts).
+   */
   #write(bytes: Uint8Array): void {
     if (bytes.length === 0) return;
     this.#upstream ??= this.#dial();
@@ -271,8 +278,8 @@ export class AlertmanagerPackets implements Connection {
   }
 
   /**
-   * Opens the connection to the other side, within the connect timeout. Returns undefined, and closes this connection, if no socket could
-   * be opened.
+   * Opens the connection to the other side, within the connect timeout. Returns undefined, and closes this connection,
+   * if no socket could be opened.
    */
   #dial(): Socket | undefined {
     const { context, settings, health } = this.#parts;
@@ -310,8 +317,8 @@ export class AlertmanagerPackets implements Connection {
       clearTimeout(this.#stallTimer);
       reset(this.#socket);
     });
-    // The other side never answers, but only a socket that is read shows its end. Then the sender has to dial again.
-    // The stall timer runs on: a connection that has ended may still hang with what it was sent.
+    // The other side never responds, but the socket must be read to detect that it has closed. The sender then has to
+    // reconnect. The stall timer keeps running, because a half-closed connection may still be stuck on unsent data.
     upstream.on('end', () => reset(this.#socket));
     upstream.resume();
     return upstream;

@@ -1,6 +1,6 @@
 /**
- * Alertmanager's connections, inside TLS. The first frame tells whether packets or one stream follow: packets go to
- * AlertmanagerPackets, a stream and whatever is neither to an Exchange.
+ * Handles an Alertmanager connection inside TLS. The first frame shows whether packets or one stream follow. Packets go
+ * to AlertmanagerPackets. A stream, or anything else, goes to an Exchange.
  */
 import type { Socket } from 'node:net';
 import type { LimitedReason } from '../../core/policy/reason.ts';
@@ -21,7 +21,7 @@ export class AlertmanagerConnection implements Connection {
   readonly #exchange: () => Connection;
   #inner: Connection | undefined;
 
-  /** `exchange` makes what handles the connection when it does not carry packets. `socket` is paused. */
+  /** `exchange` creates the handler for a connection that does not carry packets. `socket` must be paused. */
   constructor(parts: AlertmanagerParts, socket: Socket, stream: AcceptedStream<Socket>, exchange: () => Connection) {
     this.#parts = parts;
     this.#socket = socket;
@@ -46,7 +46,7 @@ export class AlertmanagerConnection implements Connection {
       chunks.push(chunk);
       bytes += chunk.length;
       if (chunks.length > HELD_CHUNKS_MAX) chunks = [Buffer.concat(chunks)];
-      // Decode only when there are enough bytes, so that single bytes cost no more than long chunks.
+      // Decode only when enough bytes have arrived, so that many tiny chunks cost no more than one long chunk.
       if (bytes < needBytes) return;
       const frame = decodeAlertmanagerFrame(Buffer.concat(chunks));
       if (frame.ok && !frame.done) needBytes = frame.needBytes;
@@ -62,7 +62,8 @@ export class AlertmanagerConnection implements Connection {
       clearTimeout(timer);
       onDone();
     };
-    // The exchange counts which header never came, and closes a connection that never sent a byte silently.
+    // On timeout the exchange takes over. It counts the missing header, or silently closes a connection that never sent
+    // a byte.
     const timer = setTimeout(() => proceed(this.#exchange), this.#parts.settings.limits.headerTimeoutMs);
     socket.on('data', onData).once('end', onEnd).once('close', onClose);
     socket.resume();
@@ -81,7 +82,7 @@ export class AlertmanagerConnection implements Connection {
     reset(this.#socket);
   }
 
-  /** Counts a connection that ended within its first frame. One that never sent a byte was a probe. */
+  /** Counts a connection that ended within its first frame. A connection that never sent a byte is a port probe. */
   #endedEarly(bytes: number): void {
     if (bytes === 0) return;
     const { direction, peer } = this.#stream;

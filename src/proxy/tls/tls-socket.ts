@@ -1,36 +1,39 @@
 /**
- * TLS sockets, as server and as client, that differ from node's in three ways.
+ * TLS server and client sockets that differ from those of Node.js in three ways.
  *
- * They end only on close_notify; any other end is an 'error'. node takes a bare FIN under TLS for an orderly end, although an attacker can
- * forge it. Go's crypto/tls reports it as unexpected (conn.go `Read`), but dskit would deliver a message that was cut off there. So the
- * ciphertext passes through a stream that hides the connection's end from node (Ciphertext). What follows a close_notify does not matter:
- * Go's diallers close without reading the server's session tickets, which Linux turns into a reset.
- *
- * A server of TLS 1.3 holds its session tickets back until it has something else to write. Tickets would reset a connection whose dialler
- * has closed already; then the next write fails, and node discards what had arrived and was not read yet.
- *
- * Each write has TLS records of its own: Alertmanager loses what shares a record with the end of a frame.
+ * 1. They end only on close_notify, and any other end is an 'error'. Node.js treats a bare FIN under TLS as an orderly
+ *    end, although an attacker can forge it. Go's crypto/tls reports it as unexpected (conn.go `Read`), but dskit would
+ *    deliver a message that was truncated there. So the ciphertext passes through a stream that hides the connection's
+ *    end from Node.js (Ciphertext). Anything after a close_notify is ignored: Go clients close without reading the
+ *    server's session tickets, which Linux turns into a reset.
+ * 2. A TLS 1.3 server delays its session tickets until it has something else to write. If the client has already
+ *    closed, the tickets would trigger a reset. The next write would then fail, and Node.js would discard the data that
+ *    had arrived but had not been read yet.
+ * 3. Each write gets its own TLS records, because Alertmanager loses any data that shares a record with the end of a
+ *    frame.
  */
 import { isIP, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { checkServerIdentity, connect, type PeerCertificate, type SecureContext, TLSSocket } from 'node:tls';
 import { reset } from '../tcp/socket.ts';
 
-/** What is verified of a server's certificate: chain and name, the chain alone, or nothing. */
+/** Which parts of a server's certificate are verified: the chain and the name, only the chain, or nothing. */
 export type VerifyServer = 'name' | 'chain' | 'none';
 
-/** The fence's certificates, and what it demands of others. */
+/** The fence's certificates, and its requirements for the other side's. */
 export interface TlsTerms {
   /** The fence's certificate and key, and the CA. Called for every connection, because the files may have changed. */
   context(): SecureContext;
-  /** Whether diallers must show a certificate that the CA vouches for. */
+  /** Whether clients must present a certificate signed by the CA. */
   readonly clientAuth: boolean;
   readonly verifyServer: VerifyServer;
-  /** The name in every member's certificate; empty: the name that the dialler asked for, or the address. */
+  /**
+   * The name in every member's certificate. If empty, the name that the client requested is used, or else the address.
+   */
   readonly serverName: string;
 }
 
-/** Gives the TLS socket that `make` makes over `raw` the properties above. */
+/** Creates a TLS socket over `raw` with `make`, and gives it the behaviour described at the top of this file. */
 function strictTls(raw: Socket, make: (ciphertext: Ciphertext) => TLSSocket): TLSSocket {
   let hasCloseNotify = false;
   const ciphertext = new Ciphertext(raw, (why) => {
@@ -44,28 +47,28 @@ function strictTls(raw: Socket, make: (ciphertext: Ciphertext) => TLSSocket): TL
     hasCloseNotify ||= chunk === null;
     return push(chunk, encoding);
   };
-  // relay.ts asks for this: such a socket ends only as its writer wanted.
+  // This socket ends only on close_notify, so relay.ts need not confirm its FIN.
   Object.defineProperty(tls, 'endIsFin', { value: true });
-  // node can reset only connections without TLS.
+  // Node.js cannot reset a TLS socket, so reset the underlying connection.
   tls.resetAndDestroy = () => {
     reset(raw);
     return tls.destroy();
   };
-  // With `_writev` node would join writes that wait.
+  // With `_writev`, Node.js would merge queued writes.
   Object.defineProperty(tls, '_writev', { value: null });
   return tls;
 }
 
-/** Calls `act` once the reader has seen the end and could react. */
+/** Calls `act` once the reader has seen the end of the stream and has had a chance to react. */
 function afterEnd(tls: TLSSocket, act: () => void): void {
   if (tls.readableEnded) act();
   else tls.once('end', () => process.nextTick(act));
 }
 
-/** Why a handshake failed: an error code of node or OpenSSL, or a few words of the fence's own. Safe to log. */
+/** Why a handshake failed: a Node.js or OpenSSL error code, or a short text from the fence. Safe to log. */
 export type TlsCause = string;
 
-/** The error's code. Its message may repeat what an untrusted peer sent. */
+/** Returns the error's code. The message is not used, because it may contain data from an untrusted peer. */
 export function causeOf(error: unknown): TlsCause {
   const { code = '' } = error as NodeJS.ErrnoException;
   return /^[A-Z0-9_]{1,80}$/.test(code) ? code : CLOSED;
@@ -74,8 +77,9 @@ export function causeOf(error: unknown): TlsCause {
 const CLOSED = 'connection closed';
 
 /**
- * Accepts TLS as the server on `raw`, which is paused and begins with a TLS record. Calls one of the callbacks, once; `onFailed` when the
- * connection is closed. The context demands at least TLS 1.2; there is no renegotiation.
+ * Accepts TLS as the server on `raw`, which must be paused and start with a TLS record. Calls exactly one of the
+ * callbacks, once. The connection is closed before `onFailed` is called. The context requires at least TLS 1.2, and
+ * renegotiation is disabled.
  */
 export function serveTls(
   raw: Socket,
@@ -102,7 +106,7 @@ export function serveTls(
     tls.resetAndDestroy();
     onFailed(cause);
   };
-  // node emits TLS errors as 'error' only for sockets that its own server accepted, and otherwise as this event.
+  // Node.js emits TLS errors as 'error' only for sockets that its own server accepted. Other sockets get this event.
   tls.on('_tlsError', (error: Error) => tls.destroy(error));
   tls.on('error', (error) => fail(causeOf(error)));
   tls.on('close', () => fail(CLOSED));
@@ -118,8 +122,8 @@ export function serveTls(
 }
 
 /**
- * Holds back the session tickets of TLS 1.3. Under TLS 1.2 the server ends the handshake, and the dialler waits for
- * that.
+ * Delays the session tickets of TLS 1.3. With TLS 1.2 nothing may be delayed, because the server sends the last
+ * handshake message and the client waits for it.
  */
 function holdTickets(tls: TLSSocket, ciphertext: Ciphertext): void {
   const write = tls._write.bind(tls);
@@ -138,8 +142,9 @@ function holdTickets(tls: TLSSocket, ciphertext: Ciphertext): void {
 }
 
 /**
- * Why the dialler's certificate is refused; undefined: it is accepted. Only an internal function of node tells this for
- * a socket that node's own server did not accept. Should it be missing one day, every certificate is refused.
+ * Returns why the client's certificate is refused, or undefined if it is accepted. For a socket that was not accepted
+ * by a Node.js TLS server, only an internal function provides this. If a future Node.js removes that function, every
+ * certificate is refused.
  */
 function refusalOf(tls: TLSSocket): TlsCause | undefined {
   if (tls.getPeerX509Certificate() === undefined) return 'no client certificate';
@@ -149,17 +154,17 @@ function refusalOf(tls: TLSSocket): TlsCause | undefined {
   return error ? causeOf(error) : undefined;
 }
 
-/** What the fence demands of a server that it dials. */
+/** The fence's requirements for a server that it dials. */
 export interface ServerCheck {
   /** Sent as SNI, unless it is an address or empty. */
   readonly sni: string;
-  /** The name or address that must be in the certificate; undefined: any may. */
+  /** The name or address that the certificate must contain. If undefined, any is accepted. */
   readonly name: string | undefined;
 }
 
 /**
  * Opens TLS as a client over `raw`, which may still be connecting. The socket emits 'connect' once the server's
- * certificate is accepted; until then written bytes wait. It emits 'error' when anything fails.
+ * certificate is accepted, and queues writes until then. It emits 'error' on any failure.
  */
 export function dialTls(raw: Socket, terms: TlsTerms, { sni, name }: ServerCheck): TLSSocket {
   const tls = strictTls(raw, (ciphertext) =>
@@ -175,31 +180,31 @@ export function dialTls(raw: Socket, terms: TlsTerms, { sni, name }: ServerCheck
   return tls;
 }
 
-/** Checks the subject's alternative names alone, as Go does; node would also accept a common name. */
+/** Checks only the subject alternative names, as Go does. Node.js would also accept a common name. */
 function checkName(name: string, certificate: PeerCertificate): Error | undefined {
   if (certificate.subjectaltname !== undefined) return checkServerIdentity(name, certificate);
   return Object.assign(new Error('the certificate has no alternative names'), { code: 'ERR_TLS_CERT_ALTNAME_INVALID' });
 }
 
 /**
- * Room for two session tickets with the dialler's certificate chain in each. Beyond it (key updates) everything is
- * written at once.
+ * The limit on delayed bytes. It fits two session tickets that each contain the client's certificate chain. If it is
+ * exceeded, as with key updates, everything is written immediately.
  */
 const HELD_MAX_BYTES = 32 * 1024;
 
 /**
- * The ciphertext of one connection, between it and the TLS socket. It never ends for its reader: `onOver` is called
- * when the connection has ended and all that arrived was read.
+ * Carries the ciphertext between a TCP connection and its TLS socket. It never signals an end to its reader. Instead it
+ * calls `onOver` when the connection has ended and all received bytes have been read.
  */
 class Ciphertext extends Duplex {
   readonly #raw: Socket;
   readonly #onOver: (why: Error | undefined) => void;
   #receivedBytes = 0;
   #readBytes = 0;
-  /** What is held back until `release`; undefined: nothing is. */
+  /** The writes that are delayed until `release`. Undefined if writes are not being delayed. */
   #held: Buffer[] | undefined;
   #heldBytes = 0;
-  /** The connection has ended, with an error or without. */
+  /** Set once the connection has ended, with or without an error. */
   #over: { readonly why: Error | undefined } | undefined;
 
   constructor(raw: Socket, onOver: (why: Error | undefined) => void) {
@@ -215,7 +220,10 @@ class Ciphertext extends Duplex {
     raw.on('close', () => this.#end(new Error('the connection was closed')));
   }
 
-  /** To be called once the reader listens to 'data': this listener counts what the reader has handled before. */
+  /**
+   * Call this after the reader has added its 'data' listener, so that this listener runs second and counts only bytes
+   * that the reader has handled.
+   */
   watch(): void {
     this.on('data', (chunk: Buffer) => {
       this.#readBytes += chunk.length;
@@ -223,12 +231,12 @@ class Ciphertext extends Duplex {
     });
   }
 
-  /** Holds back what is written from now on. */
+  /** Delays all further writes until `release`. */
   hold(): void {
     this.#held = [];
   }
 
-  /** Writes what was held back, and no longer holds anything back. */
+  /** Sends the delayed writes, and stops delaying. */
   release(): void {
     const held = this.#held ?? [];
     this.#held = undefined;
@@ -247,7 +255,7 @@ class Ciphertext extends Duplex {
       done();
       return;
     }
-    // The connection's 'error' reports a failed write, after what can still be read.
+    // Ignore a write error here. The connection's 'error' event reports it, after the data that can still be read.
     this.#raw.write(chunk, () => done());
   }
 
@@ -261,7 +269,7 @@ class Ciphertext extends Duplex {
   }
 
   #end(why: Error | undefined): void {
-    // An error counts even after a FIN: nothing can be written any more.
+    // An error counts even after a FIN, because it means that nothing more can be written.
     if (this.#over !== undefined && (this.#over.why !== undefined || why === undefined)) return;
     this.#over = { why };
     this.#checkOver();

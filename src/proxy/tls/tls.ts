@@ -1,11 +1,13 @@
 /**
- * A TLS connection that ends at the fence: the fence is the server for the dialler and the client of the other side, so it can read and
- * enforce the label inside. This holds in both directions and in every stage, because even `observe` must read the label to count it.
+ * Terminates TLS at the fence, so that it can read and enforce the label inside. The fence is the TLS server for the
+ * side that dialled, and the TLS client of the other side. This applies in both directions and at every stage, because
+ * even `observe` must read the label to count it.
  *
- * Certificates are verified as Go's members do (dskit crypto/tls, Alertmanager's exporter-toolkit): a server's for the name that was asked
- * for, a client's where one is demanded. Towards a peer the fence asks for the name that the app asked for, and verifies it. It dials the
- * app by address, so there it verifies the chain alone, and the name where one is configured. A remote peer's SNI is not passed on to the
- * app: Go refuses some names (with a trailing dot), and a remote peer must not decide whether the app counts as reachable.
+ * Certificates are verified as the Go members verify them (dskit crypto/tls, Alertmanager's exporter-toolkit): a
+ * server's against the requested name, and a client's if one is required. When the fence dials a peer, it requests and
+ * verifies the name that the app requested. It dials the app by address, so there it verifies only the chain, plus the
+ * name if one is configured. A remote peer's SNI is not passed on to the app: Go refuses some names (those with a
+ * trailing dot), and a remote peer must not be able to make the app appear unreachable.
  */
 import type { Socket } from 'node:net';
 import type { TrafficClass } from '../../core/policy/counters.ts';
@@ -25,8 +27,8 @@ import { causeOf, dialTls, type ServerCheck, serveTls, type TlsCause, type TlsTe
 const TLS_HANDSHAKE = 22;
 
 /**
- * Idle time before TCP keep-alive probes, ms, as in Go's dialler. Nothing else ends Alertmanager's packet connections
- * when a peer is gone.
+ * The idle time before TCP keep-alive probes, the same as in Go's dialer. Only keep-alive closes Alertmanager's packet
+ * connections to a dead peer.
  */
 const KEEP_ALIVE_MS = 15_000;
 
@@ -36,7 +38,10 @@ export interface TlsConnectionParts {
   readonly context: FenceContext;
   readonly settings: StreamSettings;
   readonly terms: TlsTerms;
-  /** Creates the handler for the decrypted content: `socket` is a TLS socket, and `stream.dial` opens TLS to the other side. */
+  /**
+   * Creates the handler for the decrypted content: `socket` is a TLS socket, and `stream.dial` opens TLS to the other
+   * side.
+   */
   inner(socket: Socket, stream: AcceptedStream<Socket>): Connection;
 }
 
@@ -47,10 +52,10 @@ export class TlsConnection implements Connection {
   #inner: Connection | undefined;
   #done: (() => void) | undefined;
   #timer: NodeJS.Timeout | undefined;
-  /** The fence itself ended the handshake, so that is no failure of the other side. */
+  /** Whether the fence itself aborted the handshake, in which case it is not reported as the other side's failure. */
   #isCut = false;
 
-  /** `raw` is paused, as Streams.accept demands. */
+  /** `raw` must be paused, as Streams.accept requires. */
   constructor(parts: TlsConnectionParts, raw: Socket, stream: AcceptedStream<Socket>) {
     this.#parts = parts;
     this.#raw = raw;
@@ -119,7 +124,7 @@ export class TlsConnection implements Connection {
     );
   }
 
-  /** The stream inside TLS. `sni`: the name that the dialler asked for. */
+  /** Returns the stream inside TLS. `sni` is the name that the client requested. */
   #inside(sni: string): AcceptedStream<Socket> {
     const { terms } = this.#parts;
     const { direction, peer } = this.#stream;
@@ -127,8 +132,9 @@ export class TlsConnection implements Connection {
       ...this.#stream,
       dial: (to) => {
         const raw = this.#stream.dial(to).setKeepAlive(true, KEEP_ALIVE_MS);
-        // If a pod stands in for a ClusterIP, its certificate must still name the ClusterIP, as the app demands without a fence. The pod's
-        // address would prove less: a new owner of that address can have a certificate for it.
+        // If the stream is redirected from a ClusterIP to a pod, the pod's certificate must still contain the
+        // ClusterIP, as the app would require without a fence. The pod's address would prove less, because a new owner
+        // of that address can have a certificate for it.
         const tls = dialTls(raw, terms, serverCheck(terms, direction, sni, peer.address));
         tls.on('error', (error) => this.#dialFailed(causeOf(error), to ?? peer));
         return tls;
@@ -137,8 +143,8 @@ export class TlsConnection implements Connection {
   }
 
   /**
-   * TLS with the side that the fence dialled has failed: one of them did not accept the other. The exchange reports
-   * failures of the connection.
+   * Reports a failed TLS handshake with the side that the fence dialled: one of the two did not accept the other.
+   * Connection failures are reported by the exchange instead.
    */
   #dialFailed(cause: TlsCause, peer: Endpoint): void {
     if (!isTlsCause(cause)) return;
@@ -149,7 +155,7 @@ export class TlsConnection implements Connection {
     if (direction === 'outbound') this.#reject('tls_handshake_failed', peer);
   }
 
-  /** The side that dialled could not open TLS to the fence. */
+  /** Reports that the client could not complete a TLS handshake with the fence. */
   #acceptFailed(cause: TlsCause): void {
     if (this.#isCut) return;
     const { direction, peer } = this.#stream;
@@ -169,14 +175,14 @@ export class TlsConnection implements Connection {
     refuseUnread(this.#parts.context, frame, reason);
   }
 
-  /** Cuts a connection without TLS, in `observe` too: the other side expects TLS and could not read it. */
+  /** Resets a connection that does not use TLS, even at `observe`. The other side expects TLS and could not read it. */
   #plaintext(head: Uint8Array): void {
     const { context } = this.#parts;
     const { direction, peer } = this.#stream;
     const state: MalformedReason = 'stream_unknown_type';
     const where: TrafficClass = { direction, transport: 'unknown', kind: 'stream' };
     const decision = judge(context, { ...where, state, peer, label: NO_BYTES, bytes: head.length, handshake: true });
-    // Only `observe` lets it pass.
+    // The verdict is `pass` only at `observe`.
     if (decision.verdict === 'pass') context.counters.cut(where, state);
     const source = { ...where, atMs: context.now(), peer, label: NO_BYTES, answer: false };
     inspectHead(context.payload, { ...source, labelState: 'malformed', rejected: decision.verdict === 'reject' }, head);
@@ -184,9 +190,12 @@ export class TlsConnection implements Connection {
   }
 }
 
-/** Whether a cause comes from OpenSSL, node's TLS or certificate verification, and not from the connection, such as ECONNREFUSED. */
+/**
+ * Whether a cause comes from OpenSSL, Node.js TLS or certificate verification, as opposed to a connection error such as
+ * ECONNREFUSED.
+ */
 function isTlsCause(cause: TlsCause): boolean {
-  // node gives OpenSSL's errors this code while bytes wait to be written.
+  // Node.js reports OpenSSL errors with this code while a write is pending.
   if (cause === 'EPROTO') return true;
   return !/^E[A-Z]+$/.test(cause) && /^[A-Z0-9_]+$/.test(cause);
 }
