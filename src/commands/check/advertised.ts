@@ -1,4 +1,4 @@
-/** Judges the members that advertise an address that is not their pod's. No I/O. */
+/** Evaluates members that advertise an address other than their pod's. No I/O. */
 
 import { groupBy } from '../../base/process/group-by.ts';
 import { isHostLocal } from '../../core/gossip/wrong-addresses.ts';
@@ -14,7 +14,7 @@ export interface AdvertisedVerdict {
   readonly findings: readonly Finding[];
   /** The pods that advertise a wrong address. */
   readonly unreachable: ReadonlySet<Reader>;
-  /** The members whose address needs no other finding, by `memberText`. */
+  /** The members whose address is already covered by these findings, keyed by `memberText`. */
   readonly explained: ReadonlySet<string>;
 }
 
@@ -25,9 +25,9 @@ interface Advertiser {
 }
 
 /**
- * NAT may lead from another address to a pod. So such an address is wrong only if no other host can dial it, if another
- * member advertises it too, or if its member is alone. `listed` are the ring's members that are not proven to be
- * foreign, and `podCount` counts its pods that may gossip.
+ * Another address may still reach the pod through NAT. It therefore counts as wrong only if no other host can dial it,
+ * if another member also advertises it, or if the member lists only itself. `listed` holds the ring's members that are
+ * not proven to be foreign. `podCount` is the number of its pods that may gossip.
  */
 export function judgeAdvertised(
   readers: readonly Reader[],
@@ -45,7 +45,7 @@ export function judgeAdvertised(
     isHostLocal(one.self.address) || isShared(one) || one.reader.members.size === 1;
 
   const elsewhere = all.filter(({ reader, self }) => !mayPeerBeAt(reader, self));
-  // Nobody dials an app that runs alone, so it may advertise a loopback address.
+  // A single-instance app is never dialled, so it may advertise a loopback address.
   const hasPeers = podCount > 1 || listed.length > 1;
   const wrong = hasPeers ? elsewhere.filter(isWrong) : [];
   const unverified = elsewhere.filter((one) => !wrong.includes(one) && !isHostLocal(one.self.address));

@@ -1,4 +1,7 @@
-/** Checks a cluster from outside: finds the rings as a gateway would, reads their members' pages, and judges them. It only reads. */
+/**
+ * Checks a cluster from outside, without changing anything. It finds the rings as a gateway would, reads the members'
+ * status pages, and evaluates them.
+ */
 
 import type { Clock } from '../../base/process/clock.ts';
 import { inLanes } from '../../base/process/lanes.ts';
@@ -34,18 +37,24 @@ import { findStrays, sortStrays } from './strays.ts';
 import { commandFor, type Target } from './target.ts';
 import { checkRings, type RingCheck } from './verdict.ts';
 
-/** How long all pages together may take, in ms. The pods that are left then count as unread. */
+/** The total time limit for reading status pages. Any remaining pods count as unread. */
 export const PAGES_MAX_MS = 45_000;
 
-/** The hash rings have the time that the pages have left, and this much more, in ms. Few are read at a time, because one can have megabytes. */
+/**
+ * Reading the hash rings may use the rest of PAGES_MAX_MS plus `moreMs`. Concurrency (`lanes`) is low, because a hash
+ * ring can take several megabytes.
+ */
 const HASH_RINGS = { moreMs: 10_000, lanes: 8 } as const;
 
-/** How long the search through all pods may take, in ms. It runs beside the rest. */
+/** The time limit for searching all pods. The search runs concurrently with the other steps. */
 const SEARCH_MAX_MS = 15_000;
 
 const SEARCH_FAILED = 'Any pods that no selector matches, because the search for them failed.';
 
-/** A pod that has just started is alone for a moment. So a ring that looks split is read again after this long, in ms. */
+/**
+ * A pod that has just started briefly lists only itself. A ring that looks split is therefore read again after this
+ * delay.
+ */
 export const SECOND_LOOK_MS = 3_000;
 
 export interface CheckOptions {
@@ -54,23 +63,23 @@ export interface CheckOptions {
   readonly clock: Clock;
   readonly gateway: GatewayFile;
   readonly target: Target;
-  /** The folder of the Helm chart. */
+  /** The directory of the Helm chart. */
   readonly chart: string;
   onProgress(read: number, total: number): void;
 }
 
 export interface CheckReport {
-  /** The worst first. */
+  /** Sorted by verdict, worst first. */
   readonly rings: readonly RingCheck[];
-  /** Sentences on pods that look like members, and could not be checked. They leave the cluster unknown. */
+  /** Messages about pods that look like members but could not be checked. They make the overall result unknown. */
   readonly unchecked: readonly string[];
-  /** Sentences on pods with a gossip port that is in no checked ring. Some may be in `unchecked` too. */
+  /** Messages about pods with a gossip port that belongs to no checked ring. Some may also be in `unchecked`. */
   readonly strays: readonly string[];
-  /** Sentences on the lists that the API server did not give. */
+  /** Messages about resources that could not be listed from the API server. */
   readonly unread: readonly string[];
   readonly gateway: GatewayFit;
   readonly pendingGateways: readonly PendingGateway[];
-  /** Set where gateways have left their kernel rules, and none runs any more. */
+  /** Set if no gateway runs any more, but gateways have left their kernel rules behind. */
   readonly removal: Removal | null;
 }
 
@@ -83,7 +92,7 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
   const optional = <T>(what: string, list: Promise<readonly T[]>): Promise<readonly T[] | undefined> =>
     list.catch((error: unknown) => {
       if (!(error instanceof ApiError)) throw error;
-      // A cluster without gateways does not know GossipRing objects.
+      // A cluster without gateways does not have the GossipRing CRD.
       if (error.status === 404) return [];
       unread.push(
         `The ${what} could not be read: ${error.status === 403 ? 'your role may not list them' : error.message}.`,
@@ -103,7 +112,8 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
     ? await optional('ClusterRoleBindings, which tell of deleted gateways,', listAll(api, [INSTALLATIONS]))
     : [];
   const installation = installations?.[0];
-  // The pods of an app that may not gossip at all are named as strays, so that they leave no cluster unknown for good.
+  // Apps that may not gossip at all are reported as strays instead. Otherwise they would make the result permanently
+  // unknown.
   const readable = gateway.selector === undefined ? pods.filter((pod) => !knownAppOf(pod)?.mayNotGossip) : pods;
   const watched = withNamespaces(readable, namespaces);
   const survey = surveyPods(watched, gateway);
@@ -154,7 +164,8 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
 
   const otherPods = await lookUpOtherPods(api, { rings, readings, hashRings }, gateway.namespaces);
   const isInstalled = gateways !== undefined && gateways.length > 0;
-  // A GossipRing outlasts its gateways. If they cannot be listed, a problem that it reports must still not be ignored.
+  // A GossipRing outlives its gateways, so its status may be stale. If the gateways cannot be listed, assume that it is
+  // current, so that no reported problem is ignored.
   const mayBeCurrent = gateways?.some(({ ready }) => ready) ?? true;
   return {
     rings: checkRings({ ...facts, rings, otherPods, statuses: mayBeCurrent ? statuses : [] }),
@@ -163,12 +174,15 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
     unread: unread.sort(),
     gateway: judgeFit({ rings: selected, nodes, namespaces, isInstalled, target, chart }),
     pendingGateways: pendingGateways(gateways ?? []),
-    // The removal takes the rules of every installation, so there is none while any gateway runs.
+    // The removal deletes the rules of every installation, so it is not offered while any gateway runs.
     removal: hasNoGateway && gone.size > 0 ? removalOf(installation, nodes ?? [], kubectl) : null,
   };
 }
 
-/** The stage of each ring whose pods all have a fence. An object outlasts its gateways, so it counts only while one runs beside every member. */
+/**
+ * Returns the stage of each ring whose pods all have a fence. A GossipRing outlives its gateways, so its stage is used
+ * only while every member's node has a ready gateway.
+ */
 function stagesOf(
   rings: readonly RingSurvey[],
   statuses: readonly RingStatus[],

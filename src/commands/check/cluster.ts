@@ -1,4 +1,4 @@
-/** What the check has read of a cluster, indexed for the modules that judge it. No I/O. */
+/** The data that the check has read from a cluster, indexed for the modules that evaluate it. No I/O. */
 
 import { groupBy } from '../../base/process/group-by.ts';
 import type { Stage } from '../../core/policy/stage.ts';
@@ -15,19 +15,19 @@ import { type CheckedRing, type Peer, peerKey, peersOf, podsOf } from './rings.t
 
 export interface Facts {
   readonly rings: readonly CheckedRing[];
-  /** By `peerKey`. A pod that does not run has none. */
+  /** Keyed by `peerKey`. Pods that are not running have no entry. */
   readonly readings: ReadonlyMap<string, Reading>;
-  /** The pods outside of all rings that `lookUpOtherPods` has found. */
+  /** The pods outside all rings that `lookUpOtherPods` found. */
   readonly otherPods: readonly Pod[];
-  /** The lowest stage of each ring whose pods are all guarded by gateways, by the ring's name. */
+  /** The lowest stage of each ring whose pods are all fenced by gateways, keyed by ring name. */
   readonly stages: ReadonlyMap<string, Stage>;
-  /** The findings of gone-gateways.ts, by the ring's name. */
+  /** The findings of gone-gateways.ts, keyed by ring name. */
   readonly gone: ReadonlyMap<string, Finding>;
-  /** The statuses of the GossipRings, unless it is known that no gateway keeps them current. */
+  /** The statuses of the GossipRings, unless they are known to be stale because no gateway is ready. */
   readonly statuses?: readonly RingStatus[];
-  /** By the ring's name. */
+  /** Keyed by ring name. */
   readonly hashRings: ReadonlyMap<string, HashRings>;
-  /** How a printed command calls kubectl. */
+  /** The kubectl invocation to use in printed commands. */
   readonly kubectl: string;
 }
 
@@ -35,16 +35,16 @@ export interface Facts {
 export interface Reader extends Peer {
   readonly ring: CheckedRing;
   readonly app: AppName;
-  /** By `memberText`. */
+  /** Keyed by `memberText`. */
   readonly members: ReadonlyMap<string, ListedMember>;
-  /** The entries of `members` that stand for the pod itself, by `memberText`. */
+  /** The entries of `members` that represent this pod, keyed by `memberText`. */
   readonly selves: ReadonlyMap<string, ListedMember>;
   readonly settings: LabelSettings | undefined;
 }
 
 export interface Cluster extends Facts {
   readonly readersOfRing: ReadonlyMap<string, readonly Reader[]>;
-  /** By the pod's UID. It has one for each of its rings. */
+  /** Keyed by pod UID. A pod has one Reader for each of its rings. */
   readonly readersOfPod: ReadonlyMap<string, readonly Reader[]>;
   /** The peers of all rings, and `otherPods`. */
   readonly peers: PeerIndex;

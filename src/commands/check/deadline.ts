@@ -12,7 +12,7 @@ export async function withDeadline<T>(
   outer?: AbortSignal,
 ): Promise<T> {
   const deadline = new AbortController();
-  // Every request that is under way listens to it, and the callers bound their number.
+  // Every pending request adds a listener. The callers limit the number of requests.
   setMaxListeners(0, deadline.signal);
   const follow = () => deadline.abort(outer?.reason);
   if (outer?.aborted) follow();

@@ -1,6 +1,6 @@
 /**
- * Decides which pod an address and a port lead to. A pod's own IP address identifies it on any port. All pods of a node
- * share the node's address, so that identifies a pod only together with one of the pod's host ports. No I/O.
+ * Maps an address and a port to a pod. A pod's own IP address identifies it on any port. A node's address is shared by
+ * all pods on the node, so it identifies a pod only together with one of the pod's host ports. No I/O.
  */
 
 import { groupBy } from '../../base/process/group-by.ts';
@@ -17,12 +17,15 @@ export function isPeerAt({ pod, port: gossipPort }: Peer, { address, port }: End
   return pod.hostEndpoints?.some((one) => one.address === address && one.port === port) ?? false;
 }
 
-/** Unlike `isPeerAt`, this is also true for any port of a `hostNetwork` pod's node, because it need not declare them. */
+/**
+ * Unlike `isPeerAt`, this also matches any port on a `hostNetwork` pod's node, because such a pod need not declare its
+ * ports.
+ */
 export function mayPeerBeAt(peer: Peer, endpoint: Endpoint): boolean {
   return peer.pod.addresses.includes(endpoint.address) || isPeerAt(peer, endpoint);
 }
 
-/** The endpoints that lead to the peer's gossip port, and not to another port of its pod. */
+/** Returns the endpoints that reach the peer's gossip port, and not another port of its pod. */
 export function gossipEndpointsOf({ pod, port }: Peer): readonly Endpoint[] {
   const onNode = pod.hostEndpoints?.filter(({ containerPort }) => containerPort === port) ?? [];
   return [...pod.addresses.map((address) => ({ address, port })), ...onNode];
@@ -42,14 +45,14 @@ export class PeerIndex {
     return this.#byAddress.get(endpoint.address)?.filter((peer) => isPeerAt(peer, endpoint)) ?? [];
   }
 
-  /** The peers that the endpoint identifies or, if there are none, those that it may lead to. */
+  /** Returns the peers that the endpoint identifies or, if there are none, the peers that it might reach. */
   candidatesAt(endpoint: Endpoint): readonly Peer[] {
     const identified = this.at(endpoint);
     if (identified.length > 0) return identified;
     return this.#byAddress.get(endpoint.address)?.filter((peer) => mayPeerBeAt(peer, endpoint)) ?? [];
   }
 
-  /** The same address for all endpoints of one pod. An endpoint without a pod keeps its own address. */
+  /** Maps all endpoints of a pod to the pod's first address. For an endpoint without a pod, returns its own address. */
   primaryAddressOf(endpoint: Endpoint): string {
     return this.candidatesAt(endpoint)[0]?.pod.addresses[0] ?? endpoint.address;
   }

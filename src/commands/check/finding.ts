@@ -1,9 +1,9 @@
-/** What the check finds of a ring, and the verdicts that follow from it. */
+/** The check's findings about a ring, and the verdicts that follow from them. */
 
 import { rowOf } from '../../report/findings/finding.ts';
 import type { FindingCode } from '../../report/findings/table.ts';
 
-/** The worst first. */
+/** Ordered from worst to best. */
 export const VERDICTS = [
   'cut_off',
   'merged',
@@ -21,11 +21,11 @@ export const VERDICTS = [
 export type Verdict = (typeof VERDICTS)[number];
 
 export interface Finding {
-  /** A FindingCode, unless it comes from a GossipRing that a later release has written. */
+  /** A FindingCode, unless it comes from a GossipRing that a newer release has written. */
   readonly code: string;
   readonly kind: Exclude<Verdict, 'no_gossip' | 'well'>;
   readonly text: string;
-  /** Lines for a shell that end it. The check never runs them. */
+  /** Shell commands that fix the problem. The check never runs them. */
   readonly commands?: readonly string[];
 }
 
@@ -33,7 +33,10 @@ export function findingOf(code: FindingCode, text: string): Finding {
   return { kind: kindOf(code), text, code };
 }
 
-/** A finding gives the verdict that is named after its code, or after its verdict at a fence. Any other finding leaves the ring `unknown`. */
+/**
+ * Returns the verdict for a finding code: the verdict with the same name, or the one that a fence gives for the code.
+ * Any other code results in `unknown`.
+ */
 export function kindOf(code: string): Finding['kind'] {
   const kinds = VERDICTS.filter((kind) => kind !== 'no_gossip' && kind !== 'well');
   return kinds.find((kind) => kind === code || kind === rowOf({ code }).verdict) ?? 'unknown';

@@ -1,4 +1,7 @@
-/** The shell command that makes an app forget an instance, by the same route by which the check read the page. No I/O. */
+/**
+ * Builds the shell command that makes an app forget a hash ring instance. The command reaches the pod by the same route
+ * as the check did. No I/O.
+ */
 
 import { percentEncoded } from '../../control/ring/orphans.ts';
 import { shellWord } from '../../core/protocol/codec/text.ts';
@@ -10,19 +13,21 @@ export interface RingPage {
   readonly path: string;
 }
 
-/** The app confirms the request with a redirect, which kubectl prints as an error. Real errors pass. */
+/**
+ * The app confirms the request with a redirect, which kubectl prints as an error. Real errors are printed unchanged.
+ */
 const SAY_FORGOTTEN = "2>&1 | sed 's/.*status code 302.*/forgotten/'";
 
-/** How long curl may take, in seconds. */
+/** The timeout for curl, in seconds. */
 const CURL_MAX_S = 30;
 
-/** `kubectl` is how the command calls it. */
+/** `kubectl` is the kubectl invocation to use in the command. */
 export function forgetCommand({ server, path }: RingPage, id: string, kubectl: string): string {
   const field = `forget=${percentEncoded(id)}`;
   if (server.route === 'proxy')
     return `${kubectl} create --raw ${shellWord(`${proxyPath(server)}${path}?${field}`)} -f /dev/null ${SAY_FORGOTTEN}`;
-  // The first shell prints the process ID that kubectl then takes over, so that the second can stop it. kubectl's first
-  // line is "Forwarding from ADDRESS -> PORT".
+  // The first shell prints its process ID and then execs kubectl, so that the second shell can stop kubectl. kubectl's
+  // first line of output is "Forwarding from ADDRESS -> PORT".
   const forward = `sh -c 'echo $$; exec "$@"' - ${kubectl} ${portForwardArgs(server.pod, server.port).map(shellWord).join(' ')}`;
   const url = server.isTls ? `-k "https://$at${path}"` : `"http://$at${path}"`;
   const post = `curl -fsS --noproxy '*' -m ${CURL_MAX_S} -o /dev/null -d ${field} ${url}`;

@@ -1,4 +1,4 @@
-/** Whether gateways could run on a cluster, by what its nodes, namespaces and pods say. No I/O. */
+/** Determines from a cluster's nodes, namespaces and pods whether gateways could run there. No I/O. */
 
 import { groups } from '../../base/process/group-by.ts';
 import { shellWord } from '../../core/protocol/codec/text.ts';
@@ -12,34 +12,37 @@ import { commandFor, type Target } from './target.ts';
 
 export interface Node extends NodeDescription {
   readonly uid: string;
-  /** Whether its condition Ready is false or unknown. */
+  /** Whether the node's Ready condition is False or Unknown. */
   readonly isDown: boolean;
 }
 
 export interface GatewayFit {
-  /** `partly`: some members would get no fence. `unknown`: the nodes could not be read, or a node's platform is not known to work. */
+  /**
+   * `partly`: some members would get no fence. `unknown`: the nodes could not be read, or a node's platform is not
+   * known to work.
+   */
   readonly fit: 'installed' | 'yes' | 'partly' | 'no' | 'unknown';
   /** Why members would get no fence. */
   readonly obstacles: readonly string[];
   readonly notes: readonly string[];
-  /** A line for a shell. Null where there is nothing to install. */
+  /** The shell command that installs the gateways, or null if there is nothing to install. */
   readonly install: string | null;
 }
 
 export interface FitFacts {
   readonly rings: readonly RingSurvey[];
-  /** Undefined where they could not be read. */
+  /** Undefined if the nodes could not be listed. */
   readonly nodes: readonly Node[] | undefined;
   readonly namespaces: readonly Namespace[];
   readonly isInstalled: boolean;
   readonly target: Target;
-  /** The folder of the Helm chart. */
+  /** The directory of the Helm chart. */
   readonly chart: string;
 }
 
 const NAMESPACE = 'ringfence';
 
-/** What follows the name of a platform that works. */
+/** The text that follows the name of a supported platform, for each level of evidence. */
 const CONFIDENCE: Readonly<Record<Evidence, string>> = {
   run: 'is covered by the tests',
   'run on a kernel with the same modules missing':
@@ -112,7 +115,7 @@ export function judgeFit({ rings, nodes, namespaces, isInstalled, target, chart 
   return { fit: obstacles.length > 0 ? 'partly' : 'yes', obstacles, notes, install };
 }
 
-/** One sentence for all nodes of which `say` says the same. */
+/** Groups the nodes by the text that `say` returns, and builds one sentence per group. */
 function aboutNodes(nodes: readonly Node[], say: (node: Node) => string | undefined): readonly string[] {
   return groups(nodes.filter(say), (node) => say(node) ?? '').map(
     (same) => `On ${someOf(same.map(({ name }) => name))}: ${say(same[0])}.`,

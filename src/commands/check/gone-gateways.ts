@@ -1,6 +1,7 @@
 /**
- * Finds the rings whose gateways are gone, and so still have their kernel rules. The rules cannot be seen from outside. But `helm uninstall`, which removes
- * them, also clears the status of the GossipRing objects and deletes the chart's ClusterRoleBinding, so either of these is a sign. No I/O.
+ * Finds rings whose gateways are gone but have left their kernel rules behind. The rules are not visible from outside.
+ * However, `helm uninstall` removes the rules, clears the status of the GossipRings, and deletes the chart's
+ * ClusterRoleBinding. A remaining status or binding therefore indicates remaining rules. No I/O.
  */
 import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
@@ -13,7 +14,7 @@ import { someOf } from './some-of.ts';
 export interface GatewayFacts {
   readonly rings: readonly RingSurvey[];
   readonly statuses: readonly RingStatus[];
-  /** The pods of all gateways that are not ending. Undefined where they could not be read. */
+  /** All gateway pods that are not terminating. Undefined if they could not be listed. */
   readonly gateways: readonly Pod[] | undefined;
   /** Whether the cluster has the chart's ClusterRoleBinding. */
   readonly hasBinding: boolean;
@@ -24,7 +25,10 @@ const WITHOUT_OBJECT: Finding = findingOf(
   'The chart was not uninstalled, and no gateway runs. If gateways have guarded this ring, their kernel rules stay, and may keep new members out.',
 );
 
-/** By the ring's name. It also has rings that only their object tells of, because the gateways had another selector than the check. */
+/**
+ * Returns the findings by ring name. This includes rings known only from their GossipRing, which happens if the
+ * gateways used a different selector than the check.
+ */
 export function findGoneGateways({
   rings,
   statuses,
@@ -68,7 +72,7 @@ function judgeRing(
   const left = [...new Set(members.flatMap(({ pod }) => pod.node ?? []))].filter((node) => !served.has(node)).sort();
   if (left.length === 0) return undefined;
   return findingOf(
-    // A node may never have had a gateway, which harms no ring at observe.
+    // The node may never have had a gateway, which is harmless at `observe`.
     isOpen ? 'protection_unknown' : 'gateways_gone',
     `It has members on ${someOf(left)}, where no gateway runs. Kernel rules that a gateway has left there may keep new members out, and removing them there alone can split the ring. Bring a gateway there (see the chart's nodeSelector, affinity and tolerations), or move those pods to other nodes.`,
   );

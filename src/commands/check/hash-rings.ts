@@ -1,4 +1,7 @@
-/** Reads the hash rings and partition rings of a ring of dskit members. Gossip brings all of them to every member, so one of them is asked. */
+/**
+ * Reads the hash rings and partition rings of a ring of dskit members. Gossip replicates them to every member, so
+ * querying one member is enough.
+ */
 
 import { groups } from '../../base/process/group-by.ts';
 import { isStale } from '../../control/ring/orphans.ts';
@@ -18,11 +21,13 @@ import type { PodClient, PodSession } from './pod-client.ts';
 import { type ReadPod, TIME_IS_OVER, whyUnread } from './read-pod.ts';
 import { type CheckedRing, podsOf } from './rings.ts';
 
-/** 500 instances with 512 tokens each make some 3 MB. */
+/** A hash ring of 500 instances with 512 tokens each takes about 3 MB. */
 const LIMITS: PageLimits = { maxMs: 5_000, maxBytes: ANSWER_MAX_BYTES };
 /** The apps have up to ten hash rings. */
 const KEYS_MAX = 32;
-/** How many members are asked for the hash rings, and how many kinds of pods for the page that forgets an instance. */
+/**
+ * How many members to try for the hash rings, and how many components to try for the page that can forget an instance.
+ */
 const TRIED_MAX = { members: 2, components: 16 } as const;
 
 export interface ReadMember {
@@ -30,14 +35,14 @@ export interface ReadMember {
   readonly reading: ReadPod;
 }
 
-/** Undefined where no member has a store, as in a ring of Alertmanagers. Never rejects. */
+/** Returns undefined if no member has a dskit key-value store, as in a ring of Alertmanagers. Never rejects. */
 export async function readHashRings(
   client: PodClient,
   members: readonly ReadMember[],
   ring: CheckedRing,
   deadline: AbortSignal,
 ): Promise<HashRings | undefined> {
-  // A member that has just started may not have heard of all instances yet.
+  // Prefer members with the longest member list, because one that has just started may not know all instances yet.
   const informed = members
     .filter(({ reading }) => reading.store !== undefined)
     .sort((a, b) => b.reading.members.length - a.reading.members.length);
@@ -77,7 +82,7 @@ export async function readHashRings(
   };
 }
 
-/** What one member has in dskit's store. */
+/** The content of one member's dskit key-value store. */
 interface Store {
   readonly reading: ReadPod;
   readonly hashRings: Values<readonly Instance[]>;
@@ -85,7 +90,7 @@ interface Store {
 }
 
 interface Values<Value> {
-  /** By key. */
+  /** Indexed by the key in the store. */
   readonly values: ReadonlyMap<string, Value>;
   /** Set if some keys could not be read. */
   readonly whyUnread: string | undefined;
@@ -127,7 +132,9 @@ async function readValues<Value>(
   return { values, whyUnread: why };
 }
 
-/** One pod of each component. The components that are in a hash ring usually serve its page, so they come first. */
+/**
+ * Returns one pod per component. Components that are in the hash ring come first, because they usually serve its page.
+ */
 function likelyServersFirst(all: readonly ReadMember[], instances: readonly Instance[]): readonly ReadMember[] {
   const ids = new Set(instances.map(({ id }) => id));
   const isInstance = ({ pod }: ReadMember) => Number(ids.has(pod.name));
@@ -141,8 +148,9 @@ function likelyServersFirst(all: readonly ReadMember[], instances: readonly Inst
 }
 
 /**
- * Only some components serve the page of a hash ring, and it shows the key that they use now. So it counts only if it lists
- * the instance. `none`: no component has such a page. Undefined: not all of them answered.
+ * Finds the page of a hash ring. Only some components serve it, and it shows the key that they currently use, so a page
+ * matches only if it lists the instance `id`. Returns `none` if no component has such a page, and undefined if some did
+ * not respond.
  */
 async function findPage(
   client: PodClient,

@@ -1,4 +1,6 @@
-/** Finds the hash ring instances that have registered an address at which the other members cannot reach them. No I/O. */
+/**
+ * Finds the hash ring instances that have registered an address at which the other members cannot reach them. No I/O.
+ */
 
 import { groupBy, groups } from '../../base/process/group-by.ts';
 import { isStale } from '../../control/ring/orphans.ts';
@@ -16,10 +18,10 @@ export interface AddressFacts {
   readonly nowS: number;
 }
 
-/** `instances` are those of one hash ring. Only live ones count, because a dead one needs to be forgotten instead. */
+/** `instances` belong to one hash ring. Dead instances are ignored, because they need to be forgotten instead. */
 export function wronglyAddressed(instances: readonly Instance[], facts: AddressFacts): readonly Instance[] {
   const { members, peers, nowS } = facts;
-  // An app that runs alone reaches itself at any of its addresses.
+  // A single-instance app can reach itself at any of its addresses.
   if (members.length < 2) return [];
   const membersById = groupBy(members, ({ name }) => instanceIds(name));
   const live = instances.filter((one) => one.address !== '' && (membersById.has(one.id) || !isStale(one, nowS)));
@@ -32,7 +34,7 @@ export function wronglyAddressed(instances: readonly Instance[], facts: AddressF
   const isWrong = (sharers: readonly [Instance, ...Instance[]]): boolean => {
     const [first] = sharers;
     const isShared = sharers.length > 1;
-    // A new pod can get the address of one whose instance still looks alive. That is not a configuration error.
+    // A new pod can reuse the address of a pod whose instance still looks alive. This is not a configuration error.
     if (peers.candidatesAt(first).length > 0) return isShared && sharers.some(runsInAnotherPod);
     return isShared || isHostLocal(first.address) || first.address === 'localhost';
   };

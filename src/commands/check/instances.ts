@@ -1,4 +1,6 @@
-/** Judges the instances in dskit's hash rings, by which the apps route their data: which are foreign, unreachable or dead. No I/O. */
+/**
+ * Finds foreign, unreachable and dead instances in dskit's hash rings, which the apps use to route their data. No I/O.
+ */
 
 import { groupBy, groups } from '../../base/process/group-by.ts';
 import { count } from '../../base/terminal/text.ts';
@@ -25,15 +27,15 @@ import { someOf } from './some-of.ts';
 
 export interface HashRing extends ListedHashRing {
   readonly instances: readonly Instance[];
-  /** The page that forgets its instances. It is looked for only if one of them has neither a member nor a pod. */
+  /** The page that can forget its instances. It is looked up only if an instance has neither a member nor a pod. */
   readonly page: RingPage | undefined;
-  /** No instance has a recent heartbeat, and no component shows the key on a page. */
+  /** Whether no instance has a recent heartbeat, and no component shows the key on a page. */
   readonly isUnused: boolean;
 }
 
 export interface HashRings {
   readonly rings: readonly HashRing[];
-  /** The time of the member that was asked, in Unix seconds. */
+  /** The current time according to the queried member, in Unix seconds. */
   readonly nowS: number;
   /** Set if some of them could not be read. */
   readonly whyUnread: string | undefined;
@@ -43,32 +45,39 @@ export interface HashRings {
 }
 
 export interface InstanceFacts extends HashRings, AddressFacts {
-  /** The ring's pods, also those that do not run. */
+  /** The ring's pods, including those that are not running. */
   readonly pods: readonly Pod[];
-  /** Whether members are cut off, split or foreign. A cut-off instance looks dead too, and a foreign member would bring its instance back. */
+  /**
+   * Whether members are cut off, split or foreign. Forgetting instances is then unsafe or useless: a cut-off instance
+   * also looks dead, and a foreign member would restore its instance.
+   */
   readonly areMembersWrong: boolean;
-  /** The other ring or pod that the instance surely belongs to. */
+  /** Returns the other ring or pod that the instance is proven to belong to. */
   ownerOf(instance: Instance): string | undefined;
-  /** How a printed command calls kubectl. */
+  /** The kubectl invocation to use in printed commands. */
   readonly kubectl: string;
 }
 
-/** The commands that one finding prints. */
+/** The maximum number of commands in one finding. */
 const COMMANDS_MAX = 20;
 
 type Placed = Instance & { readonly ring: HashRing };
 
 export interface InstanceVerdict {
   readonly findings: readonly Finding[];
-  /** Sentences that change no verdict. */
+  /** Messages that do not affect the verdict. */
   readonly notes: readonly string[];
   /** The other rings and pods that instances belong to. */
   readonly owners: readonly string[];
 }
 
 /**
- * `awaited`: its pod exists, but has not joined for a long time. `unclear`: its last heartbeat is recent. `expiring`: the app
- * will forget it. `restarting`: it may still come back.
+ * The state of an instance that has no member:
+ *
+ * - `awaited`: its pod exists, but has not joined for a long time.
+ * - `unclear`: its last heartbeat is recent.
+ * - `expiring`: the app will forget it automatically.
+ * - `restarting`: it may still come back.
  */
 type OrphanState = 'dead' | 'awaited' | 'unclear' | 'expiring' | 'restarting';
 
@@ -80,7 +89,9 @@ function stateOf(orphan: Placed, { pods, nowS }: InstanceFacts): OrphanState {
   return isStale(orphan, nowS) && autoForgetS(orphan.ring) !== undefined ? 'expiring' : 'restarting';
 }
 
-/** A member and its instance can use different addresses of one pod, so both are compared by the pod's first address. */
+/**
+ * A member and its instance can use different addresses of one pod, so both are compared by the pod's first address.
+ */
 export function instancesWithoutMember(
   instances: readonly Instance[],
   members: readonly ListedMember[],
@@ -186,9 +197,9 @@ function deadFinding(dead: readonly Placed[], facts: InstanceFacts): Finding {
   return withForgetting(findingOf('dead_instance', `${what} ${DEAD_INSTANCE_ADVICE}`), dead, facts);
 }
 
-/** Adds the app's own requests that forget the instances. */
+/** Adds the commands that make the app forget the instances. */
 function withForgetting(finding: Finding, instances: readonly Placed[], { kubectl }: InstanceFacts): Finding {
-  // Each instance's entries stay together, so that the limit does not leave all of them half forgotten.
+  // Group the entries by instance, so that COMMANDS_MAX does not leave every instance only partly forgotten.
   const entries = groups(instances, ({ id }) => id).flat();
   const all = entries.flatMap(({ id, ring: { page } }) => (page === undefined ? [] : forgetCommand(page, id, kubectl)));
   const commands = [...new Set(all)].slice(0, COMMANDS_MAX);

@@ -1,4 +1,7 @@
-/** Names two settings that keep members from joining each other: whom they dial, and which address they advertise. No I/O. */
+/**
+ * Advice on the two settings that can prevent members from joining each other: the peers that they dial, and the
+ * address that they advertise. No I/O.
+ */
 
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { AppName } from './read-pod.ts';
@@ -10,7 +13,7 @@ export const JOIN_SETTINGS: Readonly<Record<AppName, Record<'join' | 'advertise'
   cortex_alertmanager: { join: '-alertmanager.cluster.peers', advertise: '-alertmanager.cluster.advertise-address' },
 };
 
-/** The words for a ring in which every member lists only itself. */
+/** Returns the message for a ring in which every member lists only itself. */
 export function allAloneText(members: readonly { readonly pod: Pod; readonly app: AppName }[]): string {
   const app = members[0]?.app ?? 'dskit';
   const harm = app === 'dskit' ? '' : ', so each sends its own notifications';

@@ -1,6 +1,6 @@
 /**
- * The way to the cluster of the user's kubeconfig. kubectl knows the contexts and the credential plugins, so all requests go through `kubectl proxy`. It
- * listens on a socket that only this user can open, and refuses writes.
+ * Connects to the cluster in the user's kubeconfig. All requests go through `kubectl proxy`, because kubectl handles
+ * contexts and credential plugins. The proxy listens on a socket that only this user can open, and rejects writes.
  */
 import { type ChildProcess, type StdioOptions, spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -11,10 +11,12 @@ import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
 import { createApi, type KubernetesApi, type PageReader, settingsInPod } from '../../inputs/kubernetes/api.ts';
 import { flagsFor, type Target } from './target.ts';
 
-/** How long kubectl may take to answer or to start, in ms. A credential plugin may wait for the user to log in meanwhile. */
+/**
+ * The timeout for kubectl to respond or start. It is long because a credential plugin may wait for the user to log in.
+ */
 export const KUBECTL_MAX_MS = 120_000;
 
-/** The API server as error messages name it. */
+/** The API server's URL as it appears in error messages. */
 export const PROXY_URL = 'http://localhost';
 
 export interface Connection {
@@ -23,11 +25,12 @@ export interface Connection {
   readonly api: KubernetesApi & PageReader;
 }
 
-/** The proxy ends with this process. Rejects with a CliError. */
+/** Starts the proxy, which stops when this process exits. Rejects with a CliError. */
 export async function connect(target: Target): Promise<Connection> {
   const flags = flagsFor('kubectl', target);
   await needKubeconfig(target);
-  // kubectl explains a wrong kubeconfig or a failed login itself. Its proxy would only answer 500.
+  // Make a direct request first, so that kubectl explains a bad kubeconfig or a failed login. Its proxy would only
+  // return 500.
   await firstOutput(spawnKubectl([...flags, 'api-versions'], 'inherit'), 'reach the cluster');
   const context =
     target.context ??
@@ -36,7 +39,7 @@ export async function connect(target: Target): Promise<Connection> {
   const folder = mkdtempSync(join(tmpdir(), 'ringfence-'));
   process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
   const socketPath = join(folder, 'api');
-  // Rancher and others put a path before the API, which the proxy leaves out unless it is told otherwise.
+  // Rancher and others serve the API under a path prefix, which the proxy drops unless --append-server-path is set.
   const proxy = [
     'proxy',
     `--unix-socket=${socketPath}`,
@@ -47,9 +50,12 @@ export async function connect(target: Target): Promise<Connection> {
   return { context: context?.trim(), api: createApi({ server: PROXY_URL, socketPath }, SYSTEM_CLOCK) };
 }
 
-/** Without a kubeconfig kubectl tries localhost:8080, and logs five lines about that. In a pod it needs none. */
+/**
+ * Fails early if there is no kubeconfig, because kubectl would try localhost:8080 and log five lines of errors. In a
+ * pod, no kubeconfig is needed.
+ */
 async function needKubeconfig({ kubeconfig }: Target): Promise<void> {
-  // kubectl writes the parts one by one, so the colon is its first output only if there is no name.
+  // kubectl writes each part of the template separately, so the first output is ":" only if there are no clusters.
   const names = ['config', 'view', '--output=jsonpath={.clusters[*].name}:'];
   const listed = await firstOutput(
     spawnKubectl([...flagsFor('kubectl', { kubeconfig }), ...names], 'pipe'),
@@ -80,13 +86,13 @@ export function spawnKubectlWith(args: readonly string[], stdio: StdioOptions): 
   return child;
 }
 
-/** The RBAC permission that an error of kubectl says is missing, such as `create on pods/exec`. */
+/** Extracts the missing RBAC permission from a kubectl error, such as `create on pods/exec`. */
 export function missingPermission(stderr: string): string | undefined {
   const [, verb, resource] = /cannot ([a-z]+) resource "([a-z/]+)"/.exec(stderr) ?? [];
   return verb === undefined ? undefined : `${verb} on ${resource}`;
 }
 
-/** kubectl writes to its standard output only when it has succeeded. */
+/** Resolves with kubectl's first chunk of standard output, which it writes only on success. */
 function firstOutput(child: ChildProcess, purpose: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const fail = (why: string) => reject(new CliError(EXIT.failure, [`ringfence: check: ${oneLine(why)}`]));

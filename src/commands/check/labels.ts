@@ -1,4 +1,4 @@
-/** Judges whether the labels that a ring's apps set would stop a merge. No I/O. */
+/** Evaluates whether the cluster labels that a ring's apps set would prevent a merge. No I/O. */
 
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { hasSidecar } from '../../modes/gateway/plan.ts';

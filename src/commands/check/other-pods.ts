@@ -1,4 +1,4 @@
-/** Looks up the pods behind the members and instances that no pod of any checked ring explains. */
+/** Looks up the pods behind members and instances that match no pod of any checked ring. */
 
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
 import { type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
@@ -8,12 +8,12 @@ import type { Facts } from './cluster.ts';
 import { PeerIndex } from './endpoints.ts';
 import { peersOf, podsOf } from './rings.ts';
 
-/** How many addresses are looked up. A merge shows in the first of them. */
+/** The maximum number of addresses to look up. The first few are enough to detect a merge. */
 const LOOKUPS_MAX = 50;
 
 type Listings = Pick<Facts, 'rings' | 'readings' | 'hashRings'>;
 
-/** Searches all namespaces, or `namespaces` if the user may not. An address whose lookup fails stays unexplained. */
+/** Searches all namespaces, or only `namespaces` if the user lacks that permission. Failed look-ups are ignored. */
 export async function lookUpOtherPods(
   api: KubernetesApi,
   listings: Listings,

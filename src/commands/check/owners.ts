@@ -1,4 +1,4 @@
-/** Decides whether a member or a hash ring instance belongs to a ring, and proves whose it is otherwise. No I/O. */
+/** Decides whether a member or a hash ring instance belongs to a ring and, if not, tries to prove its owner. No I/O. */
 
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
@@ -14,8 +14,9 @@ export function isOwn(member: ListedMember, ring: CheckedRing): boolean {
 }
 
 /**
- * The other ring or pod that a listed member is proven to belong to. Its address alone proves nothing, because it may
- * be that of an own member that has just died. So the pod at that address must list the same member, or have its name.
+ * Returns the other ring or pod that a listed member is proven to belong to. The address alone proves nothing, because
+ * it may have been reused after a member of this ring died. The pod at that address must therefore list the same
+ * member, or have the member's name.
  */
 export function ownerOfMember(member: ListedMember, ring: CheckedRing, cluster: Cluster): string | undefined {
   if (isOwn(member, ring)) return undefined;
@@ -26,20 +27,22 @@ export function ownerOfMember(member: ListedMember, ring: CheckedRing, cluster: 
   return foreignOwnerAmong(cluster.peers.candidatesAt(member), proof, ring, cluster);
 }
 
-/** The same for an instance, which by default has the name of its pod and of its member. */
+/**
+ * Like `ownerOfMember`, for a hash ring instance. By default, an instance has the same name as its pod and its member.
+ */
 export function ownerOfInstance(instance: Instance, ring: CheckedRing, cluster: Cluster): string | undefined {
   const proof: Proof = {
     isShownBy: ({ selves }) => [...selves.values()].some(({ name }) => instanceIds(name).includes(instance.id)),
     isPodName: (name) => name === instance.id,
   };
   const candidates = cluster.peers.candidatesAt(instance);
-  // All `hostNetwork` pods of a node have its address and its host name, so the proof can fit an own pod too.
+  // All `hostNetwork` pods on a node share its address and host name, so the proof can also match a pod of this ring.
   const readers = candidates.flatMap(({ pod }) => cluster.readersOfPod.get(pod.uid) ?? []);
   if (readers.some((reader) => reader.ring === ring && proof.isShownBy(reader))) return undefined;
   return foreignOwnerAmong(candidates, proof, ring, cluster);
 }
 
-/** What proves that a member or an instance is a certain pod's. */
+/** The tests that prove that a member or an instance belongs to a particular pod. */
 interface Proof {
   isShownBy(reader: Reader): boolean;
   isPodName(name: string, wasRead: boolean): boolean;

@@ -1,4 +1,6 @@
-/** Reads what members say about themselves over HTTP. Every function returns undefined for a text that is not the page it expects. No I/O. */
+/**
+ * Parses the members' HTTP status pages. Each parser returns undefined if the text is not the expected page. No I/O.
+ */
 import { parse } from 'yaml';
 import { groups } from '../../base/process/group-by.ts';
 import type { ListedInstance } from '../../control/ring/orphans.ts';
@@ -15,7 +17,7 @@ import { INSTANCE_STATES, RING_CODEC } from '../../core/protocol/dskit-ring.ts';
 import { RING_ENTRIES_MAX } from '../../core/protocol/limits.ts';
 import { fieldsOf, listOf, readAddress, textOf } from '../../inputs/kubernetes/pod.ts';
 
-/** A member that another member holds to be alive. */
+/** A member that another member lists as alive. */
 export interface ListedMember {
   readonly name: string;
   readonly address: string;
@@ -24,40 +26,40 @@ export interface ListedMember {
 
 /** An instance of a hash ring, with the endpoint that it has registered. */
 export interface Instance extends ListedInstance {
-  /** Its `ip`, or else its host name. */
+  /** The instance's `ip` if it has one, otherwise its host name. */
   readonly address: string;
-  /** 0 if it has registered none. */
+  /** 0 if the instance has not registered a port. */
   readonly port: number;
 }
 
 export interface MemberList {
   readonly members: readonly ListedMember[];
-  /** The app's own name in gossip, where the page says it. */
+  /** The app's own member name, if the page includes it. */
   readonly ownName?: string;
   readonly store?: StoreIndex;
 }
 
-/** What dskit's store holds. */
+/** An index of dskit's key-value store. */
 export interface StoreIndex {
   /** The keys that may hold a hash ring. */
   readonly keys: readonly string[];
   readonly partitionKeys: readonly string[];
-  /** One key of each other codec. Mimir's HA tracker alone can have thousands. */
+  /** One sample key for each other codec, because Mimir's HA tracker alone can have thousands of keys. */
   readonly otherKeys: readonly { readonly key: string; readonly codec: string }[];
   /** The app's time, in Unix seconds. */
   readonly nowS: number;
 }
 
 export interface LabelSettings {
-  /** Empty where the app sets none. */
+  /** Empty if the app sets no cluster label. */
   readonly label: string;
   readonly isVerified: boolean;
 }
 
-/** The characters of a configuration's `memberlist` section that are parsed. It has some 2,000. */
+/** How many characters of a configuration's `memberlist` section are parsed. A real section has about 2,000. */
 const SECTION_MAX_CHARS = 65_536;
 
-/** dskit's `/memberlist`, asked for JSON. `off`: the app runs without memberlist. */
+/** Parses the JSON form of dskit's `/memberlist` page. Returns `off` if the app runs without memberlist. */
 export function readDskitMembers(text: string): MemberList | 'off' | undefined {
   if (/^This \w+( \w+)? doesn't use memberlist/.test(text)) return 'off';
   const { SortedMembers, Store, Now } = fieldsOf(parseJson(text));
@@ -65,7 +67,7 @@ export function readDskitMembers(text: string): MemberList | 'off' | undefined {
   if (members === undefined || Store === undefined) return members && { members };
   const entries = Object.entries(fieldsOf(Store)).flatMap(([key, value]) => {
     const { CodecID: codec, Deleted: isDeleted } = fieldsOf(value);
-    // Cortex names no codec, and keeps a key for each pair of Prometheus replicas too.
+    // Cortex reports no codec, and also stores a key for each pair of Prometheus replicas.
     if (isDeleted === true || (codec === undefined && key.includes('ha-tracker/'))) return [];
     return { key, codec: codec === undefined ? RING_CODEC : textOf(codec) };
   });
@@ -80,14 +82,17 @@ export function readDskitMembers(text: string): MemberList | 'off' | undefined {
   return { members, store };
 }
 
-/** One key of dskit's store, from `/memberlist?viewKey=KEY&format=json`. A value that is no hash ring has no instances. */
+/**
+ * Parses one key of dskit's store, from `/memberlist?viewKey=KEY&format=json`. A value that is not a hash ring yields
+ * no instances.
+ */
 export function readHashRing(text: string): readonly Instance[] | undefined {
   const value = parseJson(text);
-  // Releases that cannot show a key answer with their member list.
+  // Releases that cannot show a single key return their member list instead.
   if (typeof value !== 'object' || 'SortedMembers' in fieldsOf(value)) return undefined;
   const instances: Instance[] = [];
   for (const [id, instance] of Object.entries(fieldsOf(fieldsOf(value)['ingesters']))) {
-    // Go leaves out the fields that are zero. A state is written as its name or as its number, by the release.
+    // Go omits zero-valued fields. The state is a name or a number, depending on the release.
     const { addr = '', timestamp = 0, state: written = 0 } = fieldsOf(instance);
     if (typeof addr !== 'string' || typeof timestamp !== 'number') return undefined;
     const state = typeof written === 'number' ? INSTANCE_STATES[written] : written;
@@ -100,7 +105,10 @@ export function readHashRing(text: string): readonly Instance[] | undefined {
   return instances;
 }
 
-/** A key with a partition ring, from the same page. Go leaves out the fields that are zero, and writes an empty map as null. */
+/**
+ * Parses a partition ring, from the same page as `readHashRing`. Go omits zero-valued fields, and encodes an empty map
+ * as null.
+ */
 export function readPartitionRing(text: string): PartitionRingDesc | undefined {
   const value = fieldsOf(parseJson(text));
   const partitionEntries = entriesOf(value['partitions']);
@@ -129,13 +137,13 @@ function entriesOf(map: unknown): readonly (readonly [string, Readonly<Record<st
   return entries.map(([key, value]) => [key, fieldsOf(value)]);
 }
 
-/** The ids on the page of one hash ring, such as `/ingester/ring`, asked for JSON. */
+/** Returns the instance IDs from the JSON form of a hash ring's page, such as `/ingester/ring`. */
 export function readRingPage(text: string): readonly string[] | undefined {
   const { shards } = fieldsOf(parseJson(text));
   return Array.isArray(shards) ? shards.map((one) => textOf(fieldsOf(one)['id'])) : undefined;
 }
 
-/** Alertmanager's `/api/v2/status`. */
+/** Parses Alertmanager's `/api/v2/status`. */
 export function readAlertmanagerMembers(text: string): MemberList | 'off' | undefined {
   const { status, peers, name: ownName } = fieldsOf(fieldsOf(parseJson(text))['cluster']);
   if (status === 'disabled') return 'off';
@@ -147,8 +155,9 @@ export function readAlertmanagerMembers(text: string): MemberList | 'off' | unde
 }
 
 /**
- * `/multitenant_alertmanager/status` of Cortex and Mimir, which exists only as HTML. It gives no member's port but its own.
- * Mimir's Alertmanager never gossips by itself, and its page has only a state.
+ * Parses `/multitenant_alertmanager/status` of Cortex and Mimir, which is available only as HTML. The page shows only
+ * the app's own port, not those of other members. Mimir's Alertmanager has no gossip of its own, and its page shows
+ * only a state.
  */
 export function readCortexAlertmanagerMembers(text: string): MemberList | 'off' | undefined {
   if (/gossip-based clustering is disabled|<h1>Alertmanager Status: /.test(text)) return 'off';
@@ -164,13 +173,16 @@ export function readCortexAlertmanagerMembers(text: string): MemberList | 'off' 
   return members && { members, ownName };
 }
 
-/** The configuration of a dskit app, whole or only where it differs from the defaults. Nothing but its `memberlist` section is looked at. */
+/**
+ * Reads the label settings from the `memberlist` section of a dskit app's configuration, which may be complete or a
+ * diff from the defaults.
+ */
 export function readDskitLabel(text: string): LabelSettings | undefined {
   const start = text.search(/^memberlist:$/m);
   if (start < 0) return undefined;
   const [section = ''] = text.slice(start, start + SECTION_MAX_CHARS).split(/\n(?=\S)/, 1);
   try {
-    // Every scalar stays a text, so that a label such as 007 keeps its spelling.
+    // The failsafe schema keeps every scalar as a string, so that a label such as 007 is preserved.
     const { memberlist } = fieldsOf(parse(section, { schema: 'failsafe', logLevel: 'error' }));
     if (typeof memberlist !== 'object') return undefined;
     const { cluster_label: label, cluster_label_verification_disabled: isOff } = fieldsOf(memberlist);
@@ -180,12 +192,12 @@ export function readDskitLabel(text: string): LabelSettings | undefined {
   }
 }
 
-/** An Alertmanager's pod, as the API server has it. The label is a flag, which no page shows. */
+/** Reads the label from an Alertmanager's pod manifest, because it is a flag that no status page shows. */
 export function readAlertmanagerLabel(text: string): LabelSettings | undefined {
   const words = listOf(fieldsOf(fieldsOf(parseJson(text))['spec'])['containers'])
     .map(fieldsOf)
     .flatMap(({ command, args }) => [...listOf(command), ...listOf(args)].map(textOf));
-  // Without a flag of its own the pod starts Alertmanager by a script, which may set the label.
+  // Without any --cluster flag, the pod may start Alertmanager from a script that sets the label.
   if (!words.some((word) => word.startsWith('--cluster.'))) return undefined;
   const flag = '--cluster.label';
   const at = words.findLastIndex((word) => word === flag || word.startsWith(`${flag}=`));
@@ -203,7 +215,7 @@ function readList(
     const [address] = readAddress(host);
     return typeof name === 'string' && address !== undefined && typeof port === 'number' ? { name, address, port } : [];
   });
-  // A member that was left out could be the foreign one.
+  // Reject the whole list if any entry is unparsable, because that entry could be the foreign member.
   return members.length === list.length ? members : undefined;
 }
 

@@ -1,4 +1,7 @@
-/** Words what control/ring/partitions.ts finds in a ring's partition rings, and names the keys that were not read. No I/O. */
+/**
+ * Formats the problems that control/ring/partitions.ts finds in a ring's partition rings, and lists the keys that were
+ * not read. No I/O.
+ */
 
 import { groups } from '../../base/process/group-by.ts';
 import { judgePartitions, type UnownedPartition } from '../../control/ring/partitions.ts';
@@ -12,7 +15,7 @@ import { someOf } from './some-of.ts';
 
 const SEE_MANUAL = 'See docs/oncall/partition-rings.md.';
 
-/** `foreignMembers` are those of `facts.members` that are proven to be another ring's. */
+/** `foreignMembers` is the subset of `facts.members` that is proven to belong to another ring. */
 export function partitionVerdict(
   facts: InstanceFacts,
   foreignMembers: ReadonlySet<ListedMember>,
@@ -58,7 +61,7 @@ export function partitionVerdict(
   return { findings: findings.filter((one) => one !== false), notes: notes.filter((one) => one !== false) };
 }
 
-/** Partitions of one key. */
+/** Unowned partitions that all have the same key. */
 type Unowned = readonly [UnownedPartition, ...UnownedPartition[]];
 
 function unownedText(partitions: Unowned): string {
@@ -69,7 +72,7 @@ function unownedText(partitions: Unowned): string {
     : `Partitions ${ids} ${where} have no live owner`;
 }
 
-/** It has no command, because no request to the app fixes queries. */
+/** This finding has no command, because no request to the app fixes the queries. */
 function unownedFinding(partitions: Unowned): Finding {
   const pods = partitions.flatMap(({ pod }) => pod ?? []);
   const podless = partitions.filter(({ pod }) => pod === undefined);

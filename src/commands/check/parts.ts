@@ -4,13 +4,16 @@ import { groupBy } from '../../base/process/group-by.ts';
 import { nameOf } from '../../modes/gateway/survey.ts';
 import type { Reader } from './cluster.ts';
 
-/** A pod that has restarted has a new member name, and a list that still has its former name does not know it. */
+/**
+ * Whether `reader` lists `other` under its current member name. A restarted pod has a new name, and an entry with its
+ * previous name does not count.
+ */
 export function lists(reader: Reader, other: Reader): boolean {
   for (const self of other.selves.keys()) if (reader.members.has(self)) return true;
   return false;
 }
 
-/** The names of the pods, in groups between which nobody lists anybody. No name is in two groups. */
+/** Groups the pods' names so that no pod lists a pod of another group. Each name appears in only one group. */
 export function partsOf(readers: readonly Reader[]): readonly (readonly string[])[] {
   // A ring can span namespaces whose pods have the same names.
   const byName = groupBy(readers, ({ pod }) => pod.name);

@@ -1,8 +1,21 @@
-/** The node platforms that are known. `ringfence check` judges nodes by this table, and `npm run docs` writes it into docs/install/platforms.md. No I/O. */
+/**
+ * The known node platforms. `ringfence check` evaluates nodes against this table, and `npm run docs` writes it into
+ * docs/install/platforms.md. No I/O.
+ *
+ * The notes under "Other cluster components" on that page are based on these sources:
+ *
+ * - containerd: `internal/cri/server/sandbox_run.go`
+ * - CRI-O: `internal/config/nsmgr`
+ * - cri-dockerd: `network/cni/cni.go`
+ * - container-selinux: `container.te`
+ * - Cilium: `bpf/lib/lxc.h` and `bpf/bpf_sock.c`
+ * - Calico: `felix/rules` and `felix/bpf-gpl/connect_balancer.c`
+ * - Argo CD: `controller/hook.go`
+ */
 
 type Version = readonly number[];
 
-/** What a Node object says about its platform. */
+/** The fields of a Node object that describe its platform. */
 export interface NodeDescription {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
@@ -300,7 +313,7 @@ function isMatch({ name, labels, info, providerId }: NodeDescription, match: Nod
   ].every((isMet) => isMet !== false);
 }
 
-/** Whether `text` has a version number, and the first one is lower than `version`. */
+/** Whether the first version number in `text` is lower than `version`. False if `text` has none. */
 function isBefore(text: string, version: Version): boolean {
   const found = /\d+(\.\d+)+/.exec(text)?.[0].split('.').map(Number);
   if (found === undefined) return false;

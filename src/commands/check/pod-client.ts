@@ -1,4 +1,4 @@
-/** Reads the HTTP pages of pods: through the API server's proxy, or through a port-forward where that is blocked. */
+/** Reads HTTP pages from pods through the API server's proxy, or through a port-forward if the proxy is blocked. */
 
 import type { PageLimits, PageReader } from '../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
@@ -6,8 +6,8 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { PortForwarder, Tunnel } from './port-forward.ts';
 
 /**
- * Each port-forward is a kubectl process. `failures`: how many may fail to start in a namespace before the first has
- * started there.
+ * Limits on port-forwards, each of which is a kubectl process. A namespace is skipped after `failures` failed starts
+ * without any successful one.
  */
 export const FORWARDS_MAX = { open: 8, total: 1_000, failures: 8 } as const;
 
@@ -21,7 +21,7 @@ export interface PodServer {
   readonly route: Route;
 }
 
-/** The text of a page, or why there is none. */
+/** The text of a page, or the error that prevented reading it. */
 export type Page = string | ApiError;
 
 /** Neither route reached the app. */
@@ -35,7 +35,7 @@ export class UnreachableError extends ApiError {
 
 export interface PodSession {
   get(path: string, limits: PageLimits): Promise<Page>;
-  /** Its route and `isTls` are known once the app has answered a request. */
+  /** Returns the server. Its `route` and `isTls` are known once the app has responded to a request. */
   server(): PodServer;
 }
 
@@ -50,7 +50,10 @@ export function proxyPath({ pod, port, isTls }: PodServer): string {
 export class PodClient {
   readonly #api: PageReader;
   readonly #tunnels: TunnelPool;
-  /** The routes that have worked, by namespace and port. Firewalls and RBAC treat such pods alike. */
+  /**
+   * The routes that have worked, by namespace and port. Firewalls and RBAC treat pods with the same namespace and port
+   * alike.
+   */
   readonly #working = new Map<string, Set<Route>>();
 
   constructor(api: PageReader, forwarder: PortForwarder) {
@@ -64,8 +67,8 @@ export class PodClient {
   }
 
   /**
-   * Runs `work` with a session to one port of a pod. Its requests must come one after the other, and share one
-   * port-forward. `work` must not open another session, because it could wait for its own slot.
+   * Runs `work` with a session to one port of a pod. The session's requests must be sequential, and they share one
+   * port-forward. `work` must not open another session, because it could deadlock waiting for its own slot.
    */
   async visit<T>(pod: Pod, port: number, deadline: AbortSignal, work: (session: PodSession) => Promise<T>): Promise<T> {
     const key = `${pod.namespace}:${port}`;
@@ -86,16 +89,16 @@ export class PodClient {
       tunnel = undefined;
     };
     const findRoute = async (path: string, limits: PageLimits): Promise<Page> => {
-      // A blocked proxy may cost a timeout for each pod, so it comes last once only port-forwards have worked.
+      // A blocked proxy may cost a timeout for each pod, so try it last if only port-forwards have worked so far.
       const isBlocked = working.has('port-forward') && !working.has('proxy');
       const routes: readonly Route[] = isBlocked ? ['port-forward', 'proxy'] : ['proxy', 'port-forward'];
       const errors = new Map<Route, ApiError>();
       for (const route of routes) {
         server = { pod, port, isTls: false, route };
         let page = await request(path, limits);
-        // That is how Go's servers answer plain HTTP on a port with TLS.
+        // Go's servers return 400 for plain HTTP on a TLS port.
         if (page instanceof ApiError && page.status === 400) {
-          // They may also reset that connection, which ends a port-forward.
+          // The server may also reset the connection, which terminates a port-forward.
           if (route === 'port-forward') await closeTunnel();
           server = { ...server, isTls: true };
           page = await request(path, limits);
@@ -121,7 +124,10 @@ export class PodClient {
   }
 }
 
-/** The API server answers 403 if RBAC forbids its proxy, and 5xx or nothing if it cannot reach the pod. */
+/**
+ * Whether an error came from the app rather than the API server. The API server returns 403 if RBAC forbids its proxy,
+ * and 5xx or no response if it cannot reach the pod.
+ */
 function isFromApp({ status, exceededBytes }: ApiError, route: Route): boolean {
   if (status === undefined) return exceededBytes !== undefined;
   return route === 'port-forward' || (status !== 403 && status < 500);
@@ -170,7 +176,7 @@ class TunnelPool {
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
   }
 
-  /** A slot goes straight to the next in line, so that no newcomer takes it meanwhile. */
+  /** Passes the slot directly to the next waiter, so that a new caller cannot take it first. */
   #release(): void {
     const next = this.#waiting.shift();
     if (next === undefined) this.#open--;

@@ -1,4 +1,4 @@
-/** Reaches a pod's port through `kubectl port-forward`, for clusters in which the API server's proxy does not. */
+/** Reaches a pod's port through `kubectl port-forward`, for clusters where the API server's proxy cannot. */
 
 import { once } from 'node:events';
 import { get as httpGet, type IncomingMessage } from 'node:http';
@@ -14,7 +14,7 @@ import { flagsFor, type Target } from './target.ts';
 
 const LOOPBACK = '127.0.0.1';
 
-/** How long kubectl may take to open a port-forward, in ms. */
+/** The timeout for kubectl to open a port-forward. */
 export const START_MAX_MS = 10_000;
 
 /** How much of kubectl's output is kept, and how much of its error is shown. */
@@ -22,13 +22,13 @@ const OUTPUT_MAX_CHARS = 4_096;
 const ERROR_MAX_CHARS = 200;
 
 export interface Tunnel {
-  /** Rejects with an ApiError, which has a status if the app answered with one other than 200. */
+  /** Rejects with an ApiError, which includes the status if the app returned one other than 200. */
   page(path: string, isTls: boolean, limits: PageLimits, deadline: AbortSignal): Promise<string>;
   close(): void;
 }
 
 export interface PortForwarder {
-  /** Rejects with an ApiError whose message names no pod, so that pods with the same cause can be reported together. */
+  /** Rejects with an ApiError whose message omits the pod's name, so that pods with the same error can be grouped. */
   open(pod: Pod, port: number, deadline: AbortSignal): Promise<Tunnel>;
 }
 
@@ -140,11 +140,11 @@ async function fetchPage({ localPort, path, isTls, maxBytes, signal }: PageReque
   };
   // The API server's proxy does not verify a pod's certificate either. No credentials are sent.
   const request = isTls ? httpsGet({ ...options, rejectUnauthorized: false }) : httpGet(options);
-  // An error after the headers also ends the body, which reports it.
+  // An error after the headers also aborts the body, and is reported there.
   request.on('error', () => {});
   try {
     const [response] = (await once(request, 'response')) as [IncomingMessage];
-    // kubectl may end the port-forward if a connection is reset, so the body of an error is read too.
+    // Read the body even for an error status, because kubectl may terminate the port-forward if a connection is reset.
     const chunks: Buffer[] = [];
     let size = 0;
     for await (const chunk of response as AsyncIterable<Buffer>) {

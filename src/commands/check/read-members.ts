@@ -1,4 +1,4 @@
-/** Reads the member lists of many pods side by side, and keeps them. */
+/** Reads the member lists of many pods concurrently, and stores the results. */
 
 import { createHash } from 'node:crypto';
 import { groupBy } from '../../base/process/group-by.ts';
@@ -9,10 +9,10 @@ import { ALERTMANAGER_PORTS, type Reading, type Role, readPodPages } from './rea
 import { type CheckedRing, type Peer, peerKey, peersOf } from './rings.ts';
 import type { StrayApp } from './strays.ts';
 
-/** How many pods are asked at a time. */
+/** How many pods are queried concurrently. */
 const LANES = 50;
 
-/** How many pods of a stray app are asked before it counts as an app without a known page. */
+/** How many pods of a stray app (see strays.ts) are tried before concluding that it has no known status page. */
 const STRAY_SAMPLE = 2;
 
 const DSKIT_PORT = 7946;
@@ -21,17 +21,23 @@ type Task = Peer & { readonly role: Role };
 
 const isRunning = ({ pod }: Peer): boolean => pod.running && !pod.leaving;
 
-/** Of a pod's gossip ports, the one that dskit's page is taken to be about: its default, or else one that is not Alertmanager's. */
+/**
+ * Returns which of a pod's gossip ports dskit's page is assumed to describe: dskit's default port, or else one that is
+ * not Alertmanager's.
+ */
 function mainPort(ports: readonly number[]): number | undefined {
   return ports.includes(DSKIT_PORT) ? DSKIT_PORT : ports.find((port) => port !== ALERTMANAGER_PORTS.gossip);
 }
 
 export class MemberReader {
-  /** By `peerKey`. A pod that does not run has none. */
+  /** Keyed by `peerKey`. Pods that are not running have no entry. */
   readonly readings = new Map<string, Reading>();
   readonly #client: PodClient;
   readonly #onProgress: (read: number, total: number) => void;
-  /** The members of a whole ring all list the same, and 500 copies of 500 members would take much memory. */
+  /**
+   * Deduplicates member lists. All members of a healthy ring have the same list, and 500 copies of 500 members would
+   * use a lot of memory.
+   */
   readonly #lists = new Map<string, readonly ListedMember[]>();
 
   constructor(client: PodClient, onProgress: (read: number, total: number) => void) {
@@ -71,9 +77,9 @@ export class MemberReader {
     );
   }
 
-  /** A second reading for which no time is left does not replace the first. */
+  /** If a pod is read again and the deadline expires, its earlier result is kept. */
   async #read(byRing: readonly (readonly Task[])[], deadline: AbortSignal): Promise<void> {
-    // The rings take turns, so that one whose pods do not answer leaves time for the others.
+    // Interleave the rings, so that a ring with unresponsive pods does not use up the time of the others.
     const tasks = byRing
       .flatMap((ofRing) => ofRing.filter(isRunning).map((task, turn) => ({ task, turn })))
       .sort((a, b) => a.turn - b.turn)

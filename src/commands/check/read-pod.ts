@@ -1,4 +1,4 @@
-/** Asks one pod for its member list and its cluster label. */
+/** Queries one pod for its member list and its cluster label. */
 
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import type { PageLimits } from '../../inputs/kubernetes/api.ts';
@@ -21,41 +21,49 @@ import type { Peer } from './rings.ts';
 
 export type AppName = 'dskit' | 'alertmanager' | 'cortex_alertmanager';
 
-/** `sibling`: the pod may not be a member. `second_port`: it is a member of another ring too, by another port. */
+/**
+ * `sibling`: the pod might not be a member. `second_port`: the pod is also a member of another ring, on another port.
+ */
 export type Role = 'member' | 'sibling' | 'second_port';
 
 export interface ReadPod extends MemberList {
   readonly kind: 'read';
   readonly app: AppName;
   readonly httpPort: number;
-  /** The members that stand for the pod itself. There is at least one, and after a restart there can be more. */
+  /** The members that represent this pod. There is at least one, and there can be more after a restart. */
   readonly selves: readonly ListedMember[];
   readonly settings: LabelSettings | undefined;
 }
 
 export type Reading =
   | ReadPod
-  /** The app has not started memberlist, as Tempo's query-frontend never does. */
+  /** The app has not started memberlist. Tempo's query-frontend, for example, never does. */
   | { readonly kind: 'off' }
   | UnreadPod;
 
 export interface UnreadPod {
   readonly kind: 'unread';
-  /** A sentence about the pod, without its name. */
+  /** The reason, without the pod's name. */
   readonly why: string;
-  /** The pod has answered on each of its HTTP ports, and has no member list. */
+  /** Whether the pod responded on all of its HTTP ports, but served no member list. */
   readonly hasNoPage: boolean;
-  /** Set if it has HTTP ports, and each has answered 404. */
+  /** Set if the pod has HTTP ports and all of them returned 404. */
   readonly isNotFound?: boolean;
 }
 
-/** A list of 10,000 members has some 2.5 MB. Many pods are asked at a time, so a larger bound could fill the memory. */
+/**
+ * A list of 10,000 members takes about 2.5 MB. Many pods are queried concurrently, so a higher limit could exhaust
+ * memory.
+ */
 const PAGE_LIMITS: PageLimits = { maxMs: 5_000, maxBytes: 4 * 1024 * 1024 };
 
-/** The names that charts and operators give the port of an app's own pages. No other port is asked, so that no database gets an HTTP request. */
+/**
+ * The port names that charts and operators use for an app's status pages. Unrelated ports are not queried, so that no
+ * database receives an HTTP request.
+ */
 const HTTP_PORT_NAMES = ['http-metrics', 'prom-metrics', 'http', 'http2', 'web', 'http-web', 'metrics'];
 const PORTS_MAX = 3;
-/** Alertmanager's defaults. Kafka uses the same two, so they count only in a pod that is known as a member. */
+/** Alertmanager's default ports. Kafka uses the same two, so they apply only to pods that are known to be members. */
 export const ALERTMANAGER_PORTS = { http: 9093, gossip: 9094 } as const;
 
 interface App {
@@ -65,7 +73,10 @@ interface App {
   readLabel(session: PodSession, asking: Asking): Promise<LabelSettings | undefined>;
 }
 
-/** Those of Mimir, Loki and Cortex, of Tempo, and of Pyroscope. The whole configuration is much longer, so it is the last resort. */
+/**
+ * The configuration endpoints of Mimir, Loki and Cortex, then Tempo, then Pyroscope. The full configuration is much
+ * longer than the diff, so it is tried last.
+ */
 const CONFIG_PATHS = [
   '/config?mode=diff',
   '/status/config?mode=diff',
@@ -122,11 +133,13 @@ export async function readPodPages(client: PodClient, peer: Peer, role: Role, de
   return first;
 }
 
-/** A selector may have found a member, and then its labels need not say which app it runs. */
+/**
+ * Returns the apps to try, most likely first. A member found by a selector may have no labels that identify its app.
+ */
 function appsToTry({ pod, port }: Peer, role: Role): readonly [App, ...App[]] {
   const isAlertmanager = pod.labels[APP_LABEL] === 'alertmanager' || 'alertmanager' in pod.labels;
   if (role === 'sibling') return [isAlertmanager ? ALERTMANAGER : DSKIT];
-  // dskit's page is about the pod's first port.
+  // dskit's page describes the pod's main gossip port, not this one.
   if (role === 'second_port') return [CORTEX_ALERTMANAGER, ALERTMANAGER];
   if (isAlertmanager || port === ALERTMANAGER_PORTS.gossip) return [ALERTMANAGER, CORTEX_ALERTMANAGER, DSKIT];
   return [DSKIT, ALERTMANAGER];
@@ -161,7 +174,7 @@ async function readPort(app: App, session: PodSession, asking: Asking): Promise<
   const { port } = session.server();
   const list = page instanceof ApiError ? undefined : app.readMembers(page);
   if (list === 'off') return { kind: 'off' };
-  // A reverse proxy, such as Loki's gateway, shows the page of another pod. So the list must contain this pod.
+  // A reverse proxy, such as Loki's gateway, serves another pod's page. The list must therefore contain this pod.
   const selves = list === undefined ? [] : selvesIn(list, asking.peer);
   if (list !== undefined && selves.length > 0) {
     const settings = await app.readLabel(session, asking);
@@ -177,8 +190,8 @@ async function readPort(app: App, session: PodSession, asking: Asking): Promise<
 }
 
 /**
- * dskit's page does not say which member wrote it. A pod that advertises an address that is not its own can still be
- * found by name, because by default a member is named after its pod.
+ * Finds the pod's own entries in its member list, because dskit's page does not identify the member that served it. A
+ * pod that advertises another address can still be found by name, because by default a member is named after its pod.
  */
 function selvesIn({ members, ownName }: MemberList, peer: Peer): readonly ListedMember[] {
   const byEndpoint = members.filter((member) => isPeerAt(peer, member));
@@ -195,7 +208,7 @@ function httpPortsOf({ containers, httpPorts = [] }: Pod, defaults: readonly num
 
 export const TIME_IS_OVER = 'the time for the whole check was over';
 
-/** Why the page `what` is not the `expected` one. */
+/** Explains why the response for `what` is not the `expected` page. */
 export function whyUnread(what: string, page: Page, expected: string): string {
   if (typeof page === 'string')
     return /^\s*</.test(page)

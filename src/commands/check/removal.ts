@@ -1,4 +1,7 @@
-/** The commands that remove the kernel rules of gateways that are gone. They need kubectl and a POSIX shell, and nothing of the chart. No I/O. */
+/**
+ * Builds the commands that remove the kernel rules left behind by deleted gateways. They need only kubectl and a POSIX
+ * shell, not the chart. No I/O.
+ */
 
 import { fieldsOf, listOf, readAnnotations, textOf } from '../../inputs/kubernetes/pod.ts';
 import type { Collection } from '../../inputs/kubernetes/watch.ts';
@@ -8,7 +11,10 @@ import { POD_SECURITY_LABEL } from '../../modes/sidecar/obstacles.ts';
 import { type Node, whyUnfit } from './gateway-fit.ts';
 import { someOf } from './some-of.ts';
 
-/** What the chart notes on its ClusterRoleBinding, which outlives a deleted namespace. Earlier charts give only the namespace. */
+/**
+ * What the chart records on its ClusterRoleBinding, which survives the deletion of the namespace. Older charts provide
+ * only the namespace.
+ */
 export interface Installation {
   readonly uid: string;
   readonly namespace: string | undefined;
@@ -18,34 +24,39 @@ export interface Installation {
 }
 
 export interface Removal {
-  /** What to know before running it. */
+  /** What the user should know before running the command. */
   readonly notes: readonly string[];
-  /** Several lines for a shell. */
+  /** A multi-line shell script. */
   readonly command: string;
 }
 
 const BINDINGS = `${APP_LABEL}=ringfence`;
 
-/** The removal runs its image with a gateway's rights. So the image comes from an object that only an administrator can write, and never from a pod. */
+/**
+ * The removal runs the image with a gateway's privileges. The image is therefore read from an object that only an
+ * administrator can write, and never from a pod.
+ */
 export const INSTALLATIONS: Collection<Installation> = {
   path: '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings',
   query: { labelSelector: BINDINGS },
   read: readInstallation,
 };
 
-/** Of the DaemonSet, and of its namespace where that of the gateways is gone. */
+/** The name of the DaemonSet, and also of its namespace if the gateways' namespace no longer exists. */
 const NAME = 'ringfence-removal';
 
 /** How long the pods may take to start, and then to remove the rules, in seconds. */
 const STEP_MAX_S = 300;
 
-/** The time for opening lies this many seconds ahead, plus twice as long as it took to reach all nodes. */
+/** The rules are removed this many seconds in the future, plus twice the time that it took to reach all nodes. */
 const MARGIN_S = 10;
 
-/** How many nodes are called at a time. */
+/** How many nodes are contacted concurrently. */
 const LANES = 16;
 
-/** Text that means the same to a shell and in quoted YAML. No other text of the cluster gets into the commands. */
+/**
+ * Whether the text is safe both in a shell and in quoted YAML. No other text from the cluster is put into the commands.
+ */
 const isPlain = (text: string): boolean => /^[\w/][\w.:@/-]*$/.test(text);
 
 function readInstallation(object: unknown): Installation {
@@ -63,8 +74,9 @@ function readInstallation(object: unknown): Installation {
 }
 
 /**
- * A ring that is opened in part splits, and pods start many seconds apart. So the pods only wait at first. Once every one has answered, all are given the
- * same time to open their node. `kubectl` is how the commands call it.
+ * A ring splits if its rules are removed on only some nodes, and pods start many seconds apart. The pods therefore wait
+ * at first. Once all have responded, they are given the same time at which to remove their node's rules. `kubectl` is
+ * the kubectl invocation to use.
  */
 export function removalOf(installation: Installation | undefined, nodes: readonly Node[], kubectl: string): Removal {
   const { namespace = NAME, image, netnsDir, pullSecrets = [] } = installation ?? {};
@@ -121,8 +133,9 @@ END`;
 }
 
 /**
- * For a here-document, which fills in `$image` and `$netns`. The pods have the rights of the chart's gateways. They have no priority class, because the
- * chart's may be gone and another may preempt. They request some CPU, because without that a busy node would open late.
+ * Returns the manifest for a here-document, which expands `$image` and `$netns`. The pods have the same privileges as
+ * the chart's gateways. They have no priority class, because the chart's may be gone and any other might preempt pods.
+ * They request some CPU, because otherwise a busy node would remove its rules late.
  */
 function daemonSetOf(pullSecrets: readonly string[], skippedNodes: readonly string[]): string {
   const fields = skippedNodes.map((name) => `{ key: metadata.name, operator: NotIn, values: ["${name}"] }`);

@@ -1,4 +1,7 @@
-/** Takes from a GossipRing's status the problems of the ring, because fences see what no app's page shows. No I/O. */
+/**
+ * Extracts a ring's problems from its GossipRing's status, because fences detect problems that no app's page shows. No
+ * I/O.
+ */
 
 import type { RingStatus } from '../../modes/leader/status.ts';
 import { oneOfEachCode, rowOf } from '../../report/findings/finding.ts';
@@ -16,11 +19,14 @@ export function reportedProblems(status: RingStatus): readonly Finding[] {
   }));
 }
 
-/** A status that an earlier release has written, or that an earlier CRD has pruned, has only this finding. */
+/**
+ * Returns the status's headline finding. It is the only finding if an older release wrote the status, or an older CRD
+ * pruned it.
+ */
 function headlineOf({ findings: headline, allFindings }: RingStatus): readonly Reported[] {
   if (headline === undefined) return [];
   const { kind, head, text } = headline;
-  // The kind decides if the code is missing, as in earlier releases, or is one of a later release.
+  // Fall back to the kind if the code is missing (from an older release) or unknown (from a newer release).
   const code = rowOf(headline).level === undefined && isBroken(kind) ? kind : headline.code;
   if (code === undefined) return [];
   const listed = allFindings?.find((one) => one.code === code);
@@ -29,8 +35,8 @@ function headlineOf({ findings: headline, allFindings }: RingStatus): readonly R
 }
 
 /**
- * Problems of the gateways themselves, such as a refused spec, do not show that gossip or a hash ring is broken. A code
- * of a later release could be either, so it counts.
+ * Whether a finding shows that gossip or a hash ring is broken. Problems of the gateways themselves, such as a rejected
+ * spec, do not. An unknown code from a newer release might, so it is included.
  */
 function isRingProblem({ code, level }: Reported): boolean {
   const row = rowOf({ code });

@@ -1,8 +1,11 @@
-/** A ring as the check sees it, whether a gateway would select its pods or only the check has found them. */
+/**
+ * The check's model of a ring. It covers both rings that a gateway would select and rings that only the check has
+ * found.
+ */
 
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 
-/** A pod and one of its gossip ports. A pod with two of them can be in two rings. */
+/** A pod and one of its gossip ports. A pod with two gossip ports can be in two rings. */
 export interface Peer {
   readonly pod: Pod;
   readonly port: number;
@@ -11,11 +14,11 @@ export interface Peer {
 export interface CheckedRing {
   readonly cluster: string;
   readonly members: readonly Peer[];
-  /** Other pods of the same release, which count only if they gossip. */
+  /** Other pods of the same release, which count as members only if they gossip. */
   readonly siblings: readonly Peer[];
   /** Why this may really be several rings. */
   readonly doubt: string | undefined;
-  /** Set if a gateway would not select its pods. Sentences on why, and on what to change. */
+  /** Set if a gateway would not select the ring's pods. The messages explain why, and what to change. */
   readonly whyUnselected?: readonly string[];
 }
 

@@ -1,7 +1,7 @@
-/** How many names a sentence of the check has. The JSON output has whole lists where a program may need them. */
+/** How many names a message lists. The JSON output has complete lists where a program may need them. */
 const NAMES_MAX = 3;
 
-/** "a", "a and b", "a, b, c and 7 more". */
+/** Formats a list as "a", "a and b", or "a, b, c and 7 more". */
 export function someOf(names: readonly string[]): string {
   const more = names.length - NAMES_MAX;
   const parts = more > 1 ? [...names.slice(0, NAMES_MAX), `${more} more`] : names;

@@ -1,6 +1,6 @@
 /**
- * Strays are pods that look as if they gossip, on a port that no selected ring covers. Those that show a member list are
- * checked as rings too, and the others are named. No I/O.
+ * Strays are pods that appear to gossip on a port that no selected ring covers. Strays that serve a member list are
+ * checked as rings, and the others are only listed. No I/O.
  */
 
 import { groupBy, groups } from '../../base/process/group-by.ts';
@@ -20,19 +20,23 @@ export interface StrayApp {
   readonly name: string;
   readonly peers: readonly [Peer, ...Peer[]];
   /**
-   * `nameless`: the pods are selected, but their ring is not known. `sidecar`: a known app that gateways leave to its
-   * sidecars. `second_port`: they are in a ring by another port. `unselected`: only their ports speak for them.
+   * Why the pods are strays:
+   *
+   * - `nameless`: they are selected, but their ring's name is unknown.
+   * - `sidecar`: they belong to a known app, and gateways skip them because they have sidecars.
+   * - `second_port`: they are in a ring through another port.
+   * - `unselected`: only their ports suggest that they gossip.
    */
   readonly kind: 'nameless' | 'sidecar' | 'second_port' | 'unselected';
-  /** Why a gateway skips the pods, as words that follow "such a pod". */
+  /** Why a gateway skips the pods, as text to follow "such a pod". */
   readonly why: string;
-  /** The app mostly runs without gossip and has no page that shows it, or its owners have opted out. */
+  /** Whether the app usually runs without gossip and has no page to confirm it, or its owners have opted out. */
   readonly isExempt: boolean;
 }
 
 export interface StrayFacts {
   readonly survey: Survey;
-  /** The pods that a gateway's watches list. */
+  /** The pods that a gateway would watch. */
   readonly watched: readonly KnownPod[];
   /** All running pods that list a likely gossip port. */
   readonly searched: readonly KnownPod[];
@@ -40,9 +44,9 @@ export interface StrayFacts {
 
 export interface SortedStrays {
   readonly rings: readonly CheckedRing[];
-  /** Sentences on pods that look like members and were not checked. */
+  /** Messages about pods that look like members but were not checked. */
   readonly unchecked: readonly string[];
-  /** Sentences on all pods with a gossip port that is in no checked ring. */
+  /** Messages about all pods with a gossip port that belongs to no checked ring. */
   readonly strays: readonly string[];
 }
 
@@ -51,7 +55,7 @@ type Stray = Peer & Pick<StrayApp, 'kind' | 'why' | 'isExempt'>;
 
 const releaseOf = ({ labels }: Pod): string | undefined => labels[RELEASE_LABEL] ?? labels['release'];
 
-/** As gateways name the rings of known apps, and with the port. */
+/** Builds the name that gateways give the ring of a known app, and appends the port. */
 function ringNameOf({ pod, port }: Peer): string {
   const app = pod.labels[APP_LABEL] ?? pod.labels['app'] ?? pod.labels['name'];
   return `${[app, releaseOf(pod), pod.namespace].filter(Boolean).join('.')}:${port || '?'}`;
@@ -89,14 +93,14 @@ export function findStrays({ survey, watched, searched }: StrayFacts): readonly 
   });
 }
 
-/** `selected` are the rings that a gateway would find. */
+/** Divides the strays into rings to check and pods to list. `selected` holds the rings that a gateway would find. */
 export function sortStrays(
   apps: readonly StrayApp[],
   selected: readonly CheckedRing[],
   readings: Readings,
 ): SortedStrays {
   const kindsOf = ({ peers }: StrayApp) => peers.map((peer) => readings.get(peerKey(peer))?.kind);
-  // A selected ring already reports such pods, as members that lack its labels.
+  // The selected ring already reports these pods, as members that lack its Kubernetes labels.
   const isInSelectedRing = (app: StrayApp) => selected.some((ring) => mayBeOneRing(app.peers, ring.members, readings));
   const readable = apps.filter((app) => kindsOf(app).includes('read') && !isInSelectedRing(app));
   const rest = apps.filter((app) => !readable.includes(app));
@@ -118,17 +122,18 @@ export function sortStrays(
 
 function isWorthNaming({ kind, peers }: StrayApp): boolean {
   const [{ pod, port }] = peers;
-  // An Alertmanager's default port was only a guess if its pod does not list it.
+  // If the pod does not declare the port, it was only guessed from Alertmanager's default.
   if (kind === 'second_port') return pod.containers.some(({ ports }) => ports.some((one) => one.port === port));
-  // An app with one pod has nobody to gossip with, although its chart lists the port.
+  // An app with a single pod has no peers to gossip with, even if its chart declares the port.
   return kind !== 'unselected' || peers.length > 1;
 }
 
 const isFoundByPort = ({ kind }: StrayApp): boolean => kind === 'unselected' || kind === 'second_port';
 
 /**
- * Where each component has its own app label, one ring looks like several apps. So apps of one namespace that gossip
- * together are taken for one ring, unless their releases differ. A false alarm of a merge would be worse.
+ * Groups apps into rings. If each component has its own app label, one ring looks like several apps. Apps in one
+ * namespace that gossip together are therefore treated as one ring, unless their releases differ. This is preferable to
+ * a false merge alarm.
  */
 function joinApps(apps: readonly StrayApp[], readings: Readings): readonly (readonly [StrayApp, ...StrayApp[]])[] {
   const left = new Set(apps);
@@ -157,7 +162,7 @@ function mayBeOneRing(strays: StrayApp['peers'], others: readonly Peer[], readin
 }
 
 function listsAny(readers: readonly Peer[], peers: readonly Peer[], readings: Readings): boolean {
-  // The port of a pod that lists none is 0.
+  // A pod that declares no gossip port has port 0, which matches any port.
   const endpoints = new Set(peers.flatMap(gossipEndpointsOf).map(({ address, port }) => `${address} ${port}`));
   const lists = readers.flatMap((reader) => {
     const reading = readings.get(peerKey(reader));

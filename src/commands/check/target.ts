@@ -1,4 +1,4 @@
-/** The cluster that the user has named, as flags of the programs that the check runs or prints. */
+/** The cluster that the user selected, as flags for the kubectl and helm commands that the check runs or prints. */
 
 import { shellWord } from '../../core/protocol/codec/text.ts';
 
@@ -16,7 +16,7 @@ export function flagsFor(program: keyof typeof CONTEXT_FLAGS, { kubeconfig, cont
   ];
 }
 
-/** How a printed command calls the program. */
+/** Returns the program and its flags, quoted for use in a printed command. */
 export function commandFor(program: keyof typeof CONTEXT_FLAGS, target: Target): string {
   return [program, ...flagsFor(program, target)].map(shellWord).join(' ');
 }

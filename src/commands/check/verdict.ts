@@ -1,4 +1,7 @@
-/** Compares what the members of each ring list with the pods of the cluster. What was not read is never well. No I/O. */
+/**
+ * Compares the member lists of each ring with the cluster's pods. A ring is never reported as healthy if any of its
+ * data could not be read. No I/O.
+ */
 
 import { groups } from '../../base/process/group-by.ts';
 import { count } from '../../base/terminal/text.ts';
@@ -24,23 +27,25 @@ import { someOf } from './some-of.ts';
 
 export interface RingCheck {
   readonly ring: string;
-  /** The kind of its first finding. Without one it is `well`, or `no_gossip` if none of its pods gossips. */
+  /**
+   * The kind of the first finding. Without findings it is `well`, or `no_gossip` if none of the ring's pods gossips.
+   */
   readonly verdict: Verdict;
   /** The running pods that gossip, or whose pages could not be read. */
   readonly members: number;
   readonly read: number;
   /** The running pods that are selected as members, but do not gossip. */
   readonly idle: number;
-  /** The labels that its members set. An empty one stands for none. */
+  /** The cluster labels that the members set. An empty string means no label. */
   readonly labels: readonly string[];
-  /** The lowest stage of its fences, if gateways guard all of its pods. */
+  /** The lowest stage of the ring's fences, if gateways fence all of its pods. */
   readonly stage: Stage | null;
-  /** The other rings, and the pods that are in no ring. */
+  /** The rings that it has merged with, and any foreign pods that are in no ring. */
   readonly mergedWith: readonly string[];
   /** The pods of each part of a split ring, the largest part first. */
   readonly parts: readonly (readonly string[])[];
   readonly findings: readonly Finding[];
-  /** Sentences that change no verdict. */
+  /** Messages that do not affect the verdict. */
   readonly notes: readonly string[];
 }
 
@@ -96,11 +101,11 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
   const reported = status === undefined ? [] : reportedProblems(status);
   const instances = judgeStore(ring, cluster, listed, [...findings, ...reported]);
   findings.push(...instances.findings);
-  // A problem comes before the doubts of the same kind, which it may explain.
+  // Put the reported problems first, because they may explain inconclusive findings of the same kind.
   findings.unshift(...reported.filter((one) => !isCovered(one, findings)));
   if (parts.length < 2 && ring.doubt !== undefined)
     find('several_rings', `It may be several rings that have merged, because ${ring.doubt}.`);
-  // At enforce, fences keep other rings out whatever label the app sets.
+  // At `enforce`, fences reject other rings regardless of the app's own label.
   if (stage !== 'enforce') findings.push(...labelFindings(ring, readers, cluster.ringsWithLabel));
   if (unexplained.length > 0) {
     const causes = 'have just died, run outside of this cluster, or lack the labels of the ring';
@@ -131,7 +136,10 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
   };
 }
 
-/** With one of these findings, an instance without a member may be alive in a part of the ring that was not seen. */
+/**
+ * With any of these findings, an instance without a member may be alive in a part of the ring that the check did not
+ * see.
+ */
 const WRONG_MEMBERS: readonly string[] = [
   'cut_off',
   'merged',
@@ -141,12 +149,15 @@ const WRONG_MEMBERS: readonly string[] = [
   'gateways_gone',
 ] satisfies FindingCode[];
 
-/** Whether `reported` adds nothing to what the check has found itself. Only `unknown` stands for unrelated problems. */
+/**
+ * Whether `reported` duplicates one of the check's own findings. Findings of the same kind are duplicates, except for
+ * `unknown`, which covers unrelated problems.
+ */
 function isCovered(reported: Finding, found: readonly Finding[]): boolean {
   return found.some(({ code, kind }) => code === reported.code || (kind === reported.kind && kind !== 'unknown'));
 }
 
-/** Judges the hash rings and the partition rings. `known` are the findings about the ring's members. */
+/** Evaluates the hash rings and the partition rings. `known` holds the findings about the ring's members. */
 function judgeStore(
   ring: CheckedRing,
   cluster: Cluster,
@@ -175,8 +186,9 @@ function judgeStore(
 }
 
 /**
- * The running pods without a member list. A pod that does not answer may be a member that is cut off. One that surely has no
- * such page counts only if a member lists it: it is a sibling such as a cache, or a component that never loads memberlist.
+ * Classifies the running pods that returned no member list. An unresponsive pod counts as unread, because it may be a
+ * member that is cut off. A pod that definitely has no such page counts as unread only if a member lists it. Otherwise
+ * it is a sibling such as a cache, or a component that never loads memberlist.
  */
 function silentPods(
   ring: CheckedRing,
@@ -192,7 +204,7 @@ function silentPods(
     if (reading === undefined || reading.kind === 'read') continue;
     const isMember = members.has(peer);
     const isListed = listedPeers.has(peer);
-    // A 404 means that only if other pods of the app have the page.
+    // For a selected member, a 404 shows that it has no such page only if other pods of the app do serve the page.
     const lacksPage = (one: UnreadPod) => (isMember ? one.isNotFound === true && listed.length > 0 : one.hasNoPage);
     if (reading.kind === 'unread' && (isListed || !lacksPage(reading))) unread.push({ pod: peer.pod, ...reading });
     else if (isMember) idle++;

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { EXIT } from '../../base/process/exit.ts';
 import { flagsFor, type Target } from '../check/target.ts';
 
-/** The build puts both launchers into one directory. */
+/** The build puts `ringfence.js` in the same directory as the plugin's launcher. */
 const RINGFENCE = fileURLToPath(new URL('ringfence.js', import.meta.url));
 
 export async function check(target: Target, namespaces: readonly string[], args: readonly string[]): Promise<number> {

@@ -10,13 +10,13 @@ import { flagsFor, type Target } from '../check/target.ts';
 import { notStarted, REMOTE_EXIT_LINE } from './kubectl.ts';
 
 /**
- * - `plain`: the command ends by itself within seconds, and runs to its end even if the connection is lost.
- * - `tethered`: the command can run for long, and is stopped when the plugin exits.
+ * - `plain`: the command finishes within seconds, and runs to completion even if the connection is lost.
+ * - `tethered`: the command may run for a long time, and is stopped when the plugin exits.
  * - `terminal`: the command gets the user's terminal, including Ctrl-C.
  */
 export type ExecMode = 'plain' | 'tethered' | 'terminal';
 
-/** The exit code of a process that was killed, as it is when its container stops. */
+/** The exit code of a killed process, for example when its container stops. */
 const KILLED = 137;
 
 /**
@@ -46,7 +46,7 @@ export function execRingfence(
   mode: ExecMode,
 ): Promise<number | 'lost'> {
   const { flags, stdin, program } = MODES[mode];
-  // The command cannot see the user's terminal or NO_COLOR, and one setting covers both of its outputs.
+  // The remote command cannot see the user's terminal or NO_COLOR, and FORCE_COLOR applies to both stdout and stderr.
   const hasColour = styleOf(process.stdout).hasColour && styleOf(process.stderr).hasColour;
   const command = ['env', `FORCE_COLOR=${Number(hasColour)}`, ...program, ...args];
   const child = spawnKubectlWith(
@@ -61,7 +61,7 @@ export function execRingfence(
   return new Promise((resolve, reject) => {
     child.on('error', (error) => reject(notStarted(error)));
     child.on('close', (code, signal) => {
-      // SIGPIPE means that the reader has seen enough, as in `status | head`.
+      // SIGPIPE only means that the reader closed the pipe early, as in `status | head`.
       if (code === 0 || signal === 'SIGPIPE') resolve(EXIT.ok);
       else resolve(hasRemoteExitCode && code !== null && code !== KILLED ? code : 'lost');
     });

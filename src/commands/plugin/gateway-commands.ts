@@ -24,7 +24,7 @@ const OUTCOME_UNKNOWN = 'The change may have been applied. Check the status befo
 /** `args` are the arguments that the plugin does not interpret. */
 export async function status(flags: PluginFlags, args: readonly string[]): Promise<number> {
   const { cluster, gateways, first } = await connect(flags, args);
-  // The text report asks all nodes, but the JSON and the report of one fence come from a single gateway.
+  // The text report queries all nodes, but JSON output and a single fence's report come from one gateway.
   const isJson = args.some((arg) => /^(--json$|--output(=|$)|-o)/.test(arg));
   const needsRing = isJson && (flags.ring ?? flags.fence) === undefined;
   const choice = needsRing ? { ring: requireOnlyRing(first.overview) } : flags;
@@ -59,8 +59,9 @@ export function rejoin(flags: PluginFlags, args: readonly string[]): Promise<num
 }
 
 /**
- * Any gateway can run these commands, because it finds the ring's nodes itself. Without `--ring` it would pick the
- * ring on its own node, so the ring is always named. The command is never retried: it may already have had its effect.
+ * Runs a command that changes a ring. Any gateway can run it, because the gateway finds the ring's nodes itself.
+ * `--ring` is always passed, because the gateway would otherwise pick the ring on its own node. The command is never
+ * retried, because it may already have taken effect.
  */
 async function change(
   flags: PluginFlags,

@@ -32,7 +32,7 @@ export class Gateways {
     this.#probe = probe;
   }
 
-  /** The first gateway that answers. Rejects with a CliError. */
+  /** Returns the first gateway that responds. Rejects with a CliError. */
   async findAny(): Promise<Gateway> {
     const { found, unresponsive } = await this.#search(this.#pods, () => true);
     if (found !== undefined) return found;
@@ -40,7 +40,9 @@ export class Gateways {
     throw failure(`no gateway answers. See ${listCommand(this.#cluster, first.pod)} (${describeFailure(first)})`);
   }
 
-  /** `first` if it has a fence in the chosen ring, or else a gateway that does. Rejects with a CliError. */
+  /**
+   * Returns `first` if it has a fence in the chosen ring, and otherwise a gateway that does. Rejects with a CliError.
+   */
   async findWith(choice: Choice, first: Gateway): Promise<Gateway> {
     const hasChoice = (overview: Overview) => chosenRings(overview, choice).length > 0;
     if ((choice.ring ?? choice.fence) === undefined || hasChoice(first.overview)) return first;
@@ -67,8 +69,9 @@ export class Gateways {
   }
 
   /**
-   * A large cluster has too many gateways to probe them all. A ring's default name ends with its namespace, and a
-   * fence's name starts with it, so the nodes of that namespace come first. Empty if the user may not list its pods.
+   * Returns the nodes to probe first, because a large cluster has too many gateways to probe them all. These are the
+   * nodes with pods in the ring's namespace, which is the end of a default ring name and the start of a fence name.
+   * Empty if the user may not list those pods.
    */
   async #likelyNodes({ ring = '', fence }: Choice): Promise<readonly string[]> {
     const namespace = fence === undefined ? ring.split('.').at(-1) : fence.split('/')[0];

@@ -47,7 +47,7 @@ function flagsOf({ namespace, labels }: Pod): string {
   return `-n ${namespace} --release ${labels[RELEASE_LABEL]}`;
 }
 
-/** A gateway that is not ready may still answer, and in an emergency it may be the only one. */
+/** Gateways that are not ready rank lower but are still tried, because in an emergency one may be all that responds. */
 function rankOf({ ready, leaving }: Pod): number {
   if (leaving) return 2;
   return ready ? 0 : 1;
@@ -71,7 +71,7 @@ async function searchCluster(cluster: Cluster): Promise<readonly Pod[]> {
   );
 }
 
-/** For a user who may not list pods across the cluster. */
+/** The fallback for a user who may not list pods across the cluster. */
 async function searchLikelyNamespaces(cluster: Cluster): Promise<readonly Pod[]> {
   const namespaces = [...new Set([USUAL_NAMESPACE, cluster.defaultNamespace ?? USUAL_NAMESPACE])];
   const lists = await Promise.all(namespaces.map((namespace) => listPods(cluster, `--namespace=${namespace}`)));

@@ -25,7 +25,7 @@ export const REMOTE_EXIT_LINE = /^command terminated with exit code \d+$/;
 export class KubectlError extends Error {
   override readonly name = 'KubectlError';
   readonly isForbidden: boolean;
-  /** The missing RBAC permission, if the API server named it. */
+  /** The missing RBAC permission, if the API server reported it. */
   readonly permission: string | undefined;
   constructor(message: string) {
     super(message);
@@ -34,7 +34,7 @@ export class KubectlError extends Error {
   }
 }
 
-/** For requests that may need a login first. Resolves with the standard output, and rejects like `runKubectl`. */
+/** Like `runKubectl`, for requests that may need a login first. It has a long timeout and shows login prompts. */
 export function queryKubectl(target: Target, args: readonly string[]): Promise<string> {
   return withDeadline(SYSTEM_CLOCK, KUBECTL_MAX_MS, (deadline) =>
     runKubectl(target, args, deadline, { showsPrompts: true }),

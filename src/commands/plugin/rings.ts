@@ -1,4 +1,4 @@
-/** What a gateway's overview says about the rings of its installation. */
+/** Reads the installation's rings from a gateway's overview. */
 
 import { EXIT } from '../../base/process/exit.ts';
 import type { Overview } from '../../report/admin/overview/model.ts';
@@ -10,7 +10,10 @@ export function ringNames(overview: Overview): readonly string[] {
   return [...new Set([...overview.rings, ...clusterRows(overview)].map(({ id }) => id))].sort();
 }
 
-/** The ring that a command without `--ring` means. Without the leader's report, other nodes may have further rings. */
+/**
+ * Returns the default ring for a command without `--ring`, if there is exactly one. This needs the leader's report,
+ * because other nodes may have more rings.
+ */
 export function onlyRing(overview: Overview): string | undefined {
   const names = ringNames(overview);
   return names.length === 1 && overview.gateway?.cluster?.rings.total === 1 ? names[0] : undefined;

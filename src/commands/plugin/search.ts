@@ -15,7 +15,9 @@ export const PROBE_MAX_MS = 10_000;
 /** How many gateways one search probes. Each probe starts a kubectl process. */
 export const PROBES_MAX = 20;
 
-/** Rejects with a CliError if no other gateway would do better, and with any other error if this one is down. */
+/**
+ * Rejects with a CliError if the failure would affect every gateway, and with any other error if only this one is down.
+ */
 export type Probe = (pod: Pod, deadline: AbortSignal) => Promise<Overview>;
 
 export interface Gateway {
