@@ -1,7 +1,10 @@
-/** Opens the demo's page in the browser of whoever sits at this machine. */
+/** Opens the demo's web UI in the local browser. */
 import { spawn } from 'node:child_process';
 
-/** The program that opens a URL on this desktop. Undefined where nobody would see the window, or BROWSER is `none`. */
+/**
+ * Returns the program that opens a URL on this desktop. Returns undefined if BROWSER is `none`, or if no user would see
+ * the window (CI, SSH, or no display).
+ */
 export function openerFor(platform: NodeJS.Platform, env: NodeJS.ProcessEnv): string | undefined {
   const { BROWSER, CI, SSH_CONNECTION, DISPLAY, WAYLAND_DISPLAY } = env;
   if (BROWSER === 'none' || CI || SSH_CONNECTION) return undefined;
@@ -14,7 +17,7 @@ export function openerFor(platform: NodeJS.Platform, env: NodeJS.ProcessEnv): st
 export function openBrowser(url: string): void {
   const opener = openerFor(process.platform, process.env);
   if (opener === undefined) return;
-  // Detached, so that Ctrl-C ends the demo and leaves the browser.
+  // Detached, so that Ctrl-C stops the demo but not the browser.
   spawn(opener, [url], { stdio: 'ignore', detached: true })
     .on('error', () => undefined)
     .unref();

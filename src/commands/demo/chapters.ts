@@ -1,10 +1,13 @@
-/** The story as the page tells it: a few sentences, each added once it has happened. The terminal tells every event. */
+/**
+ * The demo's story as shown in the web UI: a few sentences, each added when its event happens. The terminal shows all
+ * events.
+ */
 import type { Story } from '../../report/admin/overview/model.ts';
 
 export interface Chapters {
   /** A chapter with a command asks the user to run it, and is replaced by the next chapter. */
   add(text: string, command?: string): void;
-  /** Adds the last one. */
+  /** Adds the final chapter. */
   end(text: string, command?: string): void;
   story(): Story;
 }

@@ -1,4 +1,4 @@
-/** `ringfence demo`: two small clusters on loopback, with fences or without, and one story told about them. */
+/** `ringfence demo`: runs a scripted scenario with two small clusters on loopback, with or without fences. */
 
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
 import type { Terminal } from '../../base/terminal/style.ts';
@@ -23,7 +23,7 @@ import {
 } from './story.ts';
 import { createBareTransport } from './transport.ts';
 
-/** The time for all members to leave, so that the demo ends within three seconds. */
+/** How long the members get to leave, so that the demo exits within three seconds. */
 const LEAVE_TIMEOUT_MS = 1_000;
 
 export interface DemoFlags {
@@ -63,13 +63,15 @@ function parsePort(flag: string, text: string, min: number, max: number): number
 interface DemoOptions extends Place {
   readonly opensBrowser?: boolean;
   readonly out?: Terminal;
-  /** Ends the demo, as SIGINT and SIGTERM do. */
+  /** Stops the demo, like SIGINT and SIGTERM. */
   readonly signal?: AbortSignal;
-  /** For tests: how many times faster the story is told. */
+  /** The speed-up factor of the scenario, for tests. */
   readonly speed?: number;
 }
 
-/** Runs the demo until a signal ends it, or until rings without fences have merged; resolves with the exit code. */
+/**
+ * Runs the demo until a signal stops it or, without fences, until the rings have merged. Resolves with the exit code.
+ */
 export async function demo(options: DemoOptions): Promise<number> {
   const { fenced, net, gossipPort, out = process.stdout, speed = 1 } = options;
   const narrator = createNarrator(out);
@@ -142,7 +144,7 @@ async function playWithoutFences(specs: readonly PodSpec[], setting: Omit<Play, 
   }
 }
 
-/** Rejects when `signal` aborts, so that a dial that hangs does not delay the end. */
+/** Rejects when `signal` is aborted, so that a hanging connection attempt does not delay the exit. */
 function aborted(signal: AbortSignal): Promise<never> {
   return new Promise((_, reject) => {
     const end = () => reject(signal.reason as Error);

@@ -1,6 +1,6 @@
 /**
- * The TCP exchanges of a demo member, both sides: push/pull, and the ping for members that UDP does not reach. Mirrors memberlist net.go
- * `handleConn` and `sendAndReceiveState`.
+ * Both sides of a demo member's TCP exchanges: push/pull, and the fallback ping for members that UDP does not reach.
+ * Mirrors memberlist net.go `handleConn` and `sendAndReceiveState`.
  */
 
 import type { Socket } from 'node:net';
@@ -20,7 +20,7 @@ import type { Endpoint } from '../../proxy/contract.ts';
 import { MEMBERS_MAX, STREAM_MAX_BYTES } from './settings.ts';
 import type { MemberTable } from './table.ts';
 
-/** What an exchange needs of its member. */
+/** The parts of a member that an exchange needs. */
 export interface ExchangeHost {
   readonly table: MemberTable;
   readonly streamTimeoutMs: number;
@@ -34,7 +34,10 @@ class ExchangeError extends Error {
 
 const NO_BYTES = new Uint8Array(0);
 
-/** Serves an accepted connection to its end. Never rejects: what cannot be read is answered with an error, as memberlist does. */
+/**
+ * Serves an accepted connection. Never rejects: like memberlist, it responds to an unreadable request with an error
+ * message.
+ */
 export async function serveStream(socket: Socket, { table, streamTimeoutMs }: ExchangeHost): Promise<void> {
   try {
     const request = await readMessage(socket, streamTimeoutMs, ['ping', 'user']);
@@ -48,12 +51,15 @@ export async function serveStream(socket: Socket, { table, streamTimeoutMs }: Ex
     if (!(error instanceof ExchangeError)) throw error;
     socket.end(socket.bytesRead === 0 ? NO_BYTES : encodeMessage({ type: 'err', Error: error.message }));
   }
-  // The peer gets the same time again to close its side.
+  // The peer gets the same timeout again to close its side.
   socket.resume();
   socket.setTimeout(streamTimeoutMs, () => socket.destroy());
 }
 
-/** Exchanges tables with the member at `to`; resolves with how many states it sent. Rejects with an ExchangeError. */
+/**
+ * Exchanges member tables with the member at `to`, and resolves with the number of states received. Rejects with an
+ * ExchangeError.
+ */
 export async function pushPull(to: Endpoint, join: boolean, host: ExchangeHost): Promise<number> {
   const { table, streamTimeoutMs } = host;
   const request = encodePushPull({ join, nodes: table.states(), userState: NO_BYTES });
@@ -96,7 +102,10 @@ async function ask<T extends Message['type']>(
   }
 }
 
-/** Reads one message, plain or compressed, within a bound of bytes and time. Rejects with an ExchangeError; the caller closes the socket. */
+/**
+ * Reads one plain or compressed message, subject to a size limit and a timeout. Rejects with an ExchangeError. The
+ * caller closes the socket.
+ */
 function readMessage<T extends Message['type']>(
   socket: Socket,
   timeoutMs: number,
@@ -117,14 +126,14 @@ function readMessage<T extends Message['type']>(
       chunks.push(chunk);
       size += chunk.length;
       if (size > STREAM_MAX_BYTES) return fail(`more than ${STREAM_MAX_BYTES} bytes`);
-      // Many small chunks stay cheap: they are joined and read only once enough is there.
+      // Join and decode the chunks only once enough bytes have arrived, so that many small chunks stay cheap.
       if (size < wanted) return;
       const bytes = chunks.length === 1 ? chunk : Buffer.concat(chunks, size);
       chunks.splice(0, chunks.length, bytes);
       const opened = decompressStream(bytes, STREAM_MAX_BYTES);
       const result = opened.ok ? decodeStream(opened.value.message, types) : opened;
       if (result.ok) return finish(() => resolve(result.value));
-      // A compressed message is whole before it is read: if it is cut short, no more will come.
+      // A compressed message is decompressed only when complete, so more data cannot fix truncated content.
       if (result.reason !== 'truncated' || (opened.ok && opened.value.compressed)) {
         return fail(`not readable: ${result.reason} at byte ${result.at}`);
       }

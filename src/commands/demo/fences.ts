@@ -46,7 +46,8 @@ export async function openDemoFences(
   narrator: Narrator,
   story: () => Story,
 ): Promise<DemoFences> {
-  // Once they were forced down, each fence warns of every member, which would bury the story.
+  // Silences the fences once they are forced to `observe`, because each would warn about every member and flood the
+  // output.
   let isQuiet = false;
   const sink: FenceSink = {
     rejection: tellFirst(pods, narrator),
@@ -66,7 +67,8 @@ export async function openDemoFences(
     fences.set(pod.name, await Fence.createInside(config, rings.of(config), { ...env, network: networkOf(pod) }));
   }
   const all = [...fences.values()];
-  // Only metrics keep the others: the fence of a dead pod is not ready, and would list its last members for ever.
+  // Stopped fences are kept only in the metrics. A dead pod's fence is not ready, and would list its last members
+  // forever.
   const running = rings.fences;
   const readiness = createReadyChecks(running, { info: () => undefined, warn: () => undefined });
   const page = createMetrics({ ...processState(rings, readiness), fences: all });
@@ -82,7 +84,7 @@ export async function openDemoFences(
       return {
         async transport(arrivals) {
           const transport = await createFencedTransport(fence.path, appOf(endpoint), arrivals);
-          // Only now, or the fence would begin by finding its app unreachable.
+          // Start the fence only after the app listens, or it would begin by reporting the app as unreachable.
           await fence.path.start().catch(async (error) => {
             await transport.stop();
             throw error;
@@ -120,12 +122,13 @@ function networkOf({ endpoint }: PodSpec): Network {
 }
 
 /**
- * The stage is `enforce`. A configuration file may not have that for a listen fence and an app without labels, whose own packets would leave
- * past the fence, unlabelled. Members of the demo give all that they send to their fence, and each has one from its first frame on.
+ * Returns a listen fence's configuration at `enforce`. A configuration file cannot specify this for an app without
+ * labels, because the app's outbound packets would bypass the fence and stay unlabelled. It is safe here, because demo
+ * members send everything through their fences, starting with their first frame.
  */
 function configOf({ name, cluster, endpoint }: PodSpec): FenceConfig & { readonly mode: ListenMode } {
   const app = appOf(endpoint);
-  // The whole story is shorter than the usual warm-up.
+  // The whole demo is shorter than the default warm-up.
   const limits = { mergeWarmUp: '1s' };
   const file = configSchema.parse({
     fences: [
@@ -144,7 +147,7 @@ function configOf({ name, cluster, endpoint }: PodSpec): FenceConfig & { readonl
   return { ...resolveFence(fence), stage: 'enforce', ceiling: undefined, mode };
 }
 
-/** Tells the first rejection of each direction, kind and reason at each fence. */
+/** Returns a callback that prints only the first rejection for each fence, direction, kind and reason. */
 function tellFirst(pods: readonly PodSpec[], narrator: Narrator): (fence: string, rejection: Rejection) => void {
   const told = new Set<string>();
   return (fence, { direction, kind, reason, peer, label, wouldRejectAt }) => {
@@ -167,8 +170,9 @@ function sumRejected(fences: readonly ListenFence[]): Rejected {
 }
 
 /**
- * The transport of a member behind its fence: it listens on `app`, where the fence expects its app, and gives all that it sends to the fence. A
- * connection goes there through a gate on loopback. Rejects with the system's error when `app` cannot be bound.
+ * Creates the transport of a fenced member. It listens on `app`, where the fence expects its app, and sends everything
+ * through the fence. Outbound connections reach the fence through a loopback listener, the gate. Rejects with the
+ * system's error if `app` cannot be bound.
  */
 export async function createFencedTransport(
   path: Pick<ListenPath, 'outboundPacket' | 'outboundStream'>,
@@ -182,7 +186,7 @@ export async function createFencedTransport(
   });
   return {
     sendPacket: (to, packet) => path.outboundPacket(packet, to),
-    // The fence has a socket for each peer, and takes what comes back there as outbound.
+    // The fence has one socket per peer, and treats replies to that socket as outbound.
     answerPacket: bare.answerPacket,
     dial: gate.dial,
     async stop() {
@@ -191,7 +195,7 @@ export async function createFencedTransport(
   };
 }
 
-/** How long one end of a connection to the gate waits for the other. */
+/** How long the gate waits to match an accepted connection to a dial. */
 const GATE_TIMEOUT_MS = 2_000;
 
 interface Gate {
@@ -199,7 +203,10 @@ interface Gate {
   stop(): Promise<void>;
 }
 
-/** The member dials the gate; `forward` gets the other end of that connection, found by the dialler's port. Connections of others are dropped. */
+/**
+ * Opens a loopback listener that the member dials. `forward` receives the accepted end of each connection, which is
+ * matched to its target by source port. Connections from other clients are dropped.
+ */
 async function openGate(address: string, forward: (socket: Socket, to: Endpoint) => void): Promise<Gate> {
   const targets = new Map<number, Endpoint>();
   const arrived = new Map<number, Socket>();
@@ -218,7 +225,7 @@ async function openGate(address: string, forward: (socket: Socket, to: Endpoint)
     socket.on('error', () => socket.destroy());
     arrived.set(port, socket);
     setTimeout(() => {
-      // The member has not dialled it.
+      // If it is still unmatched, the connection did not come from the member.
       if (arrived.get(port) === socket) arrived.delete(port) && socket.destroy();
     }, GATE_TIMEOUT_MS).unref();
     match(port);

@@ -1,7 +1,7 @@
 /**
- * A small memberlist member. It joins, gossips, probes, refutes, syncs and leaves like a stock one, as far as a ring of stock members needs.
- * It is older than labels: a labelled frame is an unknown message to it. It has no encryption, no delegates, and no awareness (the longer
- * probe times of a member that doubts its own health).
+ * A minimal memberlist member. It joins, gossips, probes, refutes, syncs and leaves well enough to work in a ring of
+ * real members. Like a memberlist release that predates labels, it treats a labelled frame as an unknown message. It
+ * has no encryption, no delegates, and no awareness (the longer probe timeouts of a member that doubts its own health).
  */
 
 import type { Socket } from 'node:net';
@@ -24,16 +24,19 @@ import {
 import { type Member, MemberTable, type TableEvent } from './table.ts';
 import type { Arrivals, Transport } from './transport.ts';
 
-/** Makes the transport of a member, which gives `arrivals` what arrives. */
+/** Creates a member's transport, which passes inbound traffic to `arrivals`. */
 export type TransportMaker = (arrivals: Arrivals) => Promise<Transport>;
 
-/** A problem with another member that memberlist only logs. A failed UDP ping counts if that member has answered over TCP. */
+/**
+ * A problem with another member that memberlist only logs. A failed UDP ping is reported only if the member responded
+ * over TCP.
+ */
 export interface PeerFailure {
   readonly kind: 'push/pull failed' | 'UDP ping failed';
   readonly name: string;
 }
 
-/** Starts a member. Rejects with the transport's error when that cannot start. */
+/** Starts a member. Rejects with the transport's error if the transport cannot start. */
 export async function startMember(
   settings: MemberSettings,
   makeTransport: TransportMaker,
@@ -88,12 +91,18 @@ export class EmbeddedMember implements ExchangeHost {
     ];
   }
 
-  /** All known members, itself and dead ones included: live objects, to be read only. */
+  /**
+   * Returns all known members, including itself and dead ones. These are the table's own objects, so do not modify
+   * them.
+   */
   members(): readonly Member[] {
     return this.table.all();
   }
 
-  /** Exchanges tables with the member at `to`; resolves with how many states it sent. Rejects with an ExchangeError. */
+  /**
+   * Exchanges member tables with the member at `to`, and resolves with the number of states received. Rejects with an
+   * ExchangeError.
+   */
   join(to: Endpoint): Promise<number> {
     return pushPull(to, true, this);
   }
@@ -144,7 +153,9 @@ export class EmbeddedMember implements ExchangeHost {
     this.#answer(ping, from, { type: 'ackResp', SeqNo: ping.SeqNo, Payload: NO_BYTES });
   }
 
-  /** Pings the target for a member that cannot reach it, and passes the ack on, or a nack if one is wanted. */
+  /**
+   * Pings the target on behalf of a member that cannot reach it. Relays the ack, or sends a nack if one was requested.
+   */
   #relayPing(request: MessageOf<'indirectPing'>, from: Endpoint): void {
     const { SeqNo, Node, Nack, Target, Port } = request;
     const target = endpointOf(Target, Port === 0 ? this.endpoint.port : Port);
@@ -157,7 +168,7 @@ export class EmbeddedMember implements ExchangeHost {
     this.#send(target, this.#ping(seq, Node));
   }
 
-  /** Answers at the address that the request names, or where it came from. */
+  /** Replies to the source address in the request or, if it has none, to the packet's sender. */
   #answer(request: MessageOf<'ping' | 'indirectPing'>, from: Endpoint, message: Message): void {
     const named = endpointOf(request.SourceAddr, request.SourcePort);
     if (named !== undefined) this.#send(named, message);
@@ -168,7 +179,7 @@ export class EmbeddedMember implements ExchangeHost {
     return { type: 'ping', SeqNo: seq, Node: name, ...this.#source() };
   }
 
-  /** Where acks are to go. */
+  /** The source fields that tell the receiver where to send its ack. */
   #source() {
     const { address, port } = this.endpoint;
     return { SourceAddr: addressBytes(address), SourcePort: port, SourceNode: this.name };
@@ -178,13 +189,13 @@ export class EmbeddedMember implements ExchangeHost {
     this.#transport.sendPacket(to, this.#withGossip(encodeMessage(message)));
   }
 
-  /** The message with as much waiting gossip as fits beside it (net.go `sendMsg`). */
+  /** Piggybacks as much queued gossip on the message as fits in a packet (net.go `sendMsg`). */
   #withGossip(message: Uint8Array): Uint8Array {
     const gossip = this.#broadcasts.take(PACKET_MAX_BYTES - compoundBytes([message]));
     return gossip.length === 0 ? message : encodeCompound([message, ...gossip]);
   }
 
-  /** Sends waiting gossip to some members, with a checksum for those that know it (net.go `rawSendMsgPacket`). */
+  /** Sends queued gossip to a few random members, with a checksum if they support it (net.go `rawSendMsgPacket`). */
   #gossip(): void {
     const { gossipToTheDeadMs } = this.#settings.timing;
     const isListener = ({ name, state, changedMs }: Member) =>
@@ -200,7 +211,10 @@ export class EmbeddedMember implements ExchangeHost {
     }
   }
 
-  /** Syncs with one member. A failed sync is not repeated: the next one has another partner, and probes find out who is dead. */
+  /**
+   * Runs a push/pull with a random member. A failure is not retried, because the next sync picks a partner again, and
+   * probes detect dead members.
+   */
   #sync(): void {
     const [partner] = this.#pickAlive(1, this.name);
     if (partner === undefined) return;
@@ -215,7 +229,7 @@ export class EmbeddedMember implements ExchangeHost {
       this.table.reap(this.#settings.timing.gossipToTheDeadMs);
       this.#round = pickRandom(this.members(), this.table.size, ({ name }) => !this.table.isSelf(name));
     }
-    // Members of the round may have died or gone by now.
+    // Members in this round may have died or left since it started.
     while (this.#round.length > 0) {
       const target = this.table.get(this.#round.pop()?.name ?? '');
       if (target?.state !== 'alive' && target?.state !== 'suspect') continue;
@@ -224,7 +238,10 @@ export class EmbeddedMember implements ExchangeHost {
     }
   }
 
-  /** Pings a member, then through others and over TCP; suspects it if nothing answers within the probe interval (state.go `probeNode`). */
+  /**
+   * Pings a member directly, and then indirectly and over TCP. Suspects the member if there is no ack within the probe
+   * interval (state.go `probeNode`).
+   */
   async #probe(target: Member): Promise<void> {
     const { probeIntervalMs, probeTimeoutMs } = this.#settings.timing;
     const { name, endpoint } = target;
@@ -234,7 +251,7 @@ export class EmbeddedMember implements ExchangeHost {
     const acked = this.#acks.wait(seq, probeIntervalMs);
     this.#send(endpoint, ping);
     const accusation = () => ({ Node: name, Incarnation: target.incarnation, From: this.name });
-    // A suspect that lives can refute at once.
+    // Tell a suspected member directly, so that it can refute immediately if it is alive.
     if (target.state === 'suspect') this.#send(endpoint, { type: 'suspect', ...accusation() });
     if (await within(acked, probeTimeoutMs)) return;
 
@@ -250,7 +267,7 @@ export class EmbeddedMember implements ExchangeHost {
     else this.table.suspect(accusation());
   }
 
-  /** Up to `count` living members other than this one and the one named `except`. */
+  /** Picks up to `count` random alive members, other than this member and `except`. */
   #pickAlive(count: number, except: string): Member[] {
     const isWanted = ({ name, state }: Member) => state === 'alive' && name !== except && !this.table.isSelf(name);
     return pickRandom(this.members(), count, isWanted);
@@ -266,7 +283,7 @@ function pickRandom(members: readonly Member[], count: number, isWanted: (member
   return pool.slice(0, count);
 }
 
-/** What `promise` resolves with; undefined after `timeoutMs`. */
+/** Resolves with the result of `promise`, or with undefined after `timeoutMs`. */
 async function within<T>(promise: Promise<T>, timeoutMs: number): Promise<T | undefined> {
   let timer: NodeJS.Timeout | undefined;
   const timeout = new Promise<undefined>((resolve) => {
@@ -281,10 +298,13 @@ async function within<T>(promise: Promise<T>, timeoutMs: number): Promise<T | un
 interface Acks {
   /** A new sequence number. */
   next(): number;
-  /** Resolves with whether the ack for `seq` came within `timeoutMs`; at once with false when too many wait already. */
+  /**
+   * Resolves with whether the ack for `seq` arrived within `timeoutMs`. Resolves with false immediately if too many
+   * acks are pending.
+   */
   wait(seq: number, timeoutMs: number): Promise<boolean>;
   acked(seq: number): void;
-  /** Ends all waiting, with false. */
+  /** Resolves all pending waits with false. */
   stop(): void;
 }
 
@@ -315,15 +335,19 @@ function createAcks(): Acks {
   };
 }
 
-/** Gossip that waits to be sent, one message for each member (queue.go `TransmitLimitedQueue`). */
+/** The queue of gossip to send, with at most one message per member (queue.go `TransmitLimitedQueue`). */
 interface Broadcasts {
-  /** Replaces an older broadcast about the member. `done` is called once this one was sent often enough, or is replaced. */
+  /**
+   * Replaces an older broadcast about the member. `done` is called once this one was sent often enough, or is replaced.
+   */
   queue(name: string, message: Uint8Array, done?: () => void): void;
-  /** Messages that fit into `maxBytes` with their two length bytes, the least often sent first. */
+  /**
+   * Returns the messages that fit in `maxBytes`, counting two length bytes for each. The least often sent come first.
+   */
   take(maxBytes: number): Uint8Array[];
 }
 
-/** `members` gives how many members there are, which decides how often each message is sent. */
+/** `members` returns the member count, which determines how often each message is sent. */
 export function createBroadcasts(members: () => number): Broadcasts {
   const waiting = new Map<string, { readonly message: Uint8Array; sent: number; readonly done: () => void }>();
   return {
@@ -338,7 +362,7 @@ export function createBroadcasts(members: () => number): Broadcasts {
       const taken: Uint8Array[] = [];
       let left = maxBytes;
       for (const [name, entry] of [...waiting].reverse().sort(([, a], [, b]) => a.sent - b.sent)) {
-        // One part of the compound is left for the message that carries the gossip.
+        // Reserve one part of the compound packet for the message that the gossip is piggybacked on.
         if (taken.length === COMPOUND_PARTS_MAX - 1) break;
         if (entry.message.length + 2 > left) continue;
         left -= entry.message.length + 2;

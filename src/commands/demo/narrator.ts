@@ -12,9 +12,9 @@ export type Tone = keyof typeof TONES;
 const LINE_CHARS_MAX = 200;
 
 export interface Narrator {
-  /** A line without a time: headings and hints. */
+  /** Prints a line without a timestamp, such as a heading or a hint. */
   print(line: string): void;
-  /** An event: the time, who, what. */
+  /** Prints an event with a timestamp and its subject. */
   say(tone: Tone, who: string, what: string): void;
 }
 

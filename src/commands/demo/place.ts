@@ -1,4 +1,4 @@
-/** Checks that the demo's addresses and ports are free, and finds the command that works where they are not. */
+/** Checks that the demo's addresses and ports are free, and suggests a working command if they are not. */
 
 import { CliError, EXIT } from '../../base/process/exit.ts';
 import { type Endpoint, StartError } from '../../proxy/contract.ts';
@@ -13,16 +13,16 @@ const FIRST_OTHER_ADMIN_PORT = 9747;
 
 export interface Place {
   readonly fenced: boolean;
-  /** The fences go back to observe, so that the rings merge. */
+  /** Whether the demo lowers the fences to `observe`, so that the rings merge. */
   readonly merges?: boolean;
   /** The first three bytes of the members' addresses. */
   readonly net: string;
   readonly gossipPort: number;
-  /** Port of the admin API on 127.0.0.1; 0 takes a free one. */
+  /** The port of the admin API on 127.0.0.1. With 0, a free port is chosen. */
   readonly adminPort: number;
 }
 
-/** Rejects with a CliError whose one line ends with the way out. */
+/** Rejects with a one-line CliError that ends with a suggested fix. */
 export async function expectFree(place: Place): Promise<void> {
   const error = await bindError([...members(place), ...admin(place)]);
   if (error === undefined) return;
@@ -62,7 +62,8 @@ function addAliases(place: Place): string {
 async function runElsewhere(place: Place): Promise<string> {
   const steps = Array.from({ length: TRIES_MAX }, (_, i) => i);
   const nets = steps.map((i) => ({ net: place.net.replace(/\d+$/, (last) => `${(Number(last) + i) % 256}`) }));
-  // No other network helps against a program that listens on every address, as Docker Swarm does on 7946.
+  // Also try other ports, because another network does not help if a program listens on all addresses, as Docker Swarm
+  // does on 7946.
   const gossipPorts = steps.map((i) => ({ gossipPort: GOSSIP_PORT + 10 * i }));
   const adminPorts = steps.map((i) => ({ adminPort: FIRST_OTHER_ADMIN_PORT + i }));
   const moved = await firstFree(place, [...nets, ...gossipPorts], members);
@@ -82,13 +83,18 @@ async function firstFree(
   return undefined;
 }
 
-/** Begins as the user's own command did: in a checkout, or under npx, `ringfence` is not on the PATH. */
+/**
+ * Returns the demo command in the form that the user ran it, because `ringfence` is not on the PATH in a checkout or
+ * under npx.
+ */
 export function demoCommandLine(): string {
   const { npm_lifecycle_event: script } = process.env;
   return script === 'start' ? 'npm start --' : `${script === 'npx' ? 'npx ' : ''}ringfence demo`;
 }
 
-/** The command that forces a ring of the demo at `url` to enforce. After `npm start`, `ringfence` is not on the PATH. */
+/**
+ * The command that forces a ring of the demo at `url` to enforce. After `npm start`, `ringfence` is not on the PATH.
+ */
 export function enforceCommandLine(url: string, ring: string): string {
   const { npm_lifecycle_event: script } = process.env;
   const program = script === 'start' ? 'dist/ringfence.js' : `${script === 'npx' ? 'npx ' : ''}ringfence`;

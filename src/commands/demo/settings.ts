@@ -1,4 +1,7 @@
-/** The settings and limits of a demo member, as in memberlist's config.go `DefaultLANConfig`, and addresses as gossip carries them. */
+/**
+ * A demo member's settings and limits, based on memberlist's config.go `DefaultLANConfig`, and helpers for the address
+ * encoding in gossip.
+ */
 
 import { ADDRESS_BYTES, formatAddress, isV4Mapped, parseAddress } from '../../core/protocol/address.ts';
 import type { Endpoint } from '../../proxy/contract.ts';
@@ -6,7 +9,7 @@ import type { Endpoint } from '../../proxy/contract.ts';
 export interface MemberSettings {
   /** Unique in its ring. */
   readonly name: string;
-  /** Where others reach this member: at its fence, if it has one. */
+  /** The endpoint that peers dial. This is the member's fence, if it has one. */
   readonly advertise: Endpoint;
   readonly timing: MemberTiming;
 }
@@ -16,7 +19,7 @@ interface MemberTiming {
   readonly probeTimeoutMs: number;
   readonly gossipIntervalMs: number;
   readonly pushPullIntervalMs: number;
-  /** How long a dead member still gets gossip: it may be alive, and refute when it hears of its death. */
+  /** How long a dead member still receives gossip, so that it can refute its death if it is actually alive. */
   readonly gossipToTheDeadMs: number;
   readonly streamTimeoutMs: number;
 }
@@ -39,32 +42,41 @@ export const SUSPICION_MAX_TIMEOUT_MULT = 6;
 /** The largest packet that is built (config.go `UDPBufferSize`). */
 export const PACKET_MAX_BYTES = 1_400;
 
-/** Minimum, maximum and current version of the protocol, then of the delegate, which this member does not have. */
+/**
+ * The minimum, maximum and current protocol version, followed by the delegate versions. Those are 0, because this
+ * member has no delegate.
+ */
 export const VERSIONS = Uint8Array.of(1, 5, 2, 0, 0, 0);
 
-/** The most members in one table, dead ones included. A demo has a dozen; the limit keeps other senders from filling the memory. */
+/**
+ * The maximum number of members in a table, including dead ones. The demo has about a dozen, and the limit stops other
+ * senders from exhausting memory.
+ */
 export const MEMBERS_MAX = 1_000;
 
-/** The longest stream that is read: MEMBERS_MAX states and some user state. */
+/** The size limit of a stream, enough for MEMBERS_MAX states and some user state. */
 export const STREAM_MAX_BYTES = 4 * 1024 * 1024;
 
-/** Streams that are served at once (net.go `maxPushPullRequests`). */
+/** The maximum number of concurrent streams (net.go `maxPushPullRequests`). */
 export const STREAMS_MAX = 128;
 
-/** Pings that wait for their ack, own ones and those for others. Each waits for a probe interval at most. */
+/**
+ * The maximum number of pings that await an ack, including indirect pings for others. Each waits for at most one probe
+ * interval.
+ */
 export const PENDING_ACKS_MAX = 512;
 
 /** The longest member name. Gossip with such a name and the largest metadata still fits a packet. */
 export const NAME_MAX_CHARS = 255;
 
-/** An own address as gossip carries it: 4 bytes for IPv4, 16 for IPv6. */
+/** Encodes an address for gossip: 4 bytes for IPv4, or 16 for IPv6. */
 export function addressBytes(text: string): Uint8Array {
   const bytes = parseAddress(text);
   if (bytes === undefined) throw new TypeError(`${text} is no IP address`);
   return isV4Mapped(bytes) ? bytes.slice(12) : bytes;
 }
 
-/** The endpoint that gossip names; undefined when `bytes` is no address or `port` is 0. */
+/** Decodes an endpoint from gossip. Returns undefined if `bytes` is not an address or `port` is 0. */
 export function endpointOf(bytes: Uint8Array, port: number): Endpoint | undefined {
   if (port === 0) return undefined;
   if (bytes.length === 4) return { address: bytes.join('.'), port };

@@ -1,6 +1,7 @@
 /**
- * The story of the demo, and the pods that play it. Two rings form, a member dies, and its address goes to a pod of the other cluster. Members
- * that remember the address go on dialling it. Without fences that merges the rings; with fences it is rejected and counted.
+ * The demo's scenario and its simulated pods. Two rings form, a member dies, and a pod of the other cluster reuses its
+ * address. Members that remember the address keep dialling it. Without fences, this merges the rings. With fences, the
+ * attempts are rejected and counted.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -28,7 +29,7 @@ export interface Rejected {
   readonly streams: number;
 }
 
-/** What the story needs of the fences. */
+/** The fence operations that the scenario needs. */
 export interface StoryFences {
   rejected(): Rejected;
   /** Whether every fence of the cluster is at `enforce`. */
@@ -44,15 +45,15 @@ export interface Play {
   readonly pods: Pods;
   readonly narrator: Narrator;
   readonly chapters: Chapters;
-  /** Ends the story. */
+  /** Stops the scenario. */
   readonly signal: AbortSignal;
-  /** The speed-up of the story, for tests. */
+  /** The speed-up factor of the scenario, for tests. */
   readonly speed: number;
 }
 
 const TONES: Readonly<Record<ClusterName, Tone>> = { 'tempo-blue': 'blue', 'tempo-green': 'green' };
 
-/** The rings form, and an address is recycled. Rejects if a pod cannot start, or on abort. */
+/** Plays the opening, in which the rings form and an address is reused. Rejects if a pod cannot start, or on abort. */
 export async function playOpening({ pods, narrator, chapters, signal, speed }: Play): Promise<void> {
   for (const [cluster, names] of [
     ['tempo-blue', ['blue-0', 'blue-1']],
@@ -74,7 +75,7 @@ export async function playOpening({ pods, narrator, chapters, signal, speed }: P
   chapters.add(`green-2 crashes. A new pod, blue-2, gets its address, ${address}.`);
 }
 
-/** Starts a pod, which joins the first one of its cluster. */
+/** Starts a pod, and joins it to the first pod of its cluster. */
 async function startAndJoin(pods: Pods, name: string): Promise<Pod> {
   const pod = await pods.start(name);
   const [first] = pods.running(pod.spec.cluster);
@@ -87,7 +88,7 @@ async function replaceGreen2({ pods, narrator }: Play): Promise<void> {
   narrator.say('green', 'tempo-green', 'green-3 replaces green-2, at an address of its own');
 }
 
-/** A green member dials the address that it remembers. */
+/** Makes a green member dial the stale address of green-2. */
 async function rejoin({ pods, narrator, chapters, signal }: Play, turn: number): Promise<void> {
   const greens = pods.running('tempo-green').filter(({ spec }) => spec.name !== 'green-3');
   const dialler = greens[turn % greens.length];
@@ -110,7 +111,7 @@ async function rejoin({ pods, narrator, chapters, signal }: Play, turn: number):
     narrator.print(`          (it goes on every ${REJOIN_MS / 1_000} s; only the summary counts it from here)`);
 }
 
-/** Goes on from the opening, with fences, until `signal` aborts. */
+/** Continues after the opening, with fences, until `signal` is aborted. */
 export async function playFenced(play: Play, fences: StoryFences, mergeCommand: string): Promise<never> {
   const { chapters, signal, speed } = play;
   const openedMs = performance.now();
@@ -130,7 +131,10 @@ export async function playFenced(play: Play, fences: StoryFences, mergeCommand: 
   }
 }
 
-/** Goes on from the opening until `signal` aborts: the fences hold once, then only watch while the rings merge. */
+/**
+ * Continues after the opening until `signal` is aborted. The fences reject one join, and are then lowered to `observe`
+ * so that the rings merge.
+ */
 export async function playMerge(play: Play, fences: StoryFences, enforceCommand: EnforceCommand): Promise<never> {
   const { pods, narrator, chapters, signal, speed } = play;
   await replaceGreen2(play);
@@ -186,7 +190,10 @@ function summarise({ pods, narrator }: Play, { packets, streams }: Rejected): vo
   narrator.say('fence', 'summary', `${rings.join(' · ')} · rejected ${packets} packets, ${streams} connections`);
 }
 
-/** Goes on from the opening, without fences; resolves with whether the rings have merged: every member lists all of both clusters. */
+/**
+ * Continues after the opening, without fences. Resolves with whether the rings merged, meaning that every member lists
+ * all members of both clusters.
+ */
 export async function playBare(play: Play): Promise<boolean> {
   const { pods, narrator, signal } = play;
   const everyone = () => CLUSTERS.flatMap((cluster) => pods.running(cluster));
@@ -201,7 +208,7 @@ export async function playBare(play: Play): Promise<boolean> {
       return false;
     },
   );
-  // green-2 may still be in the lists: a merge takes a moment, and a death is noticed after seconds.
+  // green-2 may still be listed, because the merge is quick but detecting its death takes several seconds.
   const living = new Set(names());
   for (const pod of everyone()) {
     const list = listOf(pod).map((name) => (living.has(name) ? name : `${name} (dead, not noticed yet)`));
@@ -225,13 +232,13 @@ type ClusterName = (typeof CLUSTERS)[number];
 /** Tempo's gossip port. */
 export const GOSSIP_PORT = 7946;
 
-/** Pushes and pulls more often than the 30 s of a LAN, so that people need not wait. */
+/** Runs push/pull more often than the LAN default of 30 s, so that viewers need not wait. */
 const TIMING = { ...LAN_TIMING, pushPullIntervalMs: 5_000, streamTimeoutMs: 3_000 };
 
 export interface PodSpec {
   readonly name: string;
   readonly cluster: ClusterName;
-  /** Where its peers dial it. */
+  /** The endpoint that its peers dial. */
   readonly endpoint: Endpoint;
 }
 

@@ -1,6 +1,6 @@
 /**
- * The member list of a demo member, and how gossip changes it. Mirrors memberlist state.go `aliveNode`, `suspectNode`, `deadNode`, `refute`
- * and `mergeState`.
+ * The member list of a demo member, and how gossip changes it. Mirrors memberlist state.go `aliveNode`, `suspectNode`,
+ * `deadNode`, `refute` and `mergeState`.
  */
 
 import { sameBytes } from '../../core/protocol/label.ts';
@@ -70,7 +70,10 @@ export class MemberTable {
     this.#announceSelf();
   }
 
-  /** All known members, itself and dead ones included: live objects, to be read only. */
+  /**
+   * Returns all known members, including itself and dead ones. These are the table's own objects, so do not modify
+   * them.
+   */
   all(): readonly Member[] {
     return [...this.#members.values()];
   }
@@ -90,9 +93,10 @@ export class MemberTable {
   alive(message: Alive): void {
     const endpoint = endpointOf(message.Addr, message.Port);
     const [min, max] = message.Vsn;
-    // state.go refuses these versions too. Stock members always send six bytes; fewer crash members up to v0.6.0.
+    // state.go also rejects these versions. Real members always send six bytes, and fewer bytes crash memberlist up to
+    // v0.6.0.
     if (endpoint === undefined || message.Vsn.length < VERSIONS.length || !min || !max || min > max) return;
-    // A message that fits no packet would wait in the queue for ever.
+    // A message that is too large for any packet would stay in the queue forever.
     if (message.Node.length > NAME_MAX_CHARS || message.Meta.length > NODE_META_MAX_BYTES) return;
     if (message.Node === this.#self.name) {
       this.#aliveSelf(message, endpoint);
@@ -114,7 +118,7 @@ export class MemberTable {
     const wasGone = known === undefined || known.state === 'dead' || known.state === 'left';
     const changedMs = known?.state === 'alive' ? known.changedMs : performance.now();
     const { Node: name, Incarnation: incarnation } = message;
-    // The bytes of the message are views of its packet.
+    // Copy these, because the message's byte fields are views into its packet.
     const meta = Uint8Array.from(message.Meta);
     const versions = Uint8Array.from(message.Vsn);
     this.#members.set(name, { name, endpoint, meta, versions, incarnation, state: 'alive', changedMs });
@@ -171,7 +175,7 @@ export class MemberTable {
     this.#event(Node === From ? 'left' : 'died', Node, member.endpoint);
   }
 
-  /** Takes over the rows of a push/pull. A dead member is only suspected, so that it can refute. */
+  /** Merges the rows of a push/pull. A member reported as dead is only suspected, so that it can refute. */
   merge(nodes: readonly PushPullNode[]): void {
     for (const { Name: Node, Incarnation, State, Addr, Port, Meta, Vsn } of nodes) {
       const From = State === NODE_STATE.left ? Node : this.#self.name;
@@ -194,7 +198,10 @@ export class MemberTable {
     }));
   }
 
-  /** Leaves the ring. Resolves once that was gossiped often enough, or at once if nobody else is alive. */
+  /**
+   * Leaves the ring. Resolves once the leave message has been gossiped often enough, or immediately if no other member
+   * is alive.
+   */
   leave(): Promise<void> {
     this.#leaving = true;
     const { name: Node, incarnation: Incarnation } = this.#self;
@@ -206,7 +213,7 @@ export class MemberTable {
     });
   }
 
-  /** Forgets members that have been gone for longer (state.go `resetNodes`). */
+  /** Removes members that have been dead or left for longer than `gossipToTheDeadMs` (state.go `resetNodes`). */
   reap(gossipToTheDeadMs: number): void {
     for (const member of this.all()) {
       const gone = member.state === 'dead' || member.state === 'left';
@@ -257,8 +264,9 @@ interface Suspicion {
 }
 
 /**
- * Gives a suspect time to refute, less with every further member that suspects it (suspicion.go). `members` is how many are known, the suspect
- * included. `onTimeout` is called once unless the suspicion is cancelled.
+ * Starts the timer during which a suspected member can refute. Each confirmation from another member shortens it
+ * (suspicion.go). `members` is the member count, including the suspect. `onTimeout` is called once, unless the
+ * suspicion is cancelled.
  */
 export function startSuspicion(
   from: string,

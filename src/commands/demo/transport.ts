@@ -1,4 +1,4 @@
-/** The sockets of a demo member. Behind a fence it has other ones (fences.ts). */
+/** The sockets of a demo member without a fence. For a fenced member, see fences.ts. */
 
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
@@ -7,25 +7,28 @@ import type { Endpoint } from '../../proxy/contract.ts';
 import { STREAMS_MAX } from './settings.ts';
 
 export interface Transport {
-  /** Sends one packet; it is lost when it cannot be sent, as with UDP. */
+  /** Sends one packet. As usual with UDP, it is silently dropped if it cannot be sent. */
   sendPacket(to: Endpoint, packet: Uint8Array): void;
-  /** Sends a packet back to where one came from that named no source. */
+  /** Replies to the sender of a packet that included no source address. */
   answerPacket(to: Endpoint, packet: Uint8Array): void;
-  /** Opens a connection, half-open allowed. The socket reports a failure as 'error'. */
+  /** Opens a connection that allows half-open. The socket reports a failure through its 'error' event. */
   dial(to: Endpoint): Socket;
-  /** Closes every socket; once is enough. */
+  /** Closes all sockets. Further calls do nothing. */
   stop(): Promise<void>;
 }
 
-/** Takes what arrives at a member. */
+/** Receives a member's inbound traffic. */
 export interface Arrivals {
-  /** The packet is the receiver's to keep. */
+  /** The receiver may keep the packet. */
   packet(packet: Uint8Array, from: Endpoint): void;
-  /** A connection, half-open allowed; the receiver closes it. */
+  /** Receives a connection that allows half-open. The receiver must close it. */
   stream(socket: Socket): void;
 }
 
-/** UDP and TCP on `bind`. Rejects with the system's error (EADDRINUSE, EADDRNOTAVAIL …) when it cannot be bound. */
+/**
+ * Listens for UDP and TCP on `bind`. Rejects with the system's error, such as EADDRINUSE or EADDRNOTAVAIL, if binding
+ * fails.
+ */
 export async function createBareTransport(bind: Endpoint, arrivals: Arrivals): Promise<Transport> {
   const open = new Set<Socket>();
   const server = createServer({ allowHalfOpen: true }, (socket) => {
@@ -45,7 +48,7 @@ export async function createBareTransport(bind: Endpoint, arrivals: Arrivals): P
     udp.close();
     throw error;
   }
-  // ICMP errors about earlier datagrams; the probes that they belong to time out by themselves.
+  // Ignore ICMP errors for earlier datagrams. The corresponding probes time out anyway.
   udp.on('error', () => undefined);
   udp.on('message', (packet, { address, port }) => arrivals.packet(packet, { address, port }));
   let stopped = false;

@@ -1,6 +1,7 @@
 /**
- * Analyses the frames of a capture, and collects everything that the report is built from. capture/dissect.ts yields UDP datagrams and TCP
- * connections. Their content (packet.ts, stream.ts) goes to the rings (gossip.ts), the findings and the traffic tables.
+ * Analyses the frames of a capture, and collects the data for the report. capture/dissect.ts yields UDP datagrams and
+ * TCP connections, which packet.ts and stream.ts decode. The results go to the rings (gossip.ts), the findings and the
+ * traffic tables.
  */
 
 import { REASON_SENTENCES } from '../../core/policy/reason.ts';
@@ -24,20 +25,20 @@ export interface PortFilter {
   /** True for `--port any`. Gossip is then recognised by its content. */
   readonly any: boolean;
   matches(port: number): boolean;
-  /** The ports as messages name them. */
+  /** A description of the ports, for messages. */
   readonly text: string;
 }
 
 interface AnalysisOptions {
   readonly ports: PortFilter;
   readonly keyring: Keyring | undefined;
-  /** Gets each finding as soon as it is proven. */
+  /** Called with each finding as soon as it is proven. */
   onFinding(finding: Finding): void;
-  /** Gets each packet, and each exchange that has ended; undefined when nobody wants them. */
+  /** Called for each packet and each finished exchange. Undefined if the caller does not need them. */
   readonly onFrame: ((line: FrameLine) => void) | undefined;
 }
 
-/** The frame that something was read in. */
+/** The frame in which a message or a problem was found. */
 interface Origin {
   readonly sender: Sender;
   readonly source: string;
@@ -53,10 +54,10 @@ export class Analysis {
   readonly rings: Rings;
   readonly traffic = new Traffic();
   readonly budget = new CollectBudget();
-  /** TCP exchanges that lack bytes, and ones that began before the capture. */
+  /** The number of TCP exchanges with missing bytes (`gaps`), and of those that began before the capture (`midway`). */
   gaps = 0;
   midway = 0;
-  /** Times of the first and the last frame that has one. */
+  /** The timestamps of the first and the last frame that has a timestamp. */
   firstMs: number | undefined;
   lastMs: number | undefined;
   readonly #merges: Merges;
@@ -93,8 +94,8 @@ export class Analysis {
   }
 
   /**
-   * Whether the user named `port`. Traffic to another port counts as gossip only by its content, because any client may get the gossip port
-   * as its source port.
+   * Whether `port` is an explicit gossip port. Traffic to any other port counts as gossip only if its content is
+   * gossip, because any client may get the gossip port as its source port.
    */
   #isGossipPort(port: number): boolean {
     return !this.ports.any && this.ports.matches(port);
@@ -125,7 +126,7 @@ export class Analysis {
       this.rings.frame(sender);
       if (from !== undefined) this.findings.sent(sender.name, destination, sender.evidence('packet'));
     }
-    // If the capture truncated a packet, only its label can be judged.
+    // If the capture truncated a packet, only its label can be evaluated.
     if (missing === 0) this.#takePacket(origin, packet);
     else this.#addProblem(origin, 'cut', 'The capture cut the packet short: take it with tcpdump -s 0.');
     this.#onFrame?.({ frame: number, at: timeText(atMs), ...route, label: sender.label, text: packetText(packet) });
@@ -201,7 +202,7 @@ export class Analysis {
     const { kinds } = origin;
     for (const [kind, count] of Object.entries(side.kinds)) kinds[kind] = (kinds[kind] ?? 0) + count;
     if (side.exploit !== undefined) this.#addProblem(origin, side.exploit, REASON_SENTENCES[side.exploit]);
-    // A message that the capture or a peer cut off is not reported as malformed.
+    // A message that was truncated by the capture or by a peer is not reported as malformed.
     const { failure } = side;
     if (failure !== undefined && missing === 0 && failure.reason !== 'truncated') this.#addFailure(origin, failure);
   }

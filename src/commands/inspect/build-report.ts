@@ -5,17 +5,17 @@ import type { CaptureReader } from './capture/reader.ts';
 import { type FlowRow, type LabelText, REPORT_VERSION, type Report, timeText } from './report.ts';
 
 interface ReportOptions {
-  /** The capture file, as the user named it. */
+  /** The path of the capture file, as the user specified it. */
   readonly file: string;
   readonly reader: CaptureReader;
   readonly analysis: Analysis;
   /** Restricts the report to this label; undefined for all labels. */
   readonly label: LabelText | undefined;
-  /** Further notes on what is missing, which only the caller knows. */
+  /** Additional notes from the caller about missing data. */
   readonly notes?: readonly string[];
 }
 
-/** The report of what was read so far. */
+/** Builds the report from the frames read so far. */
 export function buildReport({ file, reader, analysis, label, notes = [] }: ReportOptions): Report {
   const { dissector, rings, traffic, findings } = analysis;
   const isWanted = (row: { readonly label: LabelText }) => label === undefined || row.label === label;

@@ -1,4 +1,4 @@
-/** Findings: what the frames of a capture prove about contact between rings. */
+/** Collects the findings: proof, from the frames of a capture, of contact between rings. */
 
 import type { Tuple } from '../../core/gossip/gossip.ts';
 import { tupleKey } from '../../core/gossip/gossip.ts';
@@ -6,11 +6,11 @@ import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { Evidence, Finding, LabelText, Observation } from './report.ts';
 
-/** Senders whose labels are remembered, and labels of one sender. */
+/** The maximum number of tracked senders, and of labels per sender. */
 const SENDERS_MAX = 50_000;
 const SENDER_LABELS_MAX = 8;
 
-/** (name, address, port) that are remembered, each with the labels that it was gossiped under. */
+/** The maximum number of tracked (name, address, port) tuples. Each records the labels that it was gossiped under. */
 const TUPLES_MAX = 100_000;
 
 const FINDINGS_MAX = 10_000;
@@ -18,9 +18,9 @@ const FINDINGS_MAX = 10_000;
 /** The first evidence of each label. */
 type FirstSeen = Map<LabelText, Evidence>;
 
-/** Where a name is alive. */
+/** The addresses at which gossip has reported one member name as alive. */
 interface Place {
-  /** `address:port`. */
+  /** The latest `address:port`. */
   now: string;
   /** The first evidence for each `address:port` so far. */
   readonly seen: Map<string, Evidence>;
@@ -29,21 +29,23 @@ interface Place {
 }
 
 export class Findings {
-  /** Findings, tuples and senders that the bounds left out. */
+  /** The number of findings, tuples and senders that were dropped because of the limits. */
   leftOut = 0;
   readonly #onFinding: (finding: Finding) => void;
-  /** By sentence. */
+  /** Keyed by the finding's sentence. */
   readonly #found = new Map<string, Finding>();
-  /** By what they are about. */
+  /** Keyed by subject. */
   readonly #observed = new Map<string, Observation>();
   /** The labels that a member sends with, by `address:port`. */
   readonly #senders = new Map<string, FirstSeen>();
-  /** The labels that reached a member, and that it answered, before it was seen to send anything itself. */
+  /**
+   * The labels of the frames that a member received (`#reached`) or answered (`#answered`) before it was seen sending.
+   */
   readonly #reached = new Map<string, FirstSeen>();
   readonly #answered = new Map<string, FirstSeen>();
   /** The labels that a tuple was gossiped alive under. */
   readonly #tuples = new Map<string, FirstSeen>();
-  /** By label and name. */
+  /** Keyed by label and member name. */
   readonly #places = new Map<string, Place>();
 
   /** `onFinding` gets each finding once, as soon as it is proven. */
@@ -77,7 +79,7 @@ export class Findings {
     return [...(this.#tuples.get(tupleKey(tuple))?.keys() ?? [])];
   }
 
-  /** The member at `from` sent a frame to the one at `to`. */
+  /** Records that the member at `from` sent a frame to the member at `to`. */
   sent(from: string, to: string, evidence: Evidence): void {
     const labels = this.#senders.get(from);
     if (labels?.has(evidence.label) !== true) {
@@ -88,7 +90,10 @@ export class Findings {
     this.#compareReached(to, evidence);
   }
 
-  /** The member at `from` answered a push/pull with its own; `evidence` has the label of the request, as answers carry none. */
+  /**
+   * Records that the member at `from` answered a push/pull. `evidence` has the request's label, because responses carry
+   * none.
+   */
   answered(from: string, evidence: Evidence): void {
     const own = this.#senders.get(from);
     if (own === undefined) remember(this.#answered, from, evidence);
@@ -98,7 +103,7 @@ export class Findings {
     this.add('answered_across_labels', sentence, [evidence, first]);
   }
 
-  /** Gossip says that a member is alive. */
+  /** Records that gossip reports a member as alive. */
   alive(tuple: Tuple, evidence: Evidence): void {
     const key = tupleKey(tuple);
     const labels = this.#tuples.get(key) ?? new Map<LabelText, Evidence>();
@@ -118,7 +123,7 @@ export class Findings {
     this.add('merged_tuple', sentence, [...labels.values()]);
   }
 
-  /** `member` has sent its first frame: what reached it and what it answered before can be judged now. */
+  /** Evaluates what `member` received and answered earlier, now that its first frame has revealed its own label. */
   #compareEarlier(member: string): void {
     for (const evidence of this.#reached.get(member)?.values() ?? []) this.#compareReached(member, evidence);
     for (const evidence of this.#answered.get(member)?.values() ?? []) this.answered(member, evidence);
@@ -139,7 +144,10 @@ export class Findings {
     this.add(kind, `${from} sends ${names}`, evidence);
   }
 
-  /** Detects two members with one name. A restart moves a name to another address once, but two members make it alternate. */
+  /**
+   * Detects two members with one name. A restart moves a name to another address once, but two members make it
+   * alternate.
+   */
   #comparePlaces(tuple: Tuple, evidence: Evidence): void {
     const where = formatEndpoint(tuple);
     const key = `${labelName(evidence.label)} ${tuple.name}`;
@@ -172,12 +180,12 @@ export class Findings {
   }
 }
 
-/** How a sentence names a label. */
+/** Formats a label for use in a sentence. */
 export function labelName(label: LabelText): string {
   return label === null ? 'no label' : `label "${label}"`;
 }
 
-/** Keeps the first evidence of each label, within the bounds; false when there was no room. */
+/** Stores the first evidence of each label. Returns false if a limit prevented it. */
 function remember(table: Map<string, FirstSeen>, key: string, evidence: Evidence): boolean {
   const labels = table.get(key);
   if (labels === undefined) {

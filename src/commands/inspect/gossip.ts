@@ -1,4 +1,4 @@
-/** What the gossip of a capture says of its rings: their members, keys and instances, a ring for each label. */
+/** Reconstructs the rings in a capture from its gossip: their members, keys and instances. Each label is one ring. */
 
 import { type FrameSource, type Tuple, tupleOf } from '../../core/gossip/gossip.ts';
 import { createGossipView, type GossipView } from '../../core/gossip/view.ts';
@@ -21,17 +21,17 @@ export interface Sender {
   /** `address:port`, or NOBODY. */
   readonly name: string;
   readonly label: LabelText;
-  /** The frame as a gossip view needs it. */
+  /** The frame's metadata, in the form that a GossipView needs. */
   readonly source: FrameSource;
   /** Returns the evidence that the member sent `what`. */
   evidence(what: string): Evidence;
 }
 
-/** Stands for both ends of a packet out of hex text, which has no addresses. */
+/** The placeholder for both ends of a bare gossip packet from hex text, which has no addresses. */
 export const NOBODY = '(hex text)';
 
 interface SenderOptions {
-  /** Undefined for a packet out of hex text. */
+  /** Undefined for a bare gossip packet from hex text. */
   readonly from: Endpoint | undefined;
   readonly label: Uint8Array;
   readonly transport: Transport;
@@ -40,8 +40,8 @@ interface SenderOptions {
 }
 
 /**
- * Every frame of a capture is given to its ring as an accepted inbound frame from a peer. A capture has no app of ours, and each label has
- * a ring of its own.
+ * Describes every captured frame as an accepted inbound frame from a peer, because a capture has no local app and each
+ * label has its own ring.
  */
 export function createSender({ from, label, transport, kind, moment }: SenderOptions): Sender {
   const name = from === undefined ? NOBODY : formatEndpoint(from);
@@ -65,20 +65,20 @@ export function createSender({ from, label, transport, kind, moment }: SenderOpt
   };
 }
 
-/** The label as the tables show it: escaped, cut where it is longer than labels that people write, and null for none. */
+/** Formats a label for the tables: escaped, and truncated if it is unusually long. Returns null for no label. */
 export function labelText(label: Uint8Array): LabelText {
   return knownLabel(label).text;
 }
 
 interface KnownLabel {
-  /** A copy, which frames share: a view would keep the whole chunk of the capture alive in the tables of the ring. */
+  /** A copy that frames share. A view would keep the capture's whole chunk alive in the ring's tables. */
   readonly bytes: Uint8Array;
   readonly text: LabelText;
 }
 
 const NO_LABEL: KnownLabel = { bytes: new Uint8Array(0), text: null };
 
-/** The label of the frame before, which is often that of the next one too. */
+/** Caches the previous frame's label, because the next frame often has the same one. */
 let lastLabel = NO_LABEL;
 
 function knownLabel(label: Uint8Array): KnownLabel {
@@ -98,7 +98,7 @@ export class Rings {
   leftOut = 0;
   readonly #findings: Findings;
   readonly #merges: Merges;
-  /** By the bytes of the label: two labels may have the same text. */
+  /** Keyed by the label's bytes, because two labels may have the same display text. */
   readonly #rings = new Map<string, LabelRing>();
   /** The sender and ring of the current frame, which may hold many messages. */
   #current: { readonly sender: Sender; readonly ring: GossipView | undefined } | undefined;
@@ -108,7 +108,7 @@ export class Rings {
     this.#findings = findings;
   }
 
-  /** Call it for each frame, before what the frame holds. */
+  /** Call this for each frame, before passing on the frame's messages. */
   frame(sender: Sender): void {
     this.#ringOf(sender)?.frame(sender.source, undefined);
   }
@@ -118,7 +118,7 @@ export class Rings {
     if (message.type === 'alive') this.#named(tupleOf(message.Node, message), true, sender.evidence('alive'));
   }
 
-  /** A row of a push/pull. */
+  /** Records one member entry of a push/pull. */
   node(sender: Sender, node: PushPullNode): void {
     this.#ringOf(sender)?.node(sender.source, node);
     this.#named(tupleOf(node.Name, node), node.State === NODE_STATE.alive, sender.evidence('push/pull'));
@@ -202,7 +202,7 @@ export class Rings {
       }
       const ring = createGossipView({
         startedMs: source.atMs,
-        // A capture has all frames in their order.
+        // No warm-up is needed, because a capture has all frames in order.
         warmUpMs: 0,
         identity: NO_IDENTITY_RULES,
         graceMs: 0,
@@ -216,7 +216,7 @@ export class Rings {
   }
 }
 
-/** A gossip view has the time 0 where the capture has none. */
+/** A GossipView uses the time 0 if the capture has no timestamps. */
 function ringTimeText(atMs: number): string | null {
   return atMs === 0 ? null : timeText(atMs);
 }

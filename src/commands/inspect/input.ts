@@ -1,4 +1,4 @@
-/** The bytes of a capture: out of a file, a FIFO or standard input, and out of gzip. */
+/** Reads a capture from a file, a FIFO or standard input, and decompresses it if it is gzipped. */
 
 import { constants, open as openFile } from 'node:fs';
 import { open, stat } from 'node:fs/promises';
@@ -24,15 +24,18 @@ const READ_ERRORS: Readonly<Record<string, string>> = {
 };
 
 interface InputOptions {
-  /** Waits for more at the end of a file. */
+  /** Whether to wait for more data at the end of a file. */
   readonly follow: boolean;
-  /** Ends the input. */
+  /** Stops reading when aborted. */
   readonly signal: AbortSignal;
-  /** Gets the size of each chunk as it is stored, and that of the file, which is 0 for a pipe. */
+  /** Called with the size of each chunk before decompression, and the file's size, which is 0 for a pipe. */
   onRead(bytes: number, totalBytes: number): void;
 }
 
-/** The bytes of `file`, or of standard input for `-`, in chunks that the caller may keep. Throws a CliError when they cannot be read. */
+/**
+ * Yields the bytes of `file`, or of standard input for `-`, in chunks that the caller may keep. Throws a CliError if
+ * they cannot be read.
+ */
 export async function* readInput(file: string, options: InputOptions): AsyncGenerator<Uint8Array> {
   const { signal } = options;
   try {
@@ -63,7 +66,7 @@ async function* readStored(file: string, { follow, signal, onRead }: InputOption
 
 const GZIP_MAGIC = 0x1f8b;
 
-/** Decompresses gzip as far as the reader has come, so that memory stays bounded. Other bytes pass as they are. */
+/** Decompresses gzip lazily, to limit memory use. Other input passes through unchanged. */
 async function* decompressed(chunks: AsyncGenerator<Uint8Array>): AsyncGenerator<Uint8Array> {
   let start = Buffer.alloc(0);
   while (start.length < 2) {
@@ -79,11 +82,14 @@ async function* decompressed(chunks: AsyncGenerator<Uint8Array>): AsyncGenerator
       await chunks.return(undefined);
     }
   }
-  // An error of the pipeline is thrown by its last stream.
+  // The callback can ignore errors, because the pipeline's last stream throws them.
   yield* u16be(start, 0) === GZIP_MAGIC ? pipeline(all(), createGunzip(), () => {}) : all();
 }
 
-/** Opening a FIFO blocks until there is a writer, and the process cannot exit meanwhile. So on `signal` the process opens it for writing itself. */
+/**
+ * Opening a FIFO blocks until it has a writer, and the process cannot exit meanwhile. When `signal` is aborted, this
+ * function therefore unblocks itself by opening the FIFO for writing.
+ */
 async function openFifo(file: string, signal: AbortSignal): Promise<Socket> {
   const write = () =>
     void open(file, constants.O_WRONLY | constants.O_NONBLOCK).then(
@@ -92,7 +98,7 @@ async function openFifo(file: string, signal: AbortSignal): Promise<Socket> {
     );
   signal.throwIfAborted();
   signal.addEventListener('abort', write);
-  // A bare descriptor: garbage collection would close that of a FileHandle under the socket.
+  // Use a raw descriptor, because garbage collection would close a FileHandle while the socket still uses it.
   const fd = await promisify(openFile)(file, 'r');
   signal.removeEventListener('abort', write);
   return new Socket({ fd, readable: true, writable: false });

@@ -1,4 +1,4 @@
-/** `ringfence inspect FILE|-`: reports who talks to a ring, from a packet capture. */
+/** `ringfence inspect FILE|-`: reads a packet capture, and reports which peers exchange gossip with a ring. */
 
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
 import { takeSignals } from '../../base/process/signals.ts';
@@ -67,8 +67,8 @@ export async function inspect(file: string, flags: InspectFlags): Promise<number
 }
 
 /**
- * Hands chunks to `take` until that returns false. Resolves with the error that ended the input instead of rejecting, because what was read
- * is still reported.
+ * Passes chunks to `take` until it returns false. Resolves with any read error instead of rejecting, because the data
+ * read so far is still reported.
  */
 async function readCapture(
   file: string,
@@ -76,7 +76,7 @@ async function readCapture(
   signal: AbortSignal,
   take: (chunk: Uint8Array) => Promise<boolean>,
 ): Promise<CliError | undefined> {
-  // Lines that are written meanwhile would run into the line of progress.
+  // These flags print lines while reading, which would garble the progress line.
   const progress = follow || frames ? undefined : new Progress(process.stderr, () => performance.now());
   const onRead = (bytes: number, totalBytes: number) => progress?.advance(bytes, totalBytes);
   try {
@@ -101,7 +101,7 @@ function refusalOf(file: string, failure: CaptureFailure | undefined): CliError 
 const DEFAULT_PORT = 7946;
 const PORTS_MAX = 64;
 
-/** Reads the values of `--port`: `any`, or port numbers with commas between them. */
+/** Parses the values of `--port`: `any`, or comma-separated port numbers. */
 export function parsePorts(values: readonly string[]): PortFilter {
   const fail = (why: string) => new CliError(EXIT.usage, [oneLine(`ringfence: --port: ${why}`)]);
   const words = values.flatMap((value) => value.split(','));
@@ -125,18 +125,21 @@ async function readKeys(files: readonly string[]): Promise<Keyring | undefined> 
   }
 }
 
-/** Frames that the one document of `--json --frames` lists; `--follow` writes them as they come, without a bound. */
+/**
+ * The maximum number of frames in the single document of `--json --frames`. `--follow` streams frames, and has no
+ * limit.
+ */
 const FRAMES_IN_DOCUMENT_MAX = 10_000;
 
-/** Standard output, in the form that the flags ask for: text, one JSON document, or a line of JSON for each event. */
+/** Writes to standard output in the requested format: text, one JSON document, or one line of JSON per event. */
 class Output {
   readonly #flags: InspectFlags;
-  /** The only label that is wanted; undefined for all. */
+  /** The label to filter by, or undefined for all labels. */
   readonly #label: LabelText | undefined;
   readonly #frames: FrameLine[] = [];
   #framesLeftOut = 0;
   #lines: string[] = [];
-  /** Nobody reads standard output any more. */
+  /** Set once the reader of standard output has closed it. */
   #isClosed = false;
 
   constructor(flags: InspectFlags, label: LabelText | undefined) {
@@ -178,7 +181,9 @@ class Output {
     else this.#lines.push(JSON.stringify({ ...report, ...listed }, null, 2));
   }
 
-  /** Writes the lines so far, and resolves when they are taken; false when nobody reads them any more. */
+  /**
+   * Writes the buffered lines, and resolves once they are written. Resolves with false if standard output is closed.
+   */
   async flush(): Promise<boolean> {
     if (this.#lines.length === 0 || this.#isClosed) return !this.#isClosed;
     const text = this.#lines.map((line) => `${line}\n`).join('');

@@ -1,7 +1,7 @@
 /**
- * Finds merges that no label shows. A push/pull holds all members that each side knows, so tables without a common name come from two
- * separate groups. Two groups also meet when a partition heals, or when members start together. It is a merge when an address passed from
- * one to the other.
+ * Detects merges that labels do not reveal. A push/pull contains every member that each side knows, so two tables with
+ * no name in common come from separate groups. Groups also meet when a partition heals, or when members start at the
+ * same time. It is therefore reported as a merge only if an address moved from one group to the other.
  */
 
 import type { Tuple } from '../../core/gossip/gossip.ts';
@@ -22,7 +22,7 @@ export interface Table {
 }
 
 interface Sighting {
-  /** Escaped. */
+  /** The member's name, escaped. */
   readonly name: string;
   /** `address:port`. */
   readonly place: string;
@@ -30,32 +30,35 @@ interface Sighting {
 }
 
 interface Member extends Sighting {
-  /** All members that tables have connected with this one, itself included. They share this array. */
+  /** All members that push/pull tables have connected to this one, including itself. They all share this array. */
   group: Member[];
 }
 
-/** Two members that had one address. */
+/** Two members that had the same address. */
 type Handover = readonly [Sighting, Sighting];
 
-/** Names that are remembered, and addresses. */
+/** The maximum number of tracked names, and of tracked addresses. */
 const REMEMBERED_MAX = 100_000;
 
-/** A group of one is a newcomer, not a ring. */
+/** A group with a single member is a joining member, not a ring. */
 const RING_MIN_MEMBERS = 2;
 const NAMES_SHOWN = 4;
 
 export class Merges {
   readonly #findings: Findings;
-  /** By label and name. */
+  /** Keyed by label and member name. */
   readonly #members = new Map<string, Member>();
-  /** The first member at an address, by label and address; null once a second one was reported. */
+  /**
+   * The first member seen at each address, keyed by label and address. Null once a second member has been reported
+   * there.
+   */
   readonly #owners = new Map<string, Sighting | null>();
 
   constructor(findings: Findings) {
     this.#findings = findings;
   }
 
-  /** Gossip names a member at an address. */
+  /** Records that gossip lists a member at an address. */
   named(tuple: Tuple, evidence: Evidence): void {
     const now = sightingOf(tuple, evidence);
     const key = `${labelName(evidence.label)} ${now.place}`;
@@ -67,13 +70,13 @@ export class Merges {
     this.#findings.observe(now.place, { kind: 'address_changed_name', sentence, evidence: [first.evidence, evidence] });
   }
 
-  /** The complete tables of one push/pull: the request, and the answer if there was one. */
+  /** Records the complete tables of one push/pull: the request, and the response if there was one. */
   exchanged(tables: readonly Table[]): void {
     const sides = tables.map(({ rows, evidence }) => rows.flatMap((row) => this.#memberOf(row, evidence) ?? []));
     const [asked = [], answered = []] = sides;
     const groups = groupsOf(sides.flat());
     if (groups.length < 2) return;
-    // A later table shows groups that met where the capture did not see it.
+    // If the capture missed the meeting itself, a later table still contains members of both groups.
     const [one, other] = separateGroups(asked, answered) ?? groups.filter(isRing);
     if (one !== undefined && other !== undefined) this.#met(one, other, tables);
     unite(groups);
@@ -94,7 +97,7 @@ export class Merges {
   }
 
   #met(one: readonly Member[], other: readonly Member[], tables: readonly Table[]): void {
-    // A ring whose members restart at the same addresses under new names only seems to meet another ring.
+    // If a ring's members restart at the same addresses under new names, it only looks as if two rings met.
     if (!hasOwnPlace(one, other) || !hasOwnPlace(other, one)) return;
     const evidence = tables.map((table) => table.evidence);
     const both = `${namesText(one)} and ${namesText(other)}`;
@@ -129,7 +132,7 @@ function isRing(members: readonly Member[]): boolean {
   return members.length >= RING_MIN_MEMBERS;
 }
 
-/** The largest first. */
+/** Returns the members' distinct groups, largest first. */
 function groupsOf(members: readonly Member[]): Member[][] {
   return [...new Set(members.map(({ group }) => group))].sort((a, b) => b.length - a.length);
 }
@@ -141,7 +144,10 @@ function unite([largest = [], ...others]: readonly Member[][]): void {
   }
 }
 
-/** The groups behind two tables, if both are rings that hardly know each other: packets may have carried a few names across already. */
+/**
+ * Returns the groups behind two tables, if both are rings with little overlap. Some overlap is allowed, because packets
+ * may already have carried a few names across.
+ */
 function separateGroups(asked: readonly Member[], answered: readonly Member[]): readonly Member[][] | undefined {
   const [mine, theirs] = [without(asked, answered), without(answered, asked)];
   const common = asked.length - mine.length;
@@ -172,15 +178,15 @@ function handoverBetween(one: readonly Member[], other: readonly Member[]): Hand
 }
 
 /**
- * The old owner's ring may reach the new owner before the new owner has joined its own ring. The new owner's table then has two living
- * members at its address.
+ * Detects a reused address within one table. The previous owner's ring may reach the new owner before the new owner has
+ * joined its own ring. The new owner's table then has two alive members at its address.
  */
 function handoverAtSender({ rows, evidence }: Table): Handover | undefined {
   const [one, other] = rows.filter((row) => row.isLiving && formatEndpoint(row) === evidence.from);
   return one && other && [sightingOf(one, evidence), sightingOf(other, evidence)];
 }
 
-/** Gossip about the old member may come after that about the new one, so the sentence gives no order. */
+/** Gossip about the old member may arrive after gossip about the new one, so the text does not imply an order. */
 function handoverText([one, other]: Handover): string {
   return `${one.place} changed its member's name (${one.name}, ${other.name})`;
 }

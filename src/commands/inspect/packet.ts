@@ -1,4 +1,4 @@
-/** One gossip packet of a capture: what a member would read in it, and a one-line description of it. */
+/** Decodes one captured gossip packet as a member would, and describes it in one line. */
 
 import { addressText } from '../../core/gossip/gossip.ts';
 import type { ShieldReason } from '../../core/policy/reason.ts';
@@ -14,7 +14,7 @@ import { startsLikeGossip } from './capture/gossip-start.ts';
 import type { Encryption } from './report.ts';
 
 export interface PacketContent {
-  /** A view; empty for none. */
+  /** A view of the label, which is empty if the packet has none. */
   readonly label: Uint8Array;
   /** What is wrong with the label header. */
   readonly malformed: MalformedReason | undefined;
@@ -33,7 +33,7 @@ const UNREAD: PacketContent = {
   failures: [],
 };
 
-/** Reads a packet from its label on; any bytes give a result. `isDatagram`: it came over UDP. */
+/** Decodes a packet, starting at its label header. Never throws. `isDatagram` is true if it arrived over UDP. */
 export function readPacket(
   packet: Uint8Array,
   keyring: Keyring | undefined,
@@ -45,7 +45,7 @@ export function readPacket(
   const { label, bodyAt } = peeked.value;
   let plain = packet.subarray(bodyAt);
   let encrypted: Encryption = 'no';
-  // A ping that the capture cut short does not decode either, but it begins as plaintext does.
+  // A truncated plaintext ping can look encrypted, but it still starts with field names.
   if (looksEncrypted(plain) && !(isCut && namesFields(plain))) {
     const opened = keyring === undefined ? undefined : openSealedPacket(keyring, plain, label);
     if (opened?.ok !== true) {
@@ -57,15 +57,18 @@ export function readPacket(
     encrypted = 'opened';
   }
   const { messages, failures } = decodePacket(plain);
-  // Which addresses gossip may name depends on admission rules, which a capture does not have.
+  // Accept any address in the gossip, because a capture has no allowlist.
   const exploit = exploitInPacket(plain, () => true, isDatagram);
   return { label, malformed: undefined, encrypted, exploit, messages, failures };
 }
 
-/** The decryption failures in which a key fits, but the plaintext crashes the member that decrypts it. */
+/** The decryption failures where the key is correct, but the plaintext crashes the member that decrypts it. */
 export const HARMFUL_PLAINTEXT: ReadonlySet<string> = new Set(['padding', 'plaintext_empty']);
 
-/** Whether a packet of an unknown port is gossip: a key decrypts it, or it starts as gossip does and has a label or a message with fields. */
+/**
+ * Whether a packet on an unknown port is definitely gossip. Either a key decrypts it, or it starts like gossip and has
+ * a label or a message other than a user message.
+ */
 export function isSurelyGossip(bytes: Uint8Array, { label, encrypted, messages }: PacketContent): boolean {
   if (encrypted === 'opened') return true;
   return startsLikeGossip(bytes) && (label.length > 0 || messages.some(({ type }) => type !== 'user'));
@@ -114,7 +117,7 @@ function askerText({ SourceNode }: { readonly SourceNode: string }): string {
   return SourceNode === '' ? '' : ` by ${escapeText(SourceNode)}`;
 }
 
-/** The limits of one line. */
+/** The maximum number of messages and characters in one line. */
 const TEXTS_MAX = 16;
 const LINE_MAX_CHARS = 2_000;
 

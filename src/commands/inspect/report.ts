@@ -1,12 +1,12 @@
 /**
- * The report of `ringfence inspect`: the JSON document, and the data of the tables for people. Text out of the capture is escaped. Times are
- * ISO 8601, and null where the capture has none.
+ * The report of `ringfence inspect`, used for both the JSON document and the text tables. Text from the capture is
+ * escaped. Times are in ISO 8601, or null if the capture has no timestamps.
  */
 
 import type { DissectCounts } from './capture/dissect.ts';
 import type { CaptureFormat } from './capture/reader.ts';
 
-/** Goes up when a field changes its meaning or goes away. */
+/** Incremented when a field changes its meaning or is removed. */
 export const REPORT_VERSION = 1;
 
 export interface Report {
@@ -28,11 +28,11 @@ interface CaptureSummary {
   readonly firstAt: string | null;
   readonly lastAt: string | null;
   readonly counts: Readonly<DissectCounts>;
-  /** What is missing from the report, a sentence each. */
+  /** Sentences that explain what is missing from the report. */
   readonly notes: readonly string[];
 }
 
-/** A cluster label, escaped; null for none. */
+/** An escaped cluster label, or null for no label. */
 export type LabelText = string | null;
 
 export interface LabelRow {
@@ -48,7 +48,7 @@ export interface LabelRow {
 /** Packets from one sender to one receiver, or TCP exchanges between them, with one label. */
 export interface FlowRow {
   readonly protocol: 'udp' | 'tcp' | 'text';
-  /** Includes the port for UDP only, because the port of a TCP dialler means nothing. */
+  /** Includes the port only for UDP, because a TCP client's port is ephemeral. */
   readonly source: string;
   readonly destination: string;
   readonly transport: string;
@@ -62,7 +62,7 @@ export interface FlowRow {
 /** How often each message type was seen; `unreadable` counts what could not be read. */
 export type MessageCounts = Record<string, number>;
 
-/** `opened`: a gossip key fits; `sealed`: none does. */
+/** `opened`: a gossip key decrypts the frame. `sealed`: no key does. */
 export type Encryption = 'no' | 'opened' | 'sealed';
 
 export interface MemberRow {
@@ -96,7 +96,7 @@ export interface InstanceRow {
   readonly zone: string;
   readonly state: string;
   readonly label: LabelText;
-  /** The heartbeat that the instance wrote. */
+  /** The time of the instance's last heartbeat. */
   readonly heartbeatAt: string | null;
 }
 
@@ -115,17 +115,17 @@ export interface Finding {
   readonly evidence: readonly Evidence[];
 }
 
-/** A sign that accompanies a merge, but has harmless causes too. */
+/** An event that accompanies a merge, but can also have harmless causes. */
 export interface Observation extends Omit<Finding, 'kind'> {
   readonly kind: 'groups_met' | 'address_changed_name';
 }
 
-/** A frame that proves something. */
+/** A frame that supports a finding, an observation or a problem. */
 export interface Evidence {
-  /** Its number in the capture, from 1, as in tcpdump and Wireshark. */
+  /** The frame's 1-based number in the capture, as in tcpdump and Wireshark. */
   readonly frame: number;
   readonly at: string | null;
-  /** `address:port` of the sender; null for a packet out of hex text. */
+  /** The sender's `address:port`, or null for a bare gossip packet from hex text. */
   readonly from: string | null;
   readonly label: LabelText;
   /** `alive`, `push/pull`, `packet`, `stream`, `answer`, or the reason of a problem. */

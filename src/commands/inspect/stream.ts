@@ -1,4 +1,4 @@
-/** One TCP connection of a capture: its transport and label, and the messages of both sides. */
+/** Decodes one captured TCP connection: its transport, its label, and the messages of both sides. */
 
 import { createHash } from 'node:crypto';
 import { tupleOf } from '../../core/gossip/gossip.ts';
@@ -44,26 +44,26 @@ interface ExchangeOptions extends StreamOptions {
 
 const NO_BYTES = new Uint8Array(0);
 
-/** A connection and what was said on it: memberlist opens one for each request and its answer. */
+/** A connection and its messages. memberlist opens one connection for each request and its response. */
 export class Exchange implements ConnectionSink {
   readonly connection: Connection;
   /** Undefined when the connection began before the capture, or ended before its header was complete. */
   header: StreamHeader | undefined;
-  /** What both sides said; undefined where it cannot be read, and for dskit's packets. */
+  /** The messages of each side. Undefined if they cannot be read, and for dskit's packet connections. */
   request: StreamSide | undefined;
   answer: StreamSide | undefined;
   bytes = 0;
-  /** Bytes that the capture lacks. */
+  /** The number of bytes missing from the capture. */
   missing = 0;
   /** When the connection was seen last. */
   moment: Moment = { number: 0, atMs: undefined };
   readonly #options: ExchangeOptions;
   readonly #packet: Collector;
-  /** What has arrived of the header. */
+  /** The header bytes received so far. */
   #head: Uint8Array = NO_BYTES;
-  /** The dialler's address as it advertises it, in dskit's packets. */
+  /** The address that the dialler advertises in a dskit packet. */
   #advertised = '';
-  /** Sides of which bytes are missing, so that what follows cannot be read. */
+  /** The sides that have a gap, after which their bytes cannot be decoded. */
   readonly #broken = new Set<Side>();
   #isRequestComplete = false;
 
@@ -105,7 +105,7 @@ export class Exchange implements ConnectionSink {
     this.request?.end(false);
     this.answer?.end(false);
     this.#options.onEnd(this, how);
-    // The table of connections keeps this object for a while.
+    // Free the buffers now, because the connection table keeps this object for a while.
     this.request?.dropTable();
     this.answer?.dropTable();
     this.request = undefined;
@@ -113,17 +113,17 @@ export class Exchange implements ConnectionSink {
     this.#packet.drop();
   }
 
-  /** The dialler, as gossip would address it. */
+  /** Returns the dialler, identified by its gossip address. */
   dialler(): Sender {
     return this.#sender(memberOf(this.connection, this.#advertised));
   }
 
-  /** The side that was dialled, under the dialler's label: answers carry none. */
+  /** Returns the side that was dialled. It gets the dialler's label, because responses carry none. */
   answerer(): Sender {
     return this.#sender(this.connection.answerer);
   }
 
-  /** The packet of a dskit packet connection; undefined unless all of it is there. */
+  /** Returns the packet of a dskit packet connection, or undefined if it is incomplete. */
   packet(): { readonly bytes: Uint8Array; readonly digestFits: boolean } | undefined {
     if (this.header?.kind !== 'packet' || this.header.malformed !== undefined || !this.#isRequestComplete)
       return undefined;
@@ -174,8 +174,9 @@ export function isGossip({ transport }: StreamHeader): boolean {
 }
 
 /**
- * The dialler as a member. A dskit packet tells its port; elsewhere it is taken to be the port that it dials, because the members of a ring share
- * one. Behind an address translation, or on the answerer's own host, that is a guess.
+ * Returns the dialler's gossip endpoint. A dskit packet includes the sender's port. Otherwise the dialled port is
+ * assumed, because the members of a ring use the same port. This can be wrong behind NAT, or if both sides are on the
+ * same host.
  */
 function memberOf({ dialler, answerer }: Connection, advertised: string): Endpoint {
   const [, address, port] = /^(.*):(\d{1,5})$/.exec(advertised) ?? [];
@@ -183,10 +184,13 @@ function memberOf({ dialler, answerer }: Connection, advertised: string): Endpoi
   return { address: dialler.address, port: isOwn ? Number(port) : answerer.port };
 }
 
-/** Reads one side of a stream as it arrives, from the byte after its label; an encrypted message once it is whole. */
+/**
+ * Decodes one side of a stream incrementally, starting after the label. An encrypted message is decoded only once it is
+ * complete.
+ */
 class StreamSide {
   readonly kinds: MessageCounts = {};
-  /** What was said, a few words for each message. */
+  /** A short description of each message. */
   readonly texts: string[] = [];
   encrypted: Encryption = 'no';
   exploit: ShieldReason | undefined;
@@ -196,7 +200,7 @@ class StreamSide {
   /** The sender, with the time of the bytes that are being read. */
   #sender: Sender;
   readonly #sealed: Collector;
-  /** The size of the encrypted message, once its header is there. */
+  /** The size of the encrypted message, once its header has arrived. */
   #sealedBytes: number | undefined;
   #reader: StreamReader | undefined;
   #shield: StreamShield | undefined;
@@ -205,7 +209,7 @@ class StreamSide {
   readonly #rows: TableRow[] = [];
   #rowsAnnounced: number | undefined;
   #rowBytes = 0;
-  /** Nothing that follows is read. */
+  /** Set once further bytes are ignored. */
   #isOver = false;
 
   constructor(options: StreamOptions, sender: Sender) {
@@ -222,14 +226,14 @@ class StreamSide {
     else this.#collect(bytes);
   }
 
-  /** Nothing more comes. `isComplete` is false when bytes are missing. */
+  /** Signals the end of this side. `isComplete` is false if bytes are missing. */
   end(isComplete: boolean): void {
     this.#sealed.drop();
     if (isComplete && !this.#isOver && this.#reader !== undefined) this.failure = this.#reader.end().failure;
     this.#isOver = true;
   }
 
-  /** The members of a push/pull; undefined unless all of them are there. */
+  /** Returns the members of a push/pull, or undefined if any are missing. */
   table(): Table | undefined {
     if (this.#rows.length !== this.#rowsAnnounced) return undefined;
     return { rows: this.#rows, evidence: this.#sender.evidence('push/pull') };
@@ -298,7 +302,7 @@ class StreamSide {
         this.#rowsAnnounced = nodes;
         const what = join ? 'joining push/pull' : 'push/pull';
         add('pushPull', `${what} of ${nodes} nodes, ${userStateBytes} bytes of state`);
-        // In dskit the user state is a run of key-value pairs.
+        // In dskit, the user state is a sequence of key-value pairs.
         if (this.#sender.source.transport !== 'dskit') return;
         this.#pairs = createKvReader((pair) => rings.pair(this.#sender, pair));
       },
@@ -313,14 +317,14 @@ class StreamSide {
   }
 }
 
-/** Bytes that one side of a connection may collect, and all together. */
+/** The buffer limit for one side of a connection, and for all connections together. */
 const COLLECTED_MAX_BYTES = 32 * 1024 * 1024;
 const COLLECTED_TOTAL_MAX_BYTES = 128 * 1024 * 1024;
 
-/** About what a row of a push/pull takes in memory, without its name. */
+/** The approximate memory size of a push/pull row, excluding its name. */
 const TABLE_ROW_BYTES = 128;
 
-/** What all collectors hold together. */
+/** Tracks the total bytes buffered by all collectors. */
 export class CollectBudget {
   bytes = 0;
   /** How many collections were abandoned because of the limits. */
@@ -332,7 +336,7 @@ export class CollectBudget {
   }
 }
 
-/** Collects what can be read only whole: dskit packets and encrypted messages. */
+/** Buffers data that can be decoded only when complete: dskit packets and encrypted messages. */
 class Collector {
   size = 0;
   readonly #budget: CollectBudget;
@@ -343,7 +347,10 @@ class Collector {
     this.#budget = budget;
   }
 
-  /** Appends a copy of `bytes`. Returns false once a limit is reached; then everything is dropped, and nothing more is collected. */
+  /**
+   * Appends a copy of `bytes`. Returns false once a limit is reached; then everything is dropped, and nothing more is
+   * collected.
+   */
   add(bytes: Uint8Array): boolean {
     if (!this.#budget.hasRoom(this.size, bytes.length) && !this.#isRefused) {
       this.#isRefused = true;
@@ -357,7 +364,7 @@ class Collector {
     return true;
   }
 
-  /** Everything so far; valid until the next call. */
+  /** Returns all buffered bytes. The result is valid until the next call. */
   bytes(): Uint8Array {
     if (this.#chunks.length > 1) this.#chunks = [Buffer.concat(this.#chunks)];
     return this.#chunks[0] ?? NO_BYTES;

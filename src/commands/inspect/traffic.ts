@@ -1,4 +1,4 @@
-/** Who sends what to whom: the flows, labels and problems of a capture, counted. */
+/** Counts the traffic in a capture by flow, label and problem. */
 
 import { labelName } from './findings.ts';
 import {
@@ -12,13 +12,13 @@ import {
   timeText,
 } from './report.ts';
 
-/** Labels that are told apart: real networks have a handful, and an attacker can invent any number. */
+/** The maximum number of distinct labels. Real networks have a few, but an attacker can invent any number. */
 export const LABELS_MAX = 64;
 
 export const FLOWS_MAX = 20_000;
 export const PROBLEMS_MAX = 1_000;
 
-/** Senders that are listed for one label. */
+/** The maximum number of senders listed per label. */
 const SENDERS_MAX = 50_000;
 
 /** A packet or a TCP exchange. */
@@ -27,7 +27,9 @@ export interface TrafficFrame {
   readonly source: string;
   readonly destination: string;
   readonly transport: string;
-  /** Undefined where it cannot be known: TLS, broken headers, connections that began before the capture. */
+  /**
+   * Undefined if the label is unknown, because of TLS, a broken header, or a connection that began before the capture.
+   */
   readonly label: LabelText | undefined;
   readonly bytes: number;
   readonly encrypted: Encryption;
@@ -45,13 +47,13 @@ interface LabelTraffic {
 }
 
 export class Traffic {
-  /** Frames and problems that are in no row because of the bounds. */
+  /** The number of frames and problems that were omitted because of the limits. */
   readonly leftOut = { flows: 0, labels: 0, problems: 0 };
   readonly #flows = new Map<string, Writable<FlowRow>>();
   readonly #labels = new Map<LabelText, LabelTraffic>();
   readonly #problems = new Map<string, Writable<Problem>>();
 
-  /** Counts a frame, and gives the message counts of its flow, which the caller adds to. */
+  /** Counts a frame, and returns its flow's message counts for the caller to update. */
   count(frame: TrafficFrame, sender: string): MessageCounts {
     if (frame.label !== undefined) this.#countLabel(frame.label, frame, sender);
     const { protocol, source, destination, transport, label, bytes, encrypted } = frame;
@@ -84,7 +86,7 @@ export class Traffic {
     return [...this.#flows.values()].toSorted((a, b) => b.frames - a.frames);
   }
 
-  /** `membersOf` gives how many members gossip names under a label. */
+  /** `membersOf` returns the number of members gossiped under a label. */
   labels(membersOf: (label: LabelText) => number): readonly LabelRow[] {
     return [...this.#labels].map(([label, { senders, frames, bytes, firstMs, lastMs }]) => ({
       label,

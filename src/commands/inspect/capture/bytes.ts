@@ -1,4 +1,7 @@
-/** Reading the bytes of a capture: numbers in both byte orders, and a queue of what has arrived. Missing bytes of a number read as zero. */
+/**
+ * Helpers for reading a capture: integers in both byte orders, and a queue of received bytes. Bytes beyond the end of a
+ * buffer read as zero.
+ */
 
 export function u16be(bytes: Uint8Array, at: number): number {
   return ((bytes[at] ?? 0) << 8) | (bytes[at + 1] ?? 0);
@@ -8,7 +11,7 @@ export function u32be(bytes: Uint8Array, at: number): number {
   return ((u16be(bytes, at) << 16) | u16be(bytes, at + 2)) >>> 0;
 }
 
-/** The byte order of a file's writer. */
+/** Reads integers in the byte order that a file was written in. */
 export interface ByteOrder {
   u16(bytes: Uint8Array, at: number): number;
   u32(bytes: Uint8Array, at: number): number;
@@ -25,20 +28,23 @@ export const LITTLE_ENDIAN: ByteOrder = {
 
 const NO_BYTES = new Uint8Array(0);
 
-/** Bytes that have arrived and are not read yet. They stay in the chunks that they came in: only a record that crosses chunks is copied. */
+/**
+ * A queue of received but unread bytes. They stay in their original chunks, and are copied only if a record spans
+ * chunks.
+ */
 export class ByteQueue {
   size = 0;
   /** Offset in the file of the first unread byte. */
   offset = 0;
   #chunks: Uint8Array[] = [];
 
-  /** Takes a chunk without copying it: the chunk must not change before it is read. */
+  /** Appends a chunk without copying it. The chunk must not be modified until it has been read. */
   push(chunk: Uint8Array): void {
     this.#chunks.push(plain(chunk));
     this.size += chunk.length;
   }
 
-  /** The first `count` bytes, contiguous, which stay in the queue; undefined when there are fewer. */
+  /** Returns the first `count` bytes as one array without consuming them, or undefined if there are fewer. */
   peek(count: number): Uint8Array | undefined {
     if (count > this.size) return undefined;
     let first = this.#chunks[0] ?? NO_BYTES;
@@ -64,7 +70,10 @@ export class ByteQueue {
   }
 }
 
-/** As a plain Uint8Array: each view of a Buffer is a Buffer again, which costs several times as much to make. */
+/**
+ * Converts a Buffer to a plain Uint8Array. Each view of a Buffer is also a Buffer, which is several times slower to
+ * create.
+ */
 function plain(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
 }

@@ -1,4 +1,7 @@
-/** Takes captured frames apart, from the link layer to UDP datagrams and TCP connections, and counts all that it leaves out. */
+/**
+ * Dissects captured frames, from the link layer up to UDP datagrams and TCP connections, and counts everything that it
+ * skips.
+ */
 
 import { UDP_HEADER_BYTES } from '../../../core/protocol/limits.ts';
 import { u16be } from './bytes.ts';
@@ -9,37 +12,40 @@ import { type Connection, type ConnectionSink, createTcpTable, decodeTcp, type E
 import { type InnerFrame, isEncryptedTunnel, openTunnel } from './tunnel.ts';
 
 export interface Datagram extends Moment {
-  /** Undefined for a packet out of hex text, which has no addresses. */
+  /** Undefined for a bare gossip packet from hex text, which has no addresses. */
   readonly source: Endpoint | undefined;
   readonly destination: Endpoint | undefined;
   /** A view that is valid until the call returns. */
   readonly payload: Uint8Array;
-  /** Bytes of the payload that a snapshot length left out. */
+  /** The number of payload bytes lost to the snapshot length. */
   readonly missing: number;
 }
 
 interface DissectOptions {
-  /** Packets with such a port on either side are read, the others only counted. */
+  /** Packets with a gossip port on either side are decoded. All others are only counted. */
   readonly isGossipPort: (port: number) => boolean;
   datagram(datagram: Datagram): void;
   /** Called for each new connection; the returned sink receives its events. */
   connection(connection: Connection): ConnectionSink;
 }
 
-/** What became of the frames. Each frame is counted once, in the first category that applies. `cut` and the tunnel counts are additional. */
+/**
+ * Frame counts by outcome. Each frame is counted once, in the first category that applies. `cut` and the tunnel counts
+ * overlap with the other categories.
+ */
 export interface DissectCounts {
   frames: number;
   bytes: number;
-  /** A snapshot length cut the frame. */
+  /** The frame was truncated by the snapshot length. */
   cut: number;
-  /** The frame was taken out of a tunnel. */
+  /** The frame was extracted from a tunnel. */
   tunnelled: number;
   /** WireGuard or IPsec. */
   encryptedTunnel: number;
   notIp: number;
-  /** The link type is not read. */
+  /** The link type is not supported. */
   linkUnknown: number;
-  /** Headers are cut or contradict themselves. */
+  /** The headers are truncated or inconsistent. */
   malformed: number;
   fragments: number;
   /** Neither UDP nor TCP. */
@@ -51,23 +57,28 @@ export interface DissectCounts {
 
 export interface Dissector {
   frame(frame: CapturedFrame): void;
-  /** The capture has ended, and with it all open connections. */
+  /** Signals the end of the capture, which ends all open connections. */
   end(): void;
   counts(): Readonly<DissectCounts>;
-  /** The `top` other ports with the most frames. A frame counts for the lower of its two ports, which is more often the server's. */
+  /**
+   * Returns the `top` non-gossip ports by frame count. A frame counts towards the lower of its two ports, which is
+   * usually the server's.
+   */
   otherPorts(top: number): readonly { readonly port: number; readonly frames: number }[];
-  /** Link types that were not read. */
+  /** The unsupported link types that were seen. */
   unknownLinks(): readonly number[];
-  /** Datagrams that lack fragments. */
+  /** The number of datagrams with missing fragments. */
   lostDatagrams(): number;
   /** Connections that were abandoned to limit memory use. */
   evictedConnections(): number;
 }
 
-/** Other ports that are counted. They tell the reader of an empty report where the traffic was. */
+/**
+ * The maximum number of non-gossip ports to count. If the report is empty, they show the user where the traffic was.
+ */
 export const OTHER_PORTS_MAX = 1_024;
 
-/** Tunnels in tunnels: a mirrored port of a cloud network with an overlay has three. */
+/** The maximum nesting of tunnels. A mirrored port on a cloud network with an overlay has three levels. */
 export const TUNNEL_DEPTH_MAX = 4;
 
 export function createDissector({ isGossipPort, datagram, connection }: DissectOptions): Dissector {
@@ -110,7 +121,7 @@ export function createDissector({ isGossipPort, datagram, connection }: DissectO
     }
     if (!hasGossipPort(bytes)) return;
     counts.udp++;
-    // The length is 0 in a jumbogram, and where the network device is yet to cut the packet into segments.
+    // The length is 0 in a jumbogram, and in a packet captured before segmentation offload.
     const size = (u16be(bytes, 4) || bytes.length + missing) - UDP_HEADER_BYTES;
     const payload = bytes.subarray(UDP_HEADER_BYTES, UDP_HEADER_BYTES + Math.max(0, size));
     datagram({

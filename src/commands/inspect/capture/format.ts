@@ -1,6 +1,6 @@
-/** What the readers of all capture formats have in common: their interface, the frames they produce, and the ways they fail. */
+/** The types shared by the readers of all capture formats: their interface, frames and failures. */
 
-/** The pieces of hex text that were skipped for one reason, because they are not packets. */
+/** The pieces of hex text that were skipped for the same reason, because they are not packets. */
 export interface Skipped {
   readonly first: CaptureFailure;
   readonly count: number;
@@ -9,13 +9,13 @@ export interface Skipped {
 export interface CapturedFrame {
   /** Counted from 1, as in Wireshark and tcpdump. */
   readonly number: number;
-  /** Milliseconds since the epoch, with a fraction; undefined where the capture has no times. */
+  /** Milliseconds since the epoch, with a fraction. Undefined if the capture has no timestamps. */
   readonly atMs: number | undefined;
-  /** What the bytes start with: see link.ts. */
+  /** The link-layer header type (see link.ts). */
   readonly linkType: number;
-  /** What was captured: a view that is valid until the callback returns. */
+  /** The captured bytes, as a view that is valid until the callback returns. */
   readonly bytes: Uint8Array;
-  /** The frame's length on the wire: more than `bytes.length` when a snapshot length cut it. */
+  /** The frame's length on the wire. It exceeds `bytes.length` if the snapshot length truncated the frame. */
   readonly wireBytes: number;
 }
 
@@ -26,7 +26,7 @@ export interface CaptureFailure {
   readonly reason: CaptureReason;
   /** Offset in the file of the record, block or line. */
   readonly at: number;
-  /** The line, for hex text; counted from 1. */
+  /** The 1-based line number, for hex text. */
   readonly line?: number;
 }
 
@@ -76,11 +76,11 @@ export const CAPTURE_SENTENCES = {
   hex_length: 'a line or a frame of hex text is too long',
 } as const;
 
-/** The reader of one format, which takes its bytes from a queue. */
+/** A reader for one format, which consumes bytes from a queue. */
 export interface FormatReader {
-  /** Reads one record: true when it did, false when the queue does not hold a whole one. */
+  /** Reads one record. Returns true on success, and false if the queue does not hold a complete record yet. */
   step(): boolean | CaptureFailure;
-  /** Reads what only the end of the file completes. */
+  /** Reads any data that is complete only once the file has ended. */
   end?(): CaptureFailure | undefined;
   skipped?(): readonly Skipped[];
 }

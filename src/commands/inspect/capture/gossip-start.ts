@@ -1,6 +1,6 @@
 /**
- * Recognises gossip by its first bytes, when the port does not identify it. The decoders cannot do that: they are as lenient as memberlist,
- * which accepts `00 80` as a ping.
+ * Recognises gossip by its first bytes, for cases where the port does not identify it. The decoders are unsuitable for
+ * this because they are as lenient as memberlist, which accepts `00 80` as a ping.
  */
 
 import { isUtf8 } from 'node:buffer';
@@ -10,10 +10,10 @@ import { u16be } from './bytes.ts';
 
 const CRC_HEADER_BYTES = 5;
 
-/** In protobuf, the tag of a first field that is a string: the key in dskit's and Alertmanager's messages. */
+/** The protobuf tag of a string in field 1, which is the key in dskit's and Alertmanager's messages. */
 const KEY_TAG = 0x0a;
 
-/** Whether `bytes` start like a member's packet: with a label that is text, or with a message that is not encrypted. */
+/** Whether `bytes` starts like a gossip packet, with either a text label or an unencrypted message. */
 export function startsLikeGossip(bytes: Uint8Array): boolean {
   const [type, size = 0] = bytes;
   if (type !== MESSAGE_TYPE.hasLabel) return startsLikeBody(bytes);
@@ -22,7 +22,7 @@ export function startsLikeGossip(bytes: Uint8Array): boolean {
   return isText || size === 0 || startsLikeBody(bytes.subarray(2 + size));
 }
 
-/** The checksum is not checked: the packet may lack its end. */
+/** Strips the CRC header without verifying it, because the packet may be truncated. */
 export function withoutChecksum(bytes: Uint8Array): Uint8Array {
   return bytes[0] === MESSAGE_TYPE.hasCrc ? bytes.subarray(CRC_HEADER_BYTES) : bytes;
 }
@@ -41,14 +41,14 @@ function startsLikeBody(bytes: Uint8Array): boolean {
 function startsLikeMessage(bytes: Uint8Array): boolean {
   const [type = 0xff, second] = bytes;
   if (type !== MESSAGE_TYPE.user) return type <= MESSAGE_TYPE.err && startsLikeStruct(bytes.subarray(1));
-  // Serf puts a type of its own before a struct.
+  // Serf puts its own type byte before the struct.
   return (
     startsLikeStruct(bytes.subarray(2)) ||
     (second === KEY_TAG && /^[\w/-]{3}/.test(String.fromCharCode(...bytes.subarray(3, 6))))
   );
 }
 
-/** A Go struct in msgpack is a small map whose first key is a short string with a capital. */
+/** In msgpack, a Go struct is a small map whose first key is a short string that starts with a capital letter. */
 function startsLikeStruct([map = 0, key = 0, letter = 0]: Uint8Array): boolean {
   return map >> 4 === 0x8 && key >> 4 === 0xa && letter >= 0x41 && letter <= 0x5a;
 }

@@ -1,6 +1,6 @@
 /**
- * IPv4 and IPv6: headers down to the payload, and datagrams put together from their fragments. Checksums are not checked, because captures
- * of a host's own traffic rarely have right ones.
+ * Decodes IPv4 and IPv6 headers, and reassembles fragmented datagrams. Checksums are not verified, because they are
+ * rarely correct in captures of a host's own traffic.
  */
 
 import { formatAddress } from '../../../core/protocol/address.ts';
@@ -12,11 +12,11 @@ export interface IpPacket {
   readonly source: string;
   readonly destination: string;
   readonly protocol: number;
-  /** What was captured of the payload, without padding of the link: a view. */
+  /** A view of the captured payload, without link-layer padding. */
   readonly payload: Uint8Array;
-  /** Bytes of the payload that a snapshot length left out. */
+  /** The number of payload bytes lost to the snapshot length. */
   readonly missing: number;
-  /** Undefined for a whole datagram. */
+  /** Undefined if the datagram is not fragmented. */
   readonly fragment: Fragment | undefined;
 }
 
@@ -33,15 +33,15 @@ type IpFault = 'cut' | 'ip_malformed';
 const V4_HEADER_BYTES = 20;
 const V6_HEADER_BYTES = 40;
 
-/** The extension headers of IPv6 that are read. */
+/** The supported IPv6 extension headers. */
 const EXTENSION = { hopByHop: 0, routing: 43, fragment: 44, authentication: 51, destination: 60 } as const;
 const EXTENSIONS: ReadonlySet<number> = new Set(Object.values(EXTENSION));
 const EXTENSION_MIN_BYTES = 8;
 
-/** Extension headers of one packet: each may appear once, one twice (RFC 8200). */
+/** The maximum number of extension headers per packet. Each type may appear once, and one type twice (RFC 8200). */
 const EXTENSIONS_MAX = 16;
 
-/** Reads the IP packet at `at`; any bytes give a packet or a fault. */
+/** Decodes the IP packet at offset `at`. Never throws: any input yields a packet or a fault. */
 export function decodeIp(bytes: Uint8Array, at: number): IpPacket | IpFault {
   const first = bytes[at];
   if (first === undefined) return 'cut';
@@ -52,7 +52,7 @@ export function decodeIp(bytes: Uint8Array, at: number): IpPacket | IpFault {
 function decodeV4(bytes: Uint8Array, at: number, first: number): IpPacket | IpFault {
   if (bytes.length < at + V4_HEADER_BYTES) return 'cut';
   const headerBytes = (first & 0xf) * 4;
-  // The length is 0 where the network device is yet to cut the packet into segments.
+  // The length is 0 in a packet captured before segmentation offload.
   const total = u16be(bytes, at + 2) || bytes.length - at;
   if (headerBytes < V4_HEADER_BYTES || total < headerBytes) return 'ip_malformed';
   if (bytes.length < at + headerBytes) return 'cut';
@@ -87,7 +87,7 @@ function decodeV6(bytes: Uint8Array, at: number): IpPacket | IpFault {
     }
     next = bytes[payloadAt] ?? 0;
     payloadAt += size;
-    // All that follows the fragment header of a later fragment is payload, even if `next` names an extension.
+    // In any fragment but the first, everything after the fragment header is payload, even if `next` is an extension.
     if (fragment !== undefined && fragment.offset > 0) break;
   }
   if (payloadAt > end) return 'ip_malformed';
@@ -112,38 +112,46 @@ function v4Text(bytes: Uint8Array, at: number): string {
   return `${bytes[at]}.${bytes[at + 1]}.${bytes[at + 2]}.${bytes[at + 3]}`;
 }
 
-/** Datagrams that wait for fragments, the memory that they take together, and how long they wait (RFC 8200: 60 s). */
+/** Limits on incomplete datagrams: their number, their total memory, and the reassembly timeout (RFC 8200: 60 s). */
 export const FRAGMENTED_MAX = 1_024;
 export const FRAGMENTED_TOTAL_MAX_BYTES = 16 * 1024 * 1024;
 export const FRAGMENTED_TIMEOUT_MS = 60_000;
 
-/** Fragments of one datagram: 65,535 bytes in pieces of at least 68 (RFC 791) less the header, rounded up. */
+/**
+ * The maximum number of fragments per datagram: 65,535 bytes, divided by the minimum packet size of 68 (RFC 791) less
+ * the header, rounded up.
+ */
 export const FRAGMENTS_MAX = 1_366;
 
 /** The largest IP payload. */
 export const IP_PAYLOAD_MAX_BYTES = 65_535;
 
-/** A datagram of which fragments are missing. */
+/** A datagram that is still missing fragments. */
 interface Partial {
-  /** By offset, without overlaps. */
+  /** Sorted by offset, without overlaps. */
   readonly pieces: { readonly offset: number; readonly bytes: Uint8Array }[];
   readonly startedMs: number;
-  /** The protocol of the first fragment. IPv6 has one in every fragment, but it may be wrong in the others. */
+  /** The protocol from the first fragment. Every IPv6 fragment specifies one, but the others may be wrong. */
   protocol: number;
   bytes: number;
-  /** Known once the last fragment is there. */
+  /** The payload size, known once the last fragment has arrived. */
   total: number | undefined;
 }
 
 interface Reassembler {
-  /** Copies a fragment, and gives the datagram that it completes. `nowMs` is the capture's time. */
+  /**
+   * Stores a copy of a fragment, and returns the datagram if it is now complete. `nowMs` is the capture's timestamp.
+   */
   add(packet: IpPacket, fragment: Fragment, nowMs: number): IpPacket | undefined;
-  /** Datagrams given up so far: too old, too many, overlapping, too long, or cut by a snapshot length. */
+  /**
+   * The number of datagrams discarded so far: expired, over a limit, overlapping, too long, or truncated by the
+   * snapshot length.
+   */
   lost(): number;
   waiting(): number;
 }
 
-/** Puts datagrams together from fragments in any order. */
+/** Reassembles datagrams from fragments that arrive in any order. */
 export function createReassembler(): Reassembler {
   const partials = new Map<string, Partial>();
   let heldBytes = 0;
@@ -158,7 +166,7 @@ export function createReassembler(): Reassembler {
     lost++;
     return undefined;
   };
-  /** Gives up the oldest datagrams, which a Map has first. */
+  /** Evicts the oldest datagrams, which come first in the Map. */
   const makeRoom = (nowMs: number): void => {
     for (const [key, partial] of partials) {
       const old = nowMs - partial.startedMs > FRAGMENTED_TIMEOUT_MS;
@@ -194,8 +202,9 @@ export function createReassembler(): Reassembler {
 }
 
 /**
- * Puts a fragment in its place; gives how many bytes were new, or false when the datagram must be discarded. Fragments that overlap discard it
- * unless one repeats the other (RFC 5722; the same for IPv4, as no honest sender overlaps).
+ * Inserts a fragment. Returns the number of new bytes, or false if the datagram must be discarded. Overlapping
+ * fragments discard it unless they are duplicates (RFC 5722). The same rule is applied to IPv4, because no legitimate
+ * sender overlaps fragments.
  */
 function insert(partial: Partial, { offset, more }: Fragment, payload: Uint8Array): number | false {
   const { pieces } = partial;
@@ -207,7 +216,7 @@ function insert(partial: Partial, { offset, more }: Fragment, payload: Uint8Arra
   const after = pieces[at];
   if (before !== undefined && before.offset + before.bytes.length > offset) return false;
   if (after !== undefined && after.offset < end) {
-    // Networks repeat fragments, and so does a capture on several interfaces.
+    // Duplicate fragments come from the network, or from capturing on several interfaces.
     return after.offset === offset && after.bytes.length === payload.length ? 0 : false;
   }
   const last = pieces.at(-1);

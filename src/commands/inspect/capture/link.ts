@@ -1,9 +1,9 @@
-/** Link layers: where the IP header of a frame is. */
+/** Finds the IP header in a link-layer frame. */
 
 import { u16be, u32be } from './bytes.ts';
 
 /**
- * The link types that are read, with the numbers of tcpdump.org (LINKTYPE_…), and what they have in front of IP:
+ * The supported link types, numbered as on tcpdump.org (LINKTYPE_…). These are their headers before the IP header:
  *
  *   ethernet      to(6) from(6) [tag(4)]… type(2)
  *   cooked        kind(2) device(2) length(2) address(8) type(2)               tcpdump -i any, before libpcap 1.10.1
@@ -11,7 +11,7 @@ import { u16be, u32be } from './bytes.ts';
  *   null, loop    family(4): null in the byte order of the capturing host, loop in big-endian
  *   the others    nothing
  *
- * `gossip` is our own: a gossip packet out of hex text, with nothing around it.
+ * `gossip` is our own type, for a bare gossip packet from hex text.
  */
 export const LINK = {
   null: 0,
@@ -45,12 +45,12 @@ const COOKED_BYTES = 16;
 const COOKED2_BYTES = 20;
 const FAMILY_BYTES = 4;
 
-/** VLAN tags in front of one packet: two are standard (802.1ad), more are seen in labs. */
+/** The maximum number of VLAN tags per frame. The standard (802.1ad) has two, but labs use more. */
 export const VLAN_TAGS_MAX = 4;
 
 type LinkFault = 'not_ip' | 'cut' | 'link_unknown';
 
-/** Offset of the IP header in a frame. Whether an IP header is there is not checked. */
+/** Returns the offset of the IP header in a frame, without validating that header. */
 export function findIp(linkType: number, bytes: Uint8Array): number | LinkFault {
   switch (linkType) {
     case LINK.ethernet:
@@ -75,7 +75,7 @@ export function findIp(linkType: number, bytes: Uint8Array): number | LinkFault 
   }
 }
 
-/** Where the payload of the type at `at` starts, behind any VLAN tags. */
+/** Returns the offset of the payload after the EtherType at `at`, skipping any VLAN tags. */
 function afterType(bytes: Uint8Array, at: number): number | LinkFault {
   let typeAt = at;
   for (let tags = 0; tags <= VLAN_TAGS_MAX; tags++) {

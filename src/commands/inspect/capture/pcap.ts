@@ -1,12 +1,12 @@
 /**
- * The two file formats of packet captures, pcap and pcapng, in the byte order of their writer. After the IETF drafts
- * draft-ietf-opsawg-pcap and draft-ietf-opsawg-pcapng.
+ * Reads the pcap and pcapng capture formats, in either byte order. Based on the IETF drafts draft-ietf-opsawg-pcap and
+ * draft-ietf-opsawg-pcapng.
  */
 
 import { BIG_ENDIAN, type ByteOrder, type ByteQueue, LITTLE_ENDIAN, u32be } from './bytes.ts';
 import type { CaptureFailure, CaptureReason, FormatReader, OnFrame } from './format.ts';
 
-// pcap: a header of 24 bytes, then records of 16 bytes and the captured frame.
+// A pcap file has a 24-byte header, followed by records that each have a 16-byte header and the captured frame:
 //
 //   magic(4) major(2) minor(2) zone(4) accuracy(4) snaplen(4) network(4)
 //   seconds(4) fraction(4) captured(4) on-the-wire(4) bytes[captured]
@@ -16,7 +16,7 @@ const RECORD_HEADER_BYTES = 16;
 const VERSION_MAJOR = 2;
 const VERSION_MINOR = 4;
 
-/** The longest record that libpcap reads itself (`MAXIMUM_SNAPLEN`). */
+/** The longest record that libpcap accepts (`MAXIMUM_SNAPLEN`). */
 export const RECORD_MAX_BYTES = 262_144;
 
 /** The link type is in the lower bits of `network`; the upper ones give the length of a frame's checksum. */
@@ -27,7 +27,10 @@ interface Variant {
   readonly fractionsPerMs: number;
 }
 
-/** By the magic, read as big-endian: it tells the byte order, and whether fractions are micro- or nanoseconds. */
+/**
+ * Keyed by the magic number, read as big-endian. It determines the byte order, and whether timestamps have microsecond
+ * or nanosecond resolution.
+ */
 const VARIANTS: ReadonlyMap<number, Variant> = new Map([
   [0xa1b2c3d4, { order: BIG_ENDIAN, fractionsPerMs: 1e3 }],
   [0xd4c3b2a1, { order: LITTLE_ENDIAN, fractionsPerMs: 1e3 }],
@@ -40,7 +43,7 @@ export function isPcap(magic: Uint8Array): boolean {
   return VARIANTS.has(u32be(magic, 0));
 }
 
-/** Undefined unless `header` starts with a magic and the known version. */
+/** Returns undefined unless `header` starts with a pcap magic number and the supported version. */
 function variantOf(header: Uint8Array): Variant | undefined {
   const found = VARIANTS.get(u32be(header, 0));
   return found?.order.u16(header, 4) === VERSION_MAJOR && found.order.u16(header, 6) === VERSION_MINOR
@@ -66,7 +69,7 @@ export function createPcapReader(queue: ByteQueue, onFrame: OnFrame): FormatRead
   const readRecord = ({ order, fractionsPerMs }: Variant): boolean | CaptureFailure => {
     const header = queue.peek(RECORD_HEADER_BYTES);
     if (header === undefined) return false;
-    // The next file starts here, as in `cat gossip.pcap*`.
+    // Concatenated files, as from `cat gossip.pcap*`, have another file header here.
     if (variantOf(header) !== undefined) return readHeader();
     const captured = order.u32(header, 8);
     if (captured > RECORD_MAX_BYTES) {
@@ -76,7 +79,7 @@ export function createPcapReader(queue: ByteQueue, onFrame: OnFrame): FormatRead
     const record = queue.peek(RECORD_HEADER_BYTES + captured);
     if (record === undefined) return false;
     const atMs = order.u32(record, 0) * 1e3 + order.u32(record, 4) / fractionsPerMs;
-    // Some writers give a length on the wire that is smaller than what they captured.
+    // Some tools record a wire length that is smaller than the captured length.
     const wireBytes = Math.max(captured, order.u32(record, 12));
     onFrame({ number: ++frames, atMs, linkType, bytes: record.subarray(RECORD_HEADER_BYTES), wireBytes });
     queue.skip(RECORD_HEADER_BYTES + captured);
@@ -86,27 +89,27 @@ export function createPcapReader(queue: ByteQueue, onFrame: OnFrame): FormatRead
   return { step: () => (variant === undefined ? readHeader() : readRecord(variant)) };
 }
 
-// pcapng: sections of blocks, each `type(4) length(4) body length(4)` in the byte order of its section.
+// A pcapng file has sections of blocks. Each block is `type(4) length(4) body length(4)`, in its section's byte order:
 //
 //   section header     0x0a0d0d0a length magic(4: 1a2b3c4d) major(2) minor(2) section-length(8) options
 //   interface          1 length link(2) reserved(2) snaplen(4) options
 //   enhanced packet    6 length interface(4) time-high(4) time-low(4) captured(4) on-the-wire(4) bytes, padded to 4
 //   packet (obsolete)  2 the same, with interface(2) drops(2)
-//   simple packet      3 length on-the-wire(4) bytes, padded to 4; of interface 0, without a time
+//   simple packet      3 length on-the-wire(4) bytes, padded to 4; always interface 0, with no timestamp
 //
-// Blocks of other types are skipped. Of the options if_tsresol and if_tsoffset are read.
+// Other block types are skipped. The only options that are read are if_tsresol and if_tsoffset.
 
 const BLOCK = { interface: 1, packet: 2, simple: 3, enhanced: 6, section: 0x0a0d0d0a } as const;
 const OPTION = { end: 0, timeResolution: 9, timeOffset: 14 } as const;
 
-/** The magic of a section, read as big-endian, of a big-endian and of a little-endian writer. */
+/** The magic number of a big-endian and of a little-endian section, when read as big-endian. */
 const MAGIC_BIG = 0x1a2b3c4d;
 const MAGIC_LITTLE = 0x4d3c2b1a;
 
 /** The shortest block: type, length and length again. */
 const BLOCK_MIN_BYTES = 12;
 
-/** The shortest blocks of the types that are read: their fixed fields, type and lengths. */
+/** The minimum size of each supported block type: its fixed fields, type and lengths. */
 const MIN_BYTES: Readonly<Record<number, number>> = {
   [BLOCK.section]: 28,
   [BLOCK.interface]: 20,
@@ -115,10 +118,13 @@ const MIN_BYTES: Readonly<Record<number, number>> = {
   [BLOCK.enhanced]: 32,
 };
 
-/** The longest block that is read, which is Wireshark's cap too. Blocks of unknown types may be longer: they are skipped unread. */
+/**
+ * The size limit for supported blocks, the same as Wireshark's. Blocks of unknown types may be longer, because they are
+ * skipped.
+ */
 const BLOCK_MAX_BYTES = 16 * 1024 * 1024;
 
-/** Interfaces of one section; no host is known to have more. */
+/** The maximum number of interfaces per section. No host is known to have more. */
 export const INTERFACES_MAX = 4_096;
 
 interface Interface {

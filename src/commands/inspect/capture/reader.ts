@@ -8,14 +8,19 @@ import { HexReader } from './hex/reader.ts';
 import { createPcapngReader, createPcapReader, isPcap, isPcapng } from './pcap.ts';
 
 export interface CaptureReader {
-  /** Reads what `chunk` completes; false once the capture cannot be read any further. The chunk must not change before the next call. */
+  /**
+   * Reads all records that `chunk` completes. Returns false once the capture cannot be read any further. The chunk must
+   * not be modified before the next call.
+   */
   push(chunk: Uint8Array): boolean;
-  /** The capture has ended. */
+  /** Signals the end of the capture. */
   end(): void;
-  /** Undefined until the first bytes are there. */
+  /** Undefined until the first bytes have arrived. */
   format(): CaptureFormat | undefined;
   failure(): CaptureFailure | undefined;
-  /** After `end`: bytes of an incomplete last record, as a killed tcpdump leaves it; 0 for none. */
+  /**
+   * After `end`, returns the size of an incomplete last record, such as a killed tcpdump leaves, or 0 if there is none.
+   */
   cutBytes(): number;
   skipped(): readonly Skipped[];
 }
@@ -24,7 +29,7 @@ export type CaptureFormat = 'pcap' | 'pcapng' | 'hex';
 
 const MAGIC_BYTES = 4;
 
-/** Files that are not read, by their first bytes in hex. */
+/** Unsupported file types, identified by their first bytes in hex. */
 const REFUSED: readonly (readonly [RegExp, CaptureReason])[] = [
   [/^$/, 'empty'],
   [/^504b0304/, 'zip'],
@@ -34,7 +39,8 @@ const REFUSED: readonly (readonly [RegExp, CaptureReason])[] = [
   [/^04224d18/, 'lz4'],
   // Network Monitor, and the pcap of some routers.
   [/^(?:474d4255|34cdb2a1|a1b2cd34)/, 'other_format'],
-  // The first byte of pcap in code pages 437, 850 and 1252, or replaced; then as UTF-16 or UTF-8.
+  // A pcap file saved as text: its first byte was decoded with code page 437, 850 or 1252, or replaced by U+FFFD, and
+  // then encoded as UTF-16 or UTF-8.
   [/^(?:fffe(?:5825|c800|d400|fdff)|efbfbdc3|c394c383)/, 'pcap_as_text'],
 ];
 
@@ -45,7 +51,7 @@ export function createCaptureReader(onFrame: OnFrame): CaptureReader {
   let reader: FormatReader | undefined;
   let failure: CaptureFailure | undefined;
   let cutBytes = 0;
-  /** The start of the file, to explain text without a packet. Undefined after the first packet. */
+  /** The start of the file, kept to diagnose text that has no packets. Undefined after the first packet. */
   let sample: Uint8Array | undefined = new Uint8Array(0);
 
   const detectFormat = (start: Uint8Array): void => {

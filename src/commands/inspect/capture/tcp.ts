@@ -1,6 +1,6 @@
 /**
- * The TCP connections of a capture: who dialled, and the bytes of both sides in order. A connection that began before the capture is
- * followed too, and marked: its first bytes may be the middle of something.
+ * Reassembles the TCP connections of a capture: determines which side dialled, and puts the bytes of both sides in
+ * order. Connections that began before the capture are tracked too, but marked as `midway`.
  */
 
 import { u16be, u32be } from './bytes.ts';
@@ -10,9 +10,9 @@ export interface Endpoint {
   readonly port: number;
 }
 
-/** When something was seen. */
+/** A position in the capture: a frame and its timestamp. */
 export interface Moment {
-  /** Number of the frame. */
+  /** The frame's number. */
   readonly number: number;
   readonly atMs: number | undefined;
 }
@@ -22,7 +22,10 @@ export type Side = 'dialler' | 'answerer';
 export interface Connection {
   readonly dialler: Endpoint;
   readonly answerer: Endpoint;
-  /** The capture lacks the SYN: who dialled is guessed by the ports, and the first bytes may be the middle of something. */
+  /**
+   * Whether the capture lacks the SYN. If so, the dialler is guessed from the ports, and the data may start in the
+   * middle of a message.
+   */
   readonly midway: boolean;
 }
 
@@ -36,7 +39,7 @@ export interface ConnectionSink {
   gap(side: Side, missing: number, moment: Moment): void;
   /** This side has sent its FIN, and all bytes before it were delivered. */
   finished(side: Side, moment: Moment): void;
-  /** Called once, last. */
+  /** Called exactly once, after all other events. */
   end(how: ConnectionEnd, moment: Moment): void;
 }
 
@@ -45,16 +48,16 @@ export interface TcpSegment {
   readonly destination: Endpoint;
   readonly seq: number;
   readonly flags: number;
-  /** What was captured of the payload: a view. */
+  /** A view of the captured payload. */
   readonly payload: Uint8Array;
-  /** Bytes of the payload that a snapshot length left out. */
+  /** The number of payload bytes lost to the snapshot length. */
   readonly missing: number;
 }
 
 const HEADER_BYTES = 20;
 const FLAG = { fin: 1, syn: 2, rst: 4, ack: 16 } as const;
 
-/** Reads the segment in an IP payload; undefined when its header is cut or malformed. */
+/** Decodes the TCP segment in an IP payload. Returns undefined if its header is truncated or malformed. */
 export function decodeTcp(bytes: Uint8Array, missing: number, from: string, to: string): TcpSegment | undefined {
   const headerBytes = ((bytes[12] ?? 0) >> 4) * 4;
   if (headerBytes < HEADER_BYTES || bytes.length < headerBytes) return undefined;
@@ -68,15 +71,15 @@ export function decodeTcp(bytes: Uint8Array, missing: number, from: string, to: 
   };
 }
 
-/** Connections that are followed at once; the one that was silent for the longest is evicted. */
+/** The maximum number of tracked connections. Beyond it, the least recently active one is evicted. */
 export const TCP_CONNECTIONS_MAX = 16_384;
 
-/** Bytes of all connections together that are held behind gaps. */
+/** The limit on buffered out-of-order bytes, across all connections. */
 export const TCP_HELD_TOTAL_MAX_BYTES = 64 * 1024 * 1024;
 
 interface TcpTable {
   segment(segment: TcpSegment, moment: Moment): void;
-  /** The capture has ended. */
+  /** Signals the end of the capture. */
   end(moment: Moment): void;
   /** Connections that were abandoned to limit memory use. */
   evicted(): number;
@@ -89,17 +92,17 @@ interface Flow {
   readonly dialler: Endpoint;
   /** The sides whose end has been reported to the sink. */
   readonly finished: Set<Side>;
-  /** An ended flow stays in the table, so that late segments of it open no new one. */
+  /** An ended flow stays in the table, so that its late segments do not open a new flow. */
   ended: boolean;
   moment: Moment;
 }
 
-/** `open` is called for each connection; `isGossipPort` helps to guess who dialled when the SYN is missing. */
+/** `open` is called for each connection. `isGossipPort` is used to guess the dialler if the SYN is missing. */
 export function createTcpTable(
   open: (connection: Connection) => ConnectionSink,
   isGossipPort: (port: number) => boolean,
 ): TcpTable {
-  // In the order of their last segments: the first one was silent for the longest.
+  // Ordered by latest segment, so the first flow is the least recently active.
   const flows = new Map<string, Flow>();
   let heldBytes = 0;
   let evicted = 0;
@@ -132,7 +135,8 @@ export function createTcpTable(
   const add = ({ source, destination, flags }: TcpSegment, moment: Moment): Flow => {
     makeRoom();
     const isSyn = (flags & FLAG.syn) !== 0;
-    // The sender of a SYN dials, that of a SYN-ACK answers. Without either, the side with the gossip port answers.
+    // The dialler sends the SYN, and the answerer sends the SYN-ACK. Without either, assume that the side with the
+    // gossip port is the answerer.
     const sourceAnswers = isSyn
       ? (flags & FLAG.ack) !== 0
       : isGossipPort(source.port) && !isGossipPort(destination.port);
@@ -155,7 +159,7 @@ export function createTcpTable(
     flows.set(flow.key, flow);
     return flow;
   };
-  /** The flow that a segment belongs to or opens; undefined for a segment that says nothing. */
+  /** Returns the flow that a segment belongs to or opens. Returns undefined for an empty segment of an unknown flow. */
   const find = (segment: TcpSegment, moment: Moment): Flow | undefined => {
     const { source, destination, seq, flags, payload, missing } = segment;
     const flow = flows.get(keyOf(source, destination)) ?? flows.get(keyOf(destination, source));
@@ -209,23 +213,25 @@ function sideOf({ dialler }: Flow, from: Endpoint): Side {
 function takeSegment(side: TcpSide, { seq, flags, payload, missing }: TcpSegment): void {
   const dataSeq = (flags & FLAG.syn) === 0 ? seq : (seq + 1) | 0;
   if (side.initial === undefined) side.start(dataSeq);
-  // The payload of a reset is not stream data, but a diagnostic text at most (RFC 9293).
+  // The payload of a reset is not stream data, but at most a diagnostic message (RFC 9293).
   if ((flags & FLAG.rst) !== 0) return;
   const size = payload.length + missing;
   const isInWindow = size === 0 || side.segment(dataSeq, payload, missing);
   if (isInWindow && (flags & FLAG.fin) !== 0) side.finish((dataSeq + size) | 0);
 }
 
-/** Bytes that one side holds behind a gap while the missing ones may still come: four default receive windows. */
+/**
+ * The limit on out-of-order bytes that one side buffers while it waits for missing ones: four default receive windows.
+ */
 export const TCP_HELD_MAX_BYTES = 1024 * 1024;
 
-/** Segments that one side holds: a window of small ones. Each insertion walks over them. */
+/** The limit on segments that one side buffers, enough for a window of small segments. Each insertion scans them. */
 export const TCP_HELD_SEGMENTS_MAX = 1_024;
 
-/** A segment this far away is outside the window: its sequence number is another connection's. */
+/** A segment this far from the expected sequence number is outside the window, and belongs to another connection. */
 export const TCP_WINDOW_MAX_BYTES = 16 * 1024 * 1024;
 
-/** Gets the bytes of one side in order. They are views that are valid until the call returns. */
+/** Receives the bytes of one side in order, as views that are valid until the call returns. */
 interface SideSink {
   data(bytes: Uint8Array): void;
   gap(missing: number): void;
@@ -234,16 +240,20 @@ interface SideSink {
 interface HeldSegment {
   readonly seq: number;
   readonly bytes: Uint8Array;
-  /** Bytes behind `bytes` that a snapshot length left out. */
+  /** The number of bytes after `bytes` that were lost to the snapshot length. */
   readonly missing: number;
 }
 
 /**
- * Puts the bytes of one side in order. Retransmissions and overlaps are dropped: the first bytes seen count, as in Linux. Segments that came
- * early are held, within bounds, and what never comes is a gap. Sequence numbers wrap.
+ * Puts the bytes of one side in order. Retransmissions and overlaps are dropped, and the first bytes seen win, as in
+ * Linux. Out-of-order segments are buffered up to a limit, and bytes that never arrive are reported as a gap. Sequence
+ * numbers wrap around.
  */
 export class TcpSide {
-  /** Sequence number of the first byte; undefined before `start`. A new connection of the same ports has another one. */
+  /**
+   * The sequence number of the first byte, or undefined before `start`. It distinguishes connections that reuse the
+   * same ports.
+   */
   initial: number | undefined;
   heldBytes = 0;
   readonly #held: HeldSegment[] = [];
@@ -255,13 +265,16 @@ export class TcpSide {
     this.#sink = sink;
   }
 
-  /** The first byte has the sequence number `seq`: it follows a SYN, or is the first one seen of a connection. */
+  /** Sets the sequence number of the first byte, which either follows the SYN or is the first one captured. */
   start(seq: number): void {
     this.initial = seq;
     this.#next = seq;
   }
 
-  /** Takes `bytes`, and `missing` bytes behind them that a snapshot length left out. False when they are outside the window. */
+  /**
+   * Adds `bytes`, followed by `missing` bytes lost to the snapshot length. Returns false if they are outside the
+   * window.
+   */
   segment(seq: number, bytes: Uint8Array, missing: number): boolean {
     const distance = distanceTo(seq, this.#next);
     if (Math.abs(distance) > TCP_WINDOW_MAX_BYTES) return false;
@@ -273,7 +286,7 @@ export class TcpSide {
     return true;
   }
 
-  /** A FIN with the sequence number `seq`. */
+  /** Records a FIN with the sequence number `seq`. */
   finish(seq: number): void {
     this.#finSeq ??= seq;
   }
@@ -283,7 +296,7 @@ export class TcpSide {
     return this.#finSeq !== undefined && distanceTo(this.#next, this.#finSeq) >= 0;
   }
 
-  /** Nothing more will come: delivers the held segments, with their gaps. */
+  /** Delivers all buffered segments and the gaps between them. Call it when no more segments will arrive. */
   flush(): void {
     while (this.#held.length > 0) this.#skipGap();
     if (this.#finSeq !== undefined && !this.isFinished()) this.#skipTo(this.#finSeq);
@@ -337,7 +350,7 @@ export class TcpSide {
   }
 }
 
-/** Signed distance from `from` to `seq` on the circle of sequence numbers. */
+/** Returns the signed distance from `from` to `seq`, allowing for wraparound. */
 function distanceTo(seq: number, from: number): number {
   return (seq - from) | 0;
 }

@@ -1,4 +1,7 @@
-/** The tunnels in which a node's interface carries the packets of its pods: VXLAN, Geneve, GRE (with ERSPAN, for mirrored ports) and IP in IP. */
+/**
+ * Decapsulates the tunnels that carry pod traffic on a node's interface: VXLAN, Geneve, GRE (including ERSPAN, for
+ * mirrored ports) and IP in IP.
+ */
 
 import { u16be } from './bytes.ts';
 import { decodeIp, type IpPacket, PROTOCOL } from './ip.ts';
@@ -12,11 +15,11 @@ export interface InnerFrame {
 
 const TUNNEL_PROTOCOL = { ipv4: 4, ipv6: 41, gre: 47, esp: 50 } as const;
 
-/** IANA's port, and that of Linux, which Flannel and Cilium use. */
+/** The IANA port, and the Linux default that Flannel and Cilium use. */
 const VXLAN_PORTS: ReadonlySet<number> = new Set([4_789, 8_472]);
 const GENEVE_PORT = 6_081;
 
-/** IPsec behind NAT; WireGuard as Calico, Flannel and Cilium set it up. */
+/** The ports of IPsec NAT traversal, and of WireGuard as configured by Calico, Flannel and Cilium. */
 const ENCRYPTED_PORTS: ReadonlySet<number> = new Set([4_500, 51_820, 51_821, 51_871]);
 
 /** The size of the UDP and VXLAN headers, or of the UDP and Geneve headers without options. */
@@ -38,7 +41,7 @@ export function openTunnel(
     return { linkType: LINK.raw, bytes: payload };
   if (protocol === TUNNEL_PROTOCOL.gre) return openGre(payload);
   if (protocol !== PROTOCOL.udp) return undefined;
-  // The source port is a hash, which may equal a gossip port by chance.
+  // Use only the destination port. The source port is a hash, which may equal a gossip port by chance.
   const port = u16be(payload, 2);
   if (port === GENEVE_PORT) return openGeneve(payload);
   if (VXLAN_PORTS.has(port)) return openVxlan(payload);
@@ -77,7 +80,7 @@ function carried(type: number, bytes: Uint8Array, at: number): InnerFrame | unde
     : undefined;
 }
 
-/** On a port of the operator's choice, only an IP packet inside shows a tunnel. */
+/** Whether the frame contains a valid IP packet. On a non-standard port, this is the only sign of a tunnel. */
 function holdsIp(frame: InnerFrame | undefined): boolean {
   if (frame === undefined) return false;
   const at = findIp(frame.linkType, frame.bytes);

@@ -1,9 +1,9 @@
-/** One line on a terminal that tells how far a large capture has been read. */
+/** Shows a progress line in the terminal while a large capture is read. */
 
 import { styleOf, type Terminal } from '../../../base/terminal/style.ts';
 import { clipped, draw } from '../../../base/terminal/text.ts';
 
-/** The delay before the first line, so that a small capture shows none, and the interval between lines. */
+/** The interval between updates. It also delays the first update, so that a small capture shows no progress line. */
 const INTERVAL_MS = 500;
 const ERASE_LINE = '\r\x1b[K';
 
@@ -20,7 +20,7 @@ export class Progress {
     this.#lastMs = now();
   }
 
-  /** `bytes` more were read. `totalBytes` is 0 for a pipe. */
+  /** Records that `bytes` more bytes were read. `totalBytes` is 0 for a pipe. */
   advance(bytes: number, totalBytes: number): void {
     this.#bytes += bytes;
     const { canRedraw, columns } = styleOf(this.#terminal);
@@ -30,7 +30,7 @@ export class Progress {
     const share =
       totalBytes < this.#bytes ? '' : ` of ${megabytes(totalBytes)} (${Math.floor((100 * this.#bytes) / totalBytes)}%)`;
     const line = `read ${megabytes(this.#bytes)}${share}; Ctrl-C reports what was read`;
-    // A line that the terminal wraps could not be erased.
+    // Clip the line, because a wrapped line could not be erased.
     this.#terminal.write(ERASE_LINE + draw(clipped(line, columns - 1)));
   }
 

@@ -1,4 +1,4 @@
-/** The report as text for people: findings first, then what was read, then the tables. */
+/** Formats the report as text: first the findings, then a summary of the capture, then the tables. */
 
 import { type Block, paragraph, render } from '../../../base/terminal/layout.ts';
 import { withReminder } from '../../../base/terminal/print.ts';
@@ -9,7 +9,7 @@ import { labelName } from '../findings.ts';
 import type { Evidence, Finding, FlowRow, FrameLine, LabelText, Observation, Report } from '../report.ts';
 
 const OBSERVATIONS_SHOWN = 5;
-/** Rows of one table or list; `--json` gives all of them. */
+/** The maximum number of rows in a table or list. `--json` includes all rows. */
 const ROWS_MAX = 200;
 
 export function reportText(report: Report, out: Terminal): string {
@@ -21,7 +21,7 @@ export function findingText(finding: Finding, out: Terminal): string {
   return laidOut(findingLines(finding, '! '), out);
 }
 
-/** A report is saved and passed on, so its sentences are wrapped in a pipe too. */
+/** Wraps the text even if the output is a pipe, because reports are often saved and shared. */
 function laidOut(blocks: readonly Block[], out: Terminal): string {
   const style = styleOf(out);
   return render(blocks, { ...style, columns: widthOr80(style.columns) });
@@ -31,7 +31,7 @@ function moreLines(count: number, shown = ROWS_MAX): Block[] {
   return count > shown ? [`  and ${count - shown} more: --json lists them all`] : [];
 }
 
-/** The first `keys` columns say what a row is about. */
+/** Formats a table with a title. The first `keys` columns identify each row. */
 function section(title: string, keys: number, heads: readonly string[], rows: readonly (readonly Text[])[]): Block[] {
   if (rows.length === 0) return [];
   return [
@@ -58,7 +58,7 @@ function verdictLines(report: Report): Block[] {
   ];
 }
 
-/** The headline says "none" only if gossip could be read. */
+/** The headline reports "none" only if gossip could be read. */
 function headline({ findings, observations, flows, problems }: Report): Text {
   if (findings.length > 0) return toned('bad', `Findings (${findings.length})`);
   if (observations.length > 0) return toned('warn', `Findings: ${observations.length} to check`);
@@ -167,7 +167,7 @@ function tableLines({ capture, labels, flows, members, keys, instances, problems
   ];
 }
 
-/** The sentence behind `mark`, then its evidence. */
+/** Formats a finding as `mark` and its sentence, followed by its evidence. */
 function findingLines({ sentence, evidence }: Finding | Observation, mark: string): Block[] {
   const indent = ' '.repeat(mark.length + 2);
   return [

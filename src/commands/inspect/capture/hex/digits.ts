@@ -1,16 +1,22 @@
-/** Hex without offsets: a packet on each line, or one packet wrapped over many, as by `xxd -p`, `od -An` or an editor. */
+/**
+ * Parses hex without offsets: either one packet per line, or one packet wrapped over several lines by `xxd -p`, `od
+ * -An` or an editor.
+ */
 
 import { isWhole, mayBePartOf, recognise } from './recognise.ts';
 
-/** The digits of a line, without the separators between bytes in dumps, arrays and strings; undefined for other text. */
+/**
+ * Returns a line's hex digits without the separators used in dumps, arrays and strings. Returns undefined if the line
+ * is not hex.
+ */
 export function digitsOf(text: string): string | undefined {
   const bare = withoutSeparators(text);
   return fieldOf(text) ?? (/^[0-9a-f]+$/i.test(bare) ? bare : undefined);
 }
 
-/** Whether a line that `digitsOf` refuses was meant to be hex: nine tenths of it are digits. */
+/** Whether a line that `digitsOf` rejects was probably meant to be hex, because at least 90% of it is hex digits. */
 export function isMistyped(text: string): boolean {
-  // A name before digits, as in tshark's `Data: f40a`, is not a typing mistake.
+  // A name before the digits, as in tshark's `Data: f40a`, is not a typo.
   if (/^\s*[a-z]{3,}:? /i.test(text) && !/^\s*[a-f]+ /i.test(text)) return false;
   const bare = withoutSeparators(text).replace(/\.{3}$/, '\u2026');
   return /^[\p{L}\d\u2026]{16,}$/u.test(bare) && bare.replace(/[0-9a-f]/gi, '').length * 10 <= bare.length;
@@ -23,14 +29,16 @@ function withoutSeparators(text: string): string {
     .replace(/\b0x|\\x|^b(?=['"])|(?<=\b[0-9a-f]{2})-|[\s|:,;"'`\u2018\u2019\u201c\u201d[\]}\\]/gi, '');
 }
 
-/** At least 8 bytes, behind a name or another column. */
+/** Matches at least 8 bytes of hex after a name or another column. */
 const FIELD =
   /(?<=[\s,;="'`])[0-9a-f]{2}(?::?[0-9a-f]{2}){7,}(?![\w\u2026])|(?<=[:=] )[0-9a-f]{2}(?: [0-9a-f]{2}){7,}$/gi;
 
-/** tshark's details (-V, -T json, -T pdml) show the same bytes under several names, of which udp.payload alone is read. */
+/**
+ * tshark's detailed output (-V, -T json, -T pdml) repeats the same bytes under several names. Only udp.payload is read.
+ */
 const OTHER_DETAIL = /^\s+(?:"(?!udp\.payload")\w+\.|<(?!field name="udp\.payload")|Data:)/;
 
-/** A packet among other words: a column of `tshark -T fields`, a value in a log line. */
+/** Extracts a packet from surrounding text, such as a column of `tshark -T fields` or a value in a log line. */
 function fieldOf(text: string): string | undefined {
   if (OTHER_DETAIL.test(text)) return undefined;
   const fields = text
@@ -40,11 +48,17 @@ function fieldOf(text: string): string | undefined {
   return fields?.find((digits) => recogniseDigits(digits) !== 'hex_unknown');
 }
 
-/** The usual range of digits in a line of wrapped hex. Nobody wraps at fewer, and no tool wraps at more. */
+/**
+ * The usual range of digits per line in wrapped hex. Lines are never wrapped below the minimum, and no tool wraps above
+ * the maximum.
+ */
 const WRAP_MIN_DIGITS = 16;
 const USUAL_WRAP_MAX_DIGITS = 80;
 
-/** Up to this length a packet is decoded after each line, to see whether it is complete. Beyond it, a shorter line ends the packet. */
+/**
+ * Up to this length, a packet is decoded after each line to check whether it is complete. Longer packets end at the
+ * first shorter line.
+ */
 const PROBED_MAX_DIGITS = 4_096;
 
 /** The lines of one packet. */
@@ -57,13 +71,13 @@ export class WrappedDigits {
     this.#widths.push(line.length);
   }
 
-  /** Whether the packet surely ends here. */
+  /** Whether the packet is definitely complete. */
   isWhole(): boolean {
     const { digits } = this;
     return digits.length % 2 === 0 && digits.length <= PROBED_MAX_DIGITS && isWhole(recogniseDigits(digits));
   }
 
-  /** Whether the packet surely lacks its end. */
+  /** Whether the packet is definitely truncated. */
   isCut(): boolean {
     return this.digits.length <= PROBED_MAX_DIGITS && recogniseDigits(this.digits) === 'hex_cut';
   }
@@ -72,7 +86,7 @@ export class WrappedDigits {
     return Buffer.from(this.digits, 'hex');
   }
 
-  /** Whether `line` is more of this packet, and not the next one. */
+  /** Whether `line` continues this packet rather than starting the next one. */
   continuesWith(line: string): boolean {
     const [last = 0, before] = this.#widths.slice(-2).reverse();
     if (last < WRAP_MIN_DIGITS) return false;
@@ -84,7 +98,7 @@ export class WrappedDigits {
     if (isEven && mayBePartOf(start, Buffer.from(line, 'hex'))) return true;
     if (isWhole(alone) && (isWide || recognise(start) === 'hex_unknown')) return false;
     if (isEven) return before !== undefined || !isWide;
-    // Lines of uneven length belong together only as long as the packet lacks its end.
+    // Lines of different lengths are joined only while the packet is incomplete.
     return alone === 'hex_unknown' && this.isCut();
   }
 }

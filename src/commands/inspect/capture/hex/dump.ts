@@ -1,5 +1,5 @@
 /**
- * Dumps: rows of an offset, groups of digits, and often the same bytes as text.
+ * Parses hex dumps. Each row has an offset, groups of digits, and often the same bytes as text:
  *
  *   0x0010:  0a4d 0002  .M..          tcpdump
  *   0010  0a 4d 00 02   .M..          tshark, Wireshark
@@ -7,7 +7,7 @@
  *   00000010  0a 4d 00 02  |.M..|     hexdump -C, PowerShell's Format-Hex
  *   0000020 4d0a 0200                 od -x, hexdump: the groups are little-endian, and od's offset is octal
  *
- * A row of `*` repeats the one before it up to the next offset. An offset alone gives the length.
+ * A `*` row repeats the previous row up to the next offset. A row with only an offset gives the total length.
  */
 
 import type { CaptureReason } from '../format.ts';
@@ -17,15 +17,15 @@ import { isWhole, recognise } from './recognise.ts';
 export interface Row {
   readonly offset: string;
   readonly hasColon: boolean;
-  /** What follows the offset. */
+  /** The text after the offset. */
   readonly rest: string;
 }
 
-/** A log may put its time in front of tcpdump's rows. */
+/** A log may prefix tcpdump's rows with a timestamp. */
 const ROW_WITH_COLON = /(?:^\s*|(?:^|\s)0x)([0-9a-f]{4,16}):\s+(\S.*)$/i;
 const ROW = /^\s*(?:0x)?([0-9a-f]{4,16})(\s+)(([0-9a-f]{2,16})(?:\s.*)?)$/i;
 
-/** Returns undefined for a line that is not a row. `isInDump` says that rows came before it. */
+/** Returns undefined if the line is not a row. `isInDump` is true if rows preceded it. */
 export function parseRow(text: string, isInDump: boolean): Row | undefined {
   const [, marked, after = ''] = ROW_WITH_COLON.exec(text) ?? [];
   if (marked !== undefined) return { offset: marked, hasColon: true, rest: after };
@@ -36,7 +36,7 @@ export function parseRow(text: string, isInDump: boolean): Row | undefined {
   return isPlain ? undefined : { offset, hasColon: false, rest };
 }
 
-/** The widest group, whose end od fills with zeros. */
+/** The size of the widest group. od pads the last group with zeros. */
 const GROUP_MAX_BYTES = 8;
 
 const OD_OFFSET_DIGITS = 7;
@@ -47,11 +47,11 @@ export class Dump {
   readonly #hasText: boolean;
   readonly #rows: (readonly string[])[] = [];
   #size = 0;
-  /** The radixes that fit all offsets so far. */
+  /** The radixes that are consistent with all offsets so far. */
   #radixes: readonly number[];
   #isRepeating = false;
 
-  /** `first` determines the format, and is then added like any other row. */
+  /** `first` only determines the format. The caller must still pass it to `add`. */
   constructor(first: Row) {
     this.#first = first;
     this.#radixes = first.offset.length === OD_OFFSET_DIGITS ? [16, 8, 10] : [16, 10];
@@ -64,7 +64,7 @@ export class Dump {
     const groups = groupsOf(rest, this.#hasText);
     if (groups === undefined) return 'hex_line';
     if (!this.#seek(offset, 0)) return 'hex_offset';
-    // "Follow stream" counts on from one packet to the next, and starts a row for each.
+    // Wireshark's "Follow Stream" continues its offsets across packets, and starts a new row for each packet.
     if (!this.#first.hasColon && sizeOf(this.#rows.at(-1)) < sizeOf(this.#rows[0])) return 'hex_of_stream';
     this.#push(groups);
     return this.#size > RECORD_MAX_BYTES ? 'hex_length' : undefined;
@@ -99,7 +99,10 @@ export class Dump {
     this.#size += sizeOf(groups);
   }
 
-  /** Goes to `offset`, which may lie `padding` bytes before the end so far; false if the rows do not lead there. */
+  /**
+   * Moves to `offset`, which may be up to `padding` bytes before the current end. Returns false if the offset is
+   * inconsistent with the rows so far.
+   */
   #seek(offset: string, padding: number): boolean {
     const last = this.#rows.at(-1) ?? [];
     const radixes = this.#radixes.filter((radix) => {
@@ -121,22 +124,23 @@ function sizeOf(groups: readonly string[] = []): number {
   return groups.reduce((sum, group) => sum + group.length / 2, 0);
 }
 
-/** Words at the start of a row's text that may look like groups. */
+/** How many words at the start of a row's text column may be mistaken for groups of digits. */
 const TEXT_WORDS_MAX = 12;
 
-/** The groups of a row, without the text beside them; undefined if something else is among them. */
+/** Returns a row's groups of digits without the text column, or undefined if other characters are mixed in. */
 function groupsOf(rest: string, hasText: boolean): readonly string[] | undefined {
   const words = rest.split(/\s+/);
   const firstOther = words.findIndex((word) => word.length % 2 !== 0 || /[^0-9a-f]/i.test(word));
   const count = firstOther < 0 ? words.length : firstOther;
   if (!hasText) return firstOther < 0 ? words : undefined;
-  // The text may look like digits (`61 62  ab`), and a paste may have lost the wide gap before it. But it has the letters of the bytes.
+  // The text column may look like digits (`61 62  ab`), and pasting may have collapsed the gap before it. It can
+  // still be recognised, because its letters match the bytes.
   for (let end = count; end > Math.max(0, count - TEXT_WORDS_MAX); end--) {
     const groups = words.slice(0, end);
     if (hasSameLetters(Buffer.from(groups.join(''), 'hex').toString('latin1'), words.slice(end).join('')))
       return groups;
   }
-  // Somebody has edited the digits or the text.
+  // The digits or the text were edited, so rely on the wide gap.
   const gap = rest.match(/\s+/g)?.[count - 1];
   return count > 0 && gap !== ' ' ? words.slice(0, count) : undefined;
 }

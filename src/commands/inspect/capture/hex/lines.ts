@@ -1,11 +1,11 @@
-/** Splits text into lines as it arrives, in any encoding and with any line ends that an editor or a shell saves. */
+/** Splits streamed text into lines. It supports the encodings and line endings that editors and shells produce. */
 
 import { decodeTextFile, type TextEncoding } from '../../../../core/protocol/codec/text-file.ts';
 import type { ByteQueue } from '../bytes.ts';
 import type { CaptureFailure } from '../format.ts';
 import { isPcap } from '../pcap.ts';
 
-/** Two digits and a separator for each byte of the largest datagram, with room for an offset and the text beside it. */
+/** Enough for two digits and a separator per byte of the largest datagram, plus an offset and a text column. */
 export const HEX_LINE_MAX_CHARS = 256 * 1024;
 
 export interface Position {
@@ -23,7 +23,7 @@ export interface Line {
 const LF = 0x0a;
 const CR = 0x0d;
 
-/** The encoding of a file that starts with `start`; undefined if it is not text. */
+/** Detects a file's encoding from its first bytes. Returns undefined if it is not text. */
 export function encodingOf(start: Uint8Array): TextEncoding | undefined {
   const file = decodeTextFile(start);
   return file === null || /[^\P{Cc}\s]/u.test(file.text.replace('\x1b', '')) ? undefined : file.encoding;
@@ -34,7 +34,7 @@ export class Lines {
   readonly #unitBytes: number;
   readonly #isBigEndian: boolean;
   #line = 1;
-  /** Unread bytes that are known to hold no line end. */
+  /** The number of unread bytes already searched for a line ending. */
   #searched = 0;
   #isAfterCr = false;
 
@@ -44,7 +44,9 @@ export class Lines {
     this.#isBigEndian = encoding.endsWith('be');
   }
 
-  /** The next line; undefined until it is complete. With `isEnd`, the last line needs no line end. */
+  /**
+   * Returns the next line, or undefined if it is not complete yet. With `isEnd`, the last line needs no line ending.
+   */
   next(isEnd: boolean): Line | CaptureFailure | undefined {
     for (;;) {
       const bytes = this.#queue.peek(this.#queue.size) as Uint8Array;
@@ -55,7 +57,7 @@ export class Lines {
       if (ending === undefined && (!isEnd || size === 0)) return undefined;
       this.#queue.skip(size + this.#unitBytes);
       this.#searched = 0;
-      // CR LF is one line end, and so is the CR CR LF of text that passed two terminals.
+      // CR LF is one line ending, and so is CR CR LF, which results when text passes through two terminals.
       const isSameEnd = this.#isAfterCr && size === 0;
       this.#isAfterCr = ending === CR;
       if (isSameEnd) continue;
@@ -64,7 +66,7 @@ export class Lines {
     }
   }
 
-  /** Searches on to the next line end, and returns which it is. */
+  /** Advances to the next line ending, and returns its character (LF or CR). */
   #search(bytes: Uint8Array): number | undefined {
     const width = this.#unitBytes;
     for (; this.#searched + width <= bytes.length; this.#searched += width) {
@@ -80,19 +82,19 @@ export class Lines {
   #decode(bytes: Uint8Array, position: Position): Line | CaptureFailure {
     const file = decodeTextFile(bytes);
     if (file !== null) return { text: tidy(file.text), position };
-    // A line of UTF-16 with little ASCII in it cannot be decoded alone, and holds no hex.
+    // A UTF-16 line with little ASCII cannot be decoded on its own, but it contains no hex anyway.
     if (this.#unitBytes > 1) return { text: '', position };
     if (isPcap(bytes)) return { reason: 'log_in_pcap', at: position.at };
     const text = Buffer.from(bytes).toString('latin1');
     // A tar archive starts with a file's name, which is text.
     if (text.includes('\0ustar')) return { reason: 'tar', at: position.at };
-    // A log that was truncated while it was written has NULs in its text.
+    // A log that was truncated while it was being written contains NULs.
     const rest = text.replaceAll('\0', '');
     return /[^\t -~]/.test(rest) ? { reason: 'not_a_capture', at: position.at } : { text: tidy(rest), position };
   }
 }
 
-/** Takes off what terminals, mail and chat add: colours, invisible characters, special blanks, and the marks of a quoted reply. */
+/** Removes what terminals, email and chat add: colour codes, invisible characters, special spaces and quote markers. */
 function tidy(text: string): string {
   const plain = /[^\t -~]/.test(text)
     ? text.replace(/\p{Cf}|[^\P{Cc}\t](?:\[[\d;]*[mK])?/gu, '').replace(/\p{Zs}/gu, ' ')

@@ -1,6 +1,7 @@
 /**
- * Captures as hex text: dumps with offsets (dump.ts) and bare digits (digits.ts), which may be mixed, among any other text. Bytes become a
- * frame only if they are a packet (recognise.ts). Damaged hex ends the reading, because a typing mistake must not hide or invent a frame.
+ * Reads captures from hex text: dumps with offsets (dump.ts) and bare digits (digits.ts), which may be mixed with each
+ * other and with other text. Bytes become a frame only if they are recognised as a packet (recognise.ts). Reading stops
+ * at damaged hex, because a typo must not hide or invent a frame.
  */
 
 import type { TextEncoding } from '../../../../core/protocol/codec/text-file.ts';
@@ -12,16 +13,16 @@ import { Dump, parseRow, type Row } from './dump.ts';
 import { type Line, Lines, type Position } from './lines.ts';
 import { isWhole, recognise } from './recognise.ts';
 
-/** The time of `tcpdump -tt` and `tshark -t e`. Their other forms lack the date or the zone. */
+/** Matches the timestamp of `tcpdump -tt` and `tshark -t e`. Their other formats lack the date or the time zone. */
 const EPOCH = /^\s*(?:\d+\s+)?(\d{9,10}\.\d+)\s/;
 
-/** After a frame, tshark dumps what it has reassembled or decompressed, under such a title. */
+/** Matches the title under which tshark dumps reassembled or decompressed data after a frame. */
 const DERIVED_TITLE = /^(?!Frame |Packet )\w.* \(\d+ bytes?\):$/;
 
 /** The characters that `od -c` prints under a row. */
 const OD_CHARACTERS = /^ {6}(?: +\S{1,3})+$/;
 
-/** PowerShell's Format-Hex numbers its columns. */
+/** The column header of PowerShell's Format-Hex. */
 const COLUMN_HEADS = /^\s+00 01 02 03 04 05 06 07 08 09 0A 0B 0C 0D 0E 0F$/;
 
 /** Recognises other kinds of text by a single line, to explain why a file has no hex. */
@@ -45,7 +46,7 @@ export class HexReader implements FormatReader {
   #pending: Pending | undefined;
   #frames = 0;
   #withoutHex: CaptureReason = 'no_hex';
-  /** What the text since the last packet says of the next one. */
+  /** The next packet's timestamp and whether it is derived data, taken from the text since the last packet. */
   #atMs: number | undefined;
   #isDerived = false;
 
@@ -82,7 +83,7 @@ export class HexReader implements FormatReader {
     const hex = this.#pending?.hex;
     const trimmed = text.trimStart();
     if (trimmed.startsWith('#')) return this.#readText('');
-    // Each layer and each field would count as a packet of its own.
+    // In this format, each layer and each field would be counted as a separate packet.
     if (trimmed.startsWith('"frame_raw":')) return 'hex_of_fields';
     const row = parseRow(text, hex instanceof Dump);
     if (row !== undefined) return this.#readRow(row, position);
@@ -97,7 +98,7 @@ export class HexReader implements FormatReader {
     if (/^0+$/.test(row.offset)) this.#startPacket(new Dump(row), position);
     const hex = this.#pending?.hex;
     if (hex instanceof Dump) return hex.add(row);
-    // The tail of a log starts in the middle of a packet.
+    // The tail of a log can start in the middle of a packet.
     this.#skip('hex_offset', position);
     return undefined;
   }
@@ -112,7 +113,10 @@ export class HexReader implements FormatReader {
     return undefined;
   }
 
-  /** Text may appear in the middle of a packet. Offsets show where a dump continues, and bare digits may show that they are incomplete. */
+  /**
+   * Handles a line that is not hex, which may appear in the middle of a packet. A dump continues at its next offset,
+   * and bare digits continue if they are recognisably incomplete.
+   */
   #readText(text: string): CaptureReason | undefined {
     if (isMistyped(text)) return 'hex_line';
     if (this.#pending?.hex instanceof WrappedDigits && !this.#pending.hex.isCut()) this.#endPacket();

@@ -1,6 +1,6 @@
 /**
- * Hex text does not say where its bytes start: at a link header, at the IP header, at the gossip, or at something else. This file works
- * that out from the bytes.
+ * Infers from the bytes of hex text whether they start with a link header, an IP header, gossip, or something else. The
+ * text itself does not indicate this.
  */
 
 import { looksEncrypted } from '../../../../core/protocol/encryption.ts';
@@ -15,7 +15,7 @@ import { isPcap, isPcapng } from '../pcap.ts';
 
 interface Packet {
   readonly linkType: number;
-  /** The packet surely ends here. Encrypted gossip, for one, does not show where it ends. */
+  /** Whether the packet definitely ends here. This is unknown for encrypted gossip, for example. */
   readonly isWhole: boolean;
 }
 
@@ -31,7 +31,10 @@ export function isWhole(found: Packet | NoPacket): boolean {
   return typeof found !== 'string' && found.isWhole;
 }
 
-/** Whether `next`, though it starts as a packet does, may be the payload of a frame or a part of a compound packet that lacks its end. */
+/**
+ * Whether `next` may continue `start`, even though it looks like the start of a packet. It may be the payload of a
+ * frame, or a part of an incomplete compound packet.
+ */
 export function mayBePartOf(start: Buffer, next: Buffer): boolean {
   if (recogniseFrame(start) !== undefined) return recogniseFrame(next) === undefined;
   const label = peekPacketLabel(start);
@@ -42,7 +45,10 @@ export function mayBePartOf(start: Buffer, next: Buffer): boolean {
 
 const LINKS = [LINK.ethernet, LINK.cooked2, LINK.cooked, LINK.null, LINK.raw];
 
-/** In hex: ARP behind any link header, and the address of bridge protocols (STP, LLDP). Both start as encrypted gossip may. */
+/**
+ * Matches the hex of ARP after any link header, and the multicast address of bridge protocols (STP, LLDP). Both could
+ * be mistaken for encrypted gossip.
+ */
 const NOT_IP = /^(?:..){0,20}000108000604|^0180c20000/;
 
 function recogniseFrame(bytes: Buffer): Packet | undefined {
@@ -63,7 +69,7 @@ function recogniseFrame(bytes: Buffer): Packet | undefined {
   );
 }
 
-/** The shortest message, a nack, with version, nonce and tag. */
+/** The size of the shortest encrypted message: a nack, plus version, nonce and tag. */
 const SEALED_MIN_BYTES = 38;
 
 function recogniseGossip(bytes: Buffer): Packet | NoPacket {
