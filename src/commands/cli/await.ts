@@ -1,6 +1,6 @@
 /**
- * `ringfence await`: ends once the fences forward. memberlist joins once, at its start, so its app must not start earlier. As a postStart hook, this
- * holds back the later containers of a pod.
+ * `ringfence await`: exits once the fences are forwarding. memberlist joins only once, at startup, so the app must not
+ * start before then. When run as a postStart hook, this command delays the pod's later containers.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';

@@ -1,4 +1,7 @@
-/** `ringfence check`: says which rings of a cluster are merged, split or unprotected, and whether gateways could run there. */
+/**
+ * `ringfence check`: reports which rings in a cluster are merged, split or unprotected, and whether gateways could run
+ * there.
+ */
 
 import { relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -30,10 +33,13 @@ export interface CheckFlags extends Target {
   readonly json?: boolean;
 }
 
-/** The chart lies beside `dist`, in a checkout and in the installed package. */
+/** `deploy/chart` is next to `dist`, both in a checkout and in the installed package. */
 const CHART = new URL(import.meta.url.endsWith('.ts') ? '../../../deploy/chart' : '../deploy/chart', import.meta.url);
 
-/** The exit code is that of the worst ring. 1 says that the check itself has failed. */
+/**
+ * The text, colour and exit code of each verdict. The worst ring determines the exit code. Exit code 1 means that the
+ * check itself failed.
+ */
 const OUTCOMES: Readonly<Record<Verdict, { readonly words: string; readonly tone: Tone; readonly exit: number }>> = {
   cut_off: { words: 'CUT OFF', tone: 'bad', exit: 2 },
   merged: { words: 'MERGED', tone: 'bad', exit: 2 },
@@ -57,13 +63,18 @@ const FIT_SENTENCES: Readonly<Record<GatewayFit['fit'], string>> = {
   unknown: 'It is not known whether gateways could run on this cluster.',
 };
 
-/** How often the progress is shown, in ms: in place on a terminal, and else as a new line. */
+/**
+ * The interval between progress updates. They are redrawn in place on a terminal, and appended as new lines otherwise.
+ */
 const PROGRESS_MS = { redrawn: 200, appended: 5_000 } as const;
 
-/** Rejects with a CliError: 64 for a wrong namespace, 78 for a wrong file, 1 when the cluster cannot be read. */
+/**
+ * Rejects with a CliError: exit code 64 for an invalid namespace, 78 for an invalid file, or 1 if the cluster cannot be
+ * read.
+ */
 export async function check(flags: CheckFlags): Promise<number> {
   const gateway = settingsOf(flags);
-  // By default a signal ends the process without its exit handlers, which stop kubectl.
+  // By default, a signal would terminate the process without running the exit handlers that stop kubectl.
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () => process.exit(EXIT.failure));
   const { api, context } = await connect(flags);
   const { onProgress, end } = showProgress();
@@ -98,7 +109,7 @@ function settingsOf({ config, namespace, allNamespaces }: CheckFlags): GatewayFi
   }
   const defaults = () => expectGateway('defaults', parseConfig('gateway: {}', 'defaults', {}));
   const gateway = config === undefined ? defaults() : readGatewayFile(config);
-  // As in kubectl, -A outranks -n.
+  // As in kubectl, -A overrides -n.
   if (allNamespaces === true) return { ...gateway, namespaces: [] };
   return namespace === undefined ? gateway : { ...gateway, namespaces: [...namespace] };
 }
@@ -168,11 +179,11 @@ export function formatReport(report: CheckReport, context: string | undefined): 
   ];
 }
 
-/** Says what `gossip ok` does not cover. */
+/** Explains what `gossip ok` does not cover. */
 function scopeLines(rings: readonly RingCheck[]): Block[] {
   const passed = rings.filter(({ verdict }) => verdict === 'well');
   if (passed.length === 0) return [];
-  // A ring has a stage only if its GossipRing was read and gateways guard all of its members.
+  // A ring has a stage only if its GossipRing was read and gateways fence all of its members.
   const unguarded = passed.filter(({ stage, members }) => stage === null && members > 1).map(({ ring }) => ring);
   const ports = `Blocked gossip ports cannot be ruled out in ${someOf(unguarded)}, because no GossipRing was read that covers all members.`;
   return ['', 'Only gossip and hash rings were checked, not the apps.', ...(unguarded.length > 0 ? [ports] : [])];

@@ -1,4 +1,7 @@
-/** `ringfence check-config` and `ringfence schema`, and how every sub-command reads its configuration file: errors end with exit code 78. */
+/**
+ * `ringfence check-config`, `ringfence schema`, and the configuration loading that all subcommands share. Configuration
+ * errors have exit code 78.
+ */
 
 import { CliError, EXIT } from '../../base/process/exit.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
@@ -19,7 +22,10 @@ export async function checkConfig(file: string): Promise<number> {
   return EXIT.ok;
 }
 
-/** Finds keys and certificates that `run` could not use. These are only warnings, because a file is often checked on one machine and run on another. */
+/**
+ * Finds keys and certificates that `run` could not use. These are only warnings, because a file is often checked on one
+ * machine and run on another.
+ */
 async function fileWarnings(fence: FenceConfig): Promise<string[]> {
   const errors = await findUnusableFiles(fence);
   return errors.map(({ message }) => `the fence ${fence.name} would not start on this machine: ${message}`);
@@ -41,7 +47,7 @@ export function readGatewayFile(file: string): GatewayFile {
   return expectGateway(file, readConfigFile(file));
 }
 
-/** The gateway's settings in `config`. Throws a CliError where `file` configures fences. */
+/** Returns the gateway's settings from `config`. Throws a CliError if `file` configures fences. */
 export function expectGateway(file: string, { gateway }: Config): GatewayFile {
   if (gateway !== undefined) return gateway;
   throw new CliError(EXIT.config, [
@@ -66,7 +72,7 @@ function orExit<T>(read: () => T): T {
   }
 }
 
-/** The schema as text, as config/schema.json holds it. */
+/** Returns the schema as the text of config/schema.json. */
 export function renderSchema(): string {
   return `${JSON.stringify(configJsonSchema(), null, 2)}\n`;
 }

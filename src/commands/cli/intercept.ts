@@ -21,7 +21,9 @@ export interface InterceptFlags {
   readonly failOpen?: boolean;
 }
 
-/** Rejects with a CliError: 78 when no fence is transparent, 1 with the reason when the host refuses. */
+/**
+ * Rejects with a CliError: exit code 78 if no fence is transparent, or 1 if the rules cannot be changed on this host.
+ */
 export async function intercept(file: string, flags: InterceptFlags): Promise<number> {
   if (flags.print === true && flags.remove === true) {
     throw new CliError(EXIT.usage, ['ringfence: --print and --remove exclude each other']);
@@ -46,7 +48,10 @@ export async function intercept(file: string, flags: InterceptFlags): Promise<nu
   }
 }
 
-/** Only installed rules can tell whether a mesh takes the gossip port. Where that cannot be tested now, the running fence reports it. */
+/**
+ * Installs the rules, and then tests whether a mesh intercepts the gossip port, which is possible only with the rules
+ * in place. If the test cannot run now, the running fence reports the conflict later.
+ */
 async function install(options: InterceptOptions): Promise<InterceptResult> {
   const result = await installRules(options);
   const calls = await loadSyscalls().catch(() => undefined);
@@ -61,13 +66,13 @@ async function install(options: InterceptOptions): Promise<InterceptResult> {
   throw new StartError('mesh_proxy', takenText(ports));
 }
 
-/** The fence itself reports what is wrong with its state file. */
+/** Ignores problems with the state file, because the fence reports them itself. */
 async function readState({ stateFile: file }: Config): Promise<StateFile | undefined> {
   if (file === undefined) return undefined;
   return openStateFile({ file, clock: SYSTEM_CLOCK, onProblem() {} });
 }
 
-/** It looks up no user, because the app and its user may have been removed already. */
+/** Removes the rules without looking up any user, because the app and its user may already have been removed. */
 async function remove(config: Config): Promise<InterceptResult> {
   const fences = transparentFences(config);
   const onHost = fences.find(({ mode }) => mode.host !== undefined)?.mode;

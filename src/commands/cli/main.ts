@@ -1,4 +1,4 @@
-/** The command line. Each sub-command has its own file, which is loaded when it is called. */
+/** The command-line entry point. Each subcommand has its own file, which is loaded on demand. */
 
 import { Command, CommanderError, Option } from 'commander';
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
@@ -24,7 +24,7 @@ import type { StageFlags } from './stage/stage.ts';
 import type { StatusFlags } from './status/status.ts';
 import type { WatchFlags } from './watch/watch.ts';
 
-/** Parses `argv` (without node and script) and carries it out; resolves with the exit code. */
+/** Runs the command in `argv`, which excludes the node executable and the script. Resolves with the exit code. */
 async function main(argv: readonly string[]): Promise<number> {
   let exitCode: number = EXIT.ok;
   const finish = async (code: Promise<number> | number) => {
@@ -47,10 +47,13 @@ async function main(argv: readonly string[]): Promise<number> {
   }
 }
 
-/** The default of `stage --wait`. The step to enforce alone takes ten minutes with the default settings. */
+/** The default timeout of `stage --wait`. With default settings, the step to `enforce` alone takes ten minutes. */
 const DEFAULT_WAIT = '30m';
 
-/** The value of `--wait` is optional, so the parser would take the stage in `stage --wait enforce` for it. */
+/**
+ * Inserts the default timeout in `stage --wait enforce`. The value of `--wait` is optional, so the parser would
+ * otherwise take the stage as that value.
+ */
 function withWaitTime(argv: readonly string[]): string[] {
   const isStage = (word: string | undefined) => STAGES.some((stage) => stage === word);
   return argv.map((word, i) => (word === '--wait' && isStage(argv[i + 1]) ? `--wait=${DEFAULT_WAIT}` : word));
@@ -137,7 +140,7 @@ function createProgram(finish: Finish): Command {
   return program;
 }
 
-/** Gives every command with `--json` kubectl's spelling of it too. */
+/** Adds kubectl's `-o json` to every command that has `--json`. */
 function addOutputFlags(program: Command): void {
   for (const command of program.commands) {
     if (!command.options.some(({ long }) => long === '--json')) continue;
@@ -177,7 +180,7 @@ async function statusCommand(flags: StatusFlags): Promise<number> {
   return flags.exitCode === true ? (await import('./status/exit-code.ts')).askExitCode(flags) : code;
 }
 
-/** Sub-commands that need nothing but files. */
+/** Adds the subcommands that need only files, not a running fence. */
 function addOffline(program: Command, finish: Finish): void {
   addConfigCommand(
     program,
@@ -228,14 +231,14 @@ function addOffline(program: Command, finish: Finish): void {
         process.stdout.write(`${JSON.stringify({ version: VERSION, commit: COMMIT })}\n`);
       } else {
         process.stdout.write(`ringfence ${VERSION}\n`);
-        // Scripts take the version from the one line of standard output.
+        // The commit goes to stderr, because scripts expect only the version on stdout.
         process.stderr.write(`commit ${COMMIT}\n`);
       }
       await finish(EXIT.ok);
     });
 }
 
-/** Sub-commands that ask a running fence. */
+/** Adds the subcommands that query a running fence. */
 function addOnline(program: Command, finish: Finish): void {
   const online = (name: string) =>
     program
@@ -283,11 +286,11 @@ function addOnline(program: Command, finish: Finish): void {
     .action(async (flags: WatchFlags) => finish((await import('./watch/watch.ts')).watch(withToken(flags))));
 }
 
-// A reader that went away (`ringfence status | head`) is no failure of ours.
+// A closed pipe, as in `ringfence status | head`, is not an error.
 process.stdout.on('error', () => {});
 
 void main(process.argv.slice(2)).then((code) => {
   process.exitCode = code;
-  // Idle keep-alive sockets and the like must not hold up the end, but output that a pipe has not taken yet must get out.
+  // Exit explicitly, so that idle keep-alive sockets cause no delay, but first flush any output pending on a pipe.
   process.stdout.write('', () => process.exit());
 });

@@ -1,4 +1,4 @@
-/** `ringfence rejoin`: has a fence join the halves of a split ring, and prints what became of each member. */
+/** `ringfence rejoin`: makes a fence join the halves of a split ring, and prints the outcome for each member. */
 import { CliError, EXIT } from '../../base/process/exit.ts';
 import { groupBy } from '../../base/process/group-by.ts';
 import { paragraph } from '../../base/terminal/layout.ts';
@@ -7,7 +7,7 @@ import { toned } from '../../base/terminal/text.ts';
 import { callAdmin, type Fields, fieldsOf, listOf, textOf } from './client/admin.ts';
 import { findRing, type RingChoice } from './client/other-gateways.ts';
 
-/** The fence starts nothing new after 40 s, and the push/pulls that are under way then take some 10 s each at worst. */
+/** The fence starts no new push/pull after 40 s, and each one still running then takes at most about 10 s. */
 const TIMEOUT_MS = 90_000;
 
 /** Rejects with a CliError unless every listed member is in the ring afterwards. */

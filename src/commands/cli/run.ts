@@ -1,4 +1,4 @@
-/** `ringfence run`: the composition root. */
+/** `ringfence run`: creates and wires up the fences of a configuration file, and runs them. */
 
 import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
@@ -25,7 +25,10 @@ import { OWN_NETWORK } from '../../proxy/network.ts';
 import { AdminStartError } from '../../report/admin/server.ts';
 import { expectFences, readConfigWithText } from './config.ts';
 
-/** Runs the fences of `file` until a signal ends them. Resolves with the exit code; a start that fails rejects with a CliError. */
+/**
+ * Runs the fences of `file` until a signal stops them, and resolves with the exit code. Rejects with a CliError if
+ * startup fails.
+ */
 export async function run(file: string, engines = createEngines()): Promise<number> {
   const { config, text } = readConfigWithText(file);
   expectFences(file, config);
@@ -38,7 +41,8 @@ export async function run(file: string, engines = createEngines()): Promise<numb
     ownLabel: (name) => configOf(name)?.label,
     peerText: (name) => peerTextOf(configOf(name)?.sources ?? []),
   });
-  // A data path whose worker died ends the process at once (transparent.ts), and its last log lines must still be written.
+  // If a data path's worker dies, the process exits immediately (transparent.ts). The last log lines must still be
+  // flushed.
   process.once('exit', () => log.close());
   const crashed = watchCrashes(log);
   const signals = takeSignals();
@@ -49,7 +53,7 @@ export async function run(file: string, engines = createEngines()): Promise<numb
     if (tooFew !== undefined) log.warn({}, tooFew);
     const running = await open({ file, config, text, log }, rings, engines);
     const { address } = running.fences.admin;
-    // A reader of the next log line may send SIGHUP at once.
+    // Start watching before the next log line, because a program that waits for that line may send SIGHUP immediately.
     running.watch.start();
     if (config.fences.some(({ mode }) => mode.kind === 'transparent' && mode.host !== undefined)) {
       await (await import('../../modes/run/host-rules.ts')).keepHostRules(config, rings.fences, log, SYSTEM_CLOCK);
@@ -62,7 +66,10 @@ export async function run(file: string, engines = createEngines()): Promise<numb
   }
 }
 
-/** Throws a CliError where `admit.pods` can never work here. `check-config` does not ask this, because it runs anywhere. */
+/**
+ * Throws a CliError if `admit.pods` cannot work in this environment. `check-config` skips this check, because it may
+ * run on another machine.
+ */
 function expectPodsKnown(file: string, { fences }: Config): void {
   for (const [i, { pods }] of fences.entries()) {
     const opened = pods === undefined ? {} : openSelection(pods, SYSTEM_CLOCK);
@@ -70,7 +77,7 @@ function expectPodsKnown(file: string, { fences }: Config): void {
   }
 }
 
-/** What runs, and the files that it watches and keeps. */
+/** The running fences, with their configuration watch and state file. */
 interface Running {
   readonly fences: RunningFences;
   readonly watch: ConfigWatch;
@@ -115,14 +122,17 @@ async function open(start: Omit<ConfigWatchOptions, 'take'>, rings: Rings<Fence>
   }
 }
 
-/** On a host the fence is usually added to an app that gossips already, and whose frames must not wait long for a stage. */
+/**
+ * Whether the app on a host is already listening. On a host, a fence is usually added to an app that already gossips,
+ * so its frames must not wait long while the fence determines its stage.
+ */
 async function isRunningOnHost({ mode }: FenceConfig): Promise<boolean> {
   if (mode.kind !== 'transparent' || mode.host === undefined) return false;
   const { listenerUids } = await import('../../proxy/transparent/transparent.ts');
   return (await listenerUids(OWN_NETWORK, mode.port)).length > 0;
 }
 
-/** What to do about an address that cannot be bound, to follow the error's message. */
+/** Returns advice to append to the error message when an address cannot be bound. */
 function wayOut(error: StartError | AdminStartError): string {
   const { code, address = '', port } = (error.cause ?? {}) as { code?: string; address?: string; port?: number };
   if (error instanceof StartError && error.code === 'port_in_use') return '. Stop it, or change transparent.proxyPort';
@@ -132,7 +142,7 @@ function wayOut(error: StartError | AdminStartError): string {
   return `. On macOS, add it: sudo ifconfig lo0 alias ${address}/32`;
 }
 
-/** First signal: drain, then stop. Second: stop at once. */
+/** On the first signal, drains and then stops. On a second signal, stops immediately. */
 async function untilSignalled(
   { fences, watch, labels, stateFile }: Running,
   rings: Rings<Fence>,
@@ -153,7 +163,10 @@ async function untilSignalled(
   return EXIT.ok;
 }
 
-/** Resolves with the exit code once something unforeseen happened, which is logged: going on could mean going on wrongly. */
+/**
+ * Logs an uncaught exception or unhandled rejection, and resolves with the exit code. The process should exit, because
+ * its state may be inconsistent.
+ */
 export function watchCrashes(log: Log): Promise<number> {
   return new Promise((resolve) => {
     const crash = (kind: string) => (error: unknown) => {

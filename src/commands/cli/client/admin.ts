@@ -1,4 +1,4 @@
-/** Asks a running fence through its admin API, with bounds on time and size; every failure is one line. */
+/** A client for a running fence's admin API, with a timeout and a size limit. Every error message is one line. */
 
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import { inLanes } from '../../../base/process/lanes.ts';
@@ -13,30 +13,33 @@ import {
 } from '../../../report/admin/auth.ts';
 import { DEFAULT_ADMIN } from '../../../report/admin/http.ts';
 
-/** The API answers from memory. */
+/** The default timeout. It is short because the API responds from memory. */
 const TIMEOUT_MS = 5_000;
 
-/** Larger than the answer of a gateway with 100 fences in a ring of 300 members. */
+/** The response size limit. It exceeds the response of a gateway with 100 fences in a ring of 300 members. */
 export const ANSWER_MAX_BYTES = 32 * 1024 * 1024;
 
 export interface AdminCall {
   readonly admin: string;
   readonly path: string;
-  /** While the answer is that a token is wrong, the next valid one is tried. */
+  /** If the server rejects a token as wrong, the next valid token is tried. */
   readonly token?: WriteToken | undefined;
-  /** Sent as JSON with POST; without one it is a GET. */
+  /** If set, it is sent as JSON in a POST request. Otherwise the request is a GET. */
   readonly body?: unknown;
-  /** Sign the body with the token, and do not send the token itself. For addresses that were discovered, and not typed by the user. */
+  /**
+   * Whether to sign the body with the token instead of sending the token. Use this for addresses that were discovered
+   * rather than given by the user.
+   */
   readonly signs?: boolean;
-  /** TIMEOUT_MS unless given. */
+  /** Defaults to TIMEOUT_MS. */
   readonly timeoutMs?: number;
 }
 
-/** The API answered with a status other than 200. */
+/** The API responded with a status other than 200. */
 export class AdminRefusal extends CliError {
   override readonly name = 'AdminRefusal';
   readonly status: number;
-  /** The parsed body. Any program may have sent it. */
+  /** The parsed body. It is unvalidated, and may come from any program. */
   readonly answer: unknown;
   constructor(status: number, answer: unknown, line: string) {
     super(EXIT.failure, [line]);
@@ -45,7 +48,10 @@ export class AdminRefusal extends CliError {
   }
 }
 
-/** Resolves with the parsed body of a 200. Rejects with an AdminRefusal for any other status, and with a CliError if the request fails. */
+/**
+ * Resolves with the parsed body of a 200. Rejects with an AdminRefusal for any other status, and with a CliError if the
+ * request fails.
+ */
 export async function callAdmin(call: AdminCall): Promise<unknown> {
   const signal = AbortSignal.timeout(Math.max(1, Math.round(call.timeoutMs ?? TIMEOUT_MS)));
   const tokens = validTokens(call.token);
@@ -97,7 +103,10 @@ async function callOnce(call: AdminCall, token: string, signal: AbortSignal): Pr
   }
 }
 
-/** Calls a route that answers in plain text, as a kubelet's probe does. Resolves with the reason for a failure, or undefined on success. */
+/**
+ * Calls a plain-text health endpoint, as a kubelet probe does. Resolves with the reason for a failure, or undefined on
+ * success.
+ */
 export async function probeAdmin(call: Pick<AdminCall, 'admin' | 'path'>): Promise<string | undefined> {
   const url = targetOf(call);
   try {
@@ -110,7 +119,10 @@ export async function probeAdmin(call: Pick<AdminCall, 'admin' | 'path'>): Promi
   }
 }
 
-/** Makes the fences check their cached answers from other fences before they answer. Earlier releases ignore the parameter. */
+/**
+ * Adds the parameter that makes the fences refresh their cached responses from other fences first. Older releases
+ * ignore it.
+ */
 export function withRecheck(path: string): string {
   return `${path}${path.includes('?') ? '&' : '?'}recheck=true`;
 }
@@ -125,7 +137,7 @@ export function adminAt(address: string, admin: string): string {
   return `http://${formatEndpoint({ address, port: Number(new URL(admin).port || 80) })}`;
 }
 
-/** How many admin APIs are asked at once. It stays below the default limit on open files. */
+/** How many admin APIs are queried concurrently. This stays below the default limit on open files. */
 const LANES = 256;
 
 export async function askEach<Target>(
@@ -135,7 +147,7 @@ export async function askEach<Target>(
   await inLanes(targets, LANES, ask);
 }
 
-/** Throws a CliError where `admin` is no URL. */
+/** Returns the URL of a call. Throws a CliError if `admin` is not an HTTP URL. */
 export function targetOf({ admin, path }: AdminCall): URL {
   const base = URL.canParse(admin) ? new URL(admin) : undefined;
   if (base === undefined || !/^https?:$/.test(base.protocol)) {
@@ -180,7 +192,10 @@ export function reasonOf(error: unknown, timeoutMs: number): string {
   return code === 'ECONNREFUSED' ? 'connection refused: is the fence running?' : cause.message || String(code);
 }
 
-/** The most rows that are read from one list; a fence sends fewer. Answers are read field by field, because another version or program may have sent them. */
+/**
+ * The maximum number of rows read from a list, which is more than a fence sends. Responses are validated field by
+ * field, because they may come from another version or another program.
+ */
 const ROWS_MAX = 2_000;
 
 export type Fields = Readonly<Record<string, unknown>>;
@@ -193,21 +208,21 @@ export function listOf(value: unknown): readonly unknown[] {
   return Array.isArray(value) ? value.slice(0, ROWS_MAX) : [];
 }
 
-/** Text fit for a terminal; undefined where there is none. */
+/** Returns a string or number as terminal-safe text, or undefined for any other value. */
 export function textOf(value: unknown): string | undefined {
   return typeof value === 'string' || typeof value === 'number' ? oneLine(String(value)) : undefined;
 }
 
 /** One obstacle to a step. */
 interface AgainstLine {
-  /** Whether the step would cut the member off. Undefined if the answer does not say. */
+  /** Whether the step would cut the member off. Undefined if the response does not specify it. */
   readonly cuts: boolean | undefined;
   readonly text: string;
 }
 
 /**
- * Turns the rows of `against` into lines such as "tempo-ingester-3 10.0.3.7: drops labelled pings". /api/v1/status sends ready-made strings. Other rows
- * are dropped.
+ * Formats the rows of `against` as lines such as "tempo-ingester-3 10.0.3.7: drops labelled pings". /api/v1/status
+ * sends preformatted strings. Rows of any other shape are dropped.
  */
 export function againstLines(rows: unknown): readonly AgainstLine[] {
   return listOf(rows).flatMap((value): AgainstLine[] => {
@@ -224,18 +239,21 @@ export function noSuchFence(fence: string, names: readonly string[]): CliError {
   return new CliError(EXIT.failure, [oneLine(`ringfence: no fence named ${fence}; there are: ${names.join(', ')}`)]);
 }
 
-/** `rings`: the existing labels, as the API shows them. `notes`: further lines of the error. */
+/** `rings` holds the existing ring names, as the API shows them. `notes` are extra lines for the error. */
 export function noSuchRing(ring: string, rings: readonly unknown[], notes: readonly string[] = []): CliError {
   const names = [...new Set(rings.map(String))].join(', ') || 'none';
   return new CliError(EXIT.failure, [oneLine(`ringfence: no ring named ${ring} here; there are: ${names}`), ...notes]);
 }
 
-/** Asks for only one fence if one is named, because an answer lists up to a thousand members for each fence. */
+/** Requests only the given fence if there is one, because a response lists up to a thousand members per fence. */
 export function adoptionPath(fence: string | undefined): string {
   return `/api/v1/adoption${fence === undefined ? '' : `?fence=${encodeURIComponent(fence)}`}`;
 }
 
-/** The fences in an answer of /api/v1/adoption, or only the one named `only`. Undefined if the answer has another shape. */
+/**
+ * Returns the fences in a response from /api/v1/adoption, filtered by `only` if it is set. Returns undefined if the
+ * response has another shape.
+ */
 export function adoptionFences(answer: unknown, only: string | undefined): readonly Fields[] | undefined {
   const { fences } = fieldsOf(answer);
   if (!Array.isArray(fences)) return undefined;
@@ -244,7 +262,10 @@ export function adoptionFences(answer: unknown, only: string | undefined): reado
   return read.filter(({ name }) => only === undefined || name === only);
 }
 
-/** An answer of /api/v1/adoption, with its fences, or the one named `only`. Rejects with a CliError. */
+/**
+ * Queries /api/v1/adoption. Resolves with the response and its fences, filtered by `only` if it is set. Rejects with a
+ * CliError.
+ */
 export async function askAdoption(
   call: AdminCall,
   only?: string,

@@ -1,4 +1,4 @@
-/** The rings of all nodes, as `status` and `watch` print them at a gateway. */
+/** Formats the cluster-wide list of rings that `status` and `watch` print on a gateway. */
 
 import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { table } from '../../../base/terminal/table.ts';
@@ -8,7 +8,7 @@ import { shortOf } from './overview.ts';
 
 const ROWS_MAX = 12;
 
-/** All rings, or the one named. None where no gateway leads, and in an earlier release. */
+/** Returns all rings, or only `ring`. The list is empty if there is no leader, or if the server is an older release. */
 export function clusterRows(overview: Overview | undefined, ring?: string): readonly ClusterRow[] {
   return (overview?.gateway?.cluster?.rings.rows ?? []).filter(({ id }) => ring === undefined || id === ring);
 }

@@ -1,4 +1,4 @@
-/** Follows the server-sent events of the admin API, and connects again when they end. */
+/** Subscribes to the admin API's server-sent events, and reconnects when the stream ends. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Clock, SYSTEM_CLOCK } from '../../../base/process/clock.ts';
@@ -13,7 +13,7 @@ export type Update =
   | { readonly kind: 'time'; readonly nowMs: number }
   | { readonly kind: 'lost'; readonly why: string };
 
-/** The server sends its time every 5 s. Silence is the only sign of a port-forward that hangs. */
+/** The server sends its time every 5 s. A timeout is the only way to detect a hung port-forward. */
 export const SILENCE_MAX_MS = 15_000;
 const RETRY_MS = 1_000;
 const NO_FENCE = 'is this the admin API of a fence?';
@@ -28,7 +28,10 @@ interface Source {
   readonly token?: WriteToken | undefined;
 }
 
-/** Ends with `signal`. Throws a CliError when the first connection brings no overview, as the address may be wrong. */
+/**
+ * Yields updates until `signal` is aborted. Throws a CliError if the first connection delivers no overview, because the
+ * address may be wrong.
+ */
 export async function* followEvents(
   { admin, token }: Source,
   signal: AbortSignal,
@@ -97,7 +100,7 @@ async function* splitEvents(chunks: AsyncIterable<string>): AsyncGenerator<strin
   }
 }
 
-/** Undefined for events that a later version may add. */
+/** Parses an event. Returns undefined for unknown event types, which a newer version may add. */
 function updateOf(event: string): Update | undefined {
   const lines = event.split('\n');
   const field = (name: string) =>

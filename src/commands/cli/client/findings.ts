@@ -1,4 +1,4 @@
-/** The findings in an answer of the admin API, as `status` and `watch` print them. */
+/** Selects and formats the findings in an admin API response, for `status` and `watch`. */
 import { type Text, toned } from '../../../base/terminal/text.ts';
 import type { ShownFinding } from '../../../report/admin/overview/model.ts';
 import { rowOf } from '../../../report/findings/finding.ts';
@@ -11,7 +11,10 @@ interface Answered {
   readonly notes?: readonly string[];
 }
 
-/** The findings of one level that have no place of their own. An earlier release has only their sentences. */
+/**
+ * Returns the findings of one level, except those that the output shows elsewhere. Older releases send only the
+ * findings' text.
+ */
 export function findingsAt(answer: Answered, wanted: Level): readonly ShownFinding[] {
   const { findings, problems = [], notes = [] } = answer;
   const released = (text: string, level = levelOfNote(text)): ShownFinding => ({
@@ -25,18 +28,20 @@ export function findingsAt(answer: Answered, wanted: Level): readonly ShownFindi
   return all.filter(({ level, isListed }) => isListed && level === wanted);
 }
 
-/** A gateway lists the problems of its own fences by pod. These are the ring's other problems. */
+/**
+ * Returns the ring's problems that are not tied to a fence. A gateway lists the problems of its fences by pod instead.
+ */
 export function problemsBesidePods({ findings = [] }: Answered = {}): readonly string[] {
   return findingsAt({ findings }, 'problem').flatMap(({ fences, text }) => (fences.length === 0 ? text : []));
 }
 
-/** A gateway's problems, without those of other rings if one is chosen. */
+/** Returns a gateway's problems. If a ring is chosen, the problems of other rings are omitted. */
 export function gatewayProblems(gateway: Answered | null, chosen: string | undefined): readonly string[] {
   const all = findingsAt(gateway ?? {}, 'problem');
   return all.flatMap(({ ring = chosen, text }) => (chosen === undefined || ring === chosen ? text : []));
 }
 
-/** The sentence, with its title in colour. */
+/** Returns the finding's text, with its title in colour. */
 export function findingText(finding: Pick<ShownFinding, 'code' | 'text'>): Text {
   const { title = '' } = rowOf(finding);
   const length = finding.text.startsWith(title) ? title.length : 0;

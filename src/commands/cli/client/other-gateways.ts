@@ -1,4 +1,6 @@
-/** Finds the gateways of the other nodes, for `--fleet`: `kubectl exec` lands on any node, and a ring may have no pod there. */
+/**
+ * Finds the gateways on other nodes, for `--fleet`. `kubectl exec` may pick any node, and a ring may have no pod there.
+ */
 
 import { isIP } from 'node:net';
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
@@ -24,16 +26,19 @@ import {
   whyUnanswered,
 } from './admin.ts';
 
-/** The label that the chart gives gateway pods. Only the gateway's own namespace is searched, because anybody may use this label in another one. */
+/**
+ * The Kubernetes label that the chart gives gateway pods. Only the gateway's own namespace is searched, because anyone
+ * can use this label in another namespace.
+ */
 const GATEWAY_PODS = { selector: ['app.kubernetes.io/name=ringfence'], namespaces: [] };
 
-/** How long the API server may take to list the gateways where nothing is urgent, in ms. */
+/** The timeout for listing the gateways, for commands that are not urgent. */
 const LIST_MAX_MS = 10_000;
 
 /** The gateway of another node. */
 export interface GatewayAt {
   readonly node: string;
-  /** The name of its pod, or its address where that is not known. */
+  /** The name of its pod, or its address if the name is unknown. */
   readonly name: string;
   /** The URL of its admin API. Undefined while its pod has no address. */
   readonly admin: string | undefined;
@@ -42,29 +47,29 @@ export interface GatewayAt {
 export interface GatewayFences {
   /** The URL of the gateway's admin API. */
   readonly admin: string;
-  /** In the brief form of /api/v1/adoption. */
+  /** Its fences, in the brief form of /api/v1/adoption. */
   readonly fences: readonly Fields[];
 }
 
 export interface OtherGateways {
   readonly answered: readonly GatewayFences[];
-  /** A line for each node without an answer, or one that says why no node was asked. */
+  /** One line per unresponsive node, or a line that explains why the nodes were not queried. */
   readonly missing: readonly string[];
 }
 
-/** The flags that say which admin API is asked, and about which ring. */
+/** The flags that select the admin API and the ring. */
 export interface RingChoice {
   readonly admin: string;
   readonly token?: WriteToken | undefined;
   readonly ring?: string | undefined;
 }
 
-/** The process at --admin. If that is a gateway without a pod of the ring, the gateway of a node that has one. */
+/** Returns the process at --admin. If that is a gateway with no pod of the ring, returns a gateway that has one. */
 export async function findRing({ admin, token, ring }: RingChoice): Promise<GatewayFences> {
   const { answer, fences } = await askAdoption({ admin, token, path: ADOPTION_PATH });
   const isOfRing = ({ cluster }: Fields) => cluster === ring;
   if (ring === undefined || answer['node'] === undefined || fences.some(isOfRing)) return { admin, fences };
-  // Only the full answer names gateways, and that of one fence is the shortest.
+  // Only the full response lists the gateways. Request it for a single fence to keep it small.
   const [one] = fences;
   const full = await askAdoption({ admin, token, path: adoptionPath(one && String(one['name'])) });
   const { answered, missing } = await askOtherGateways(admin, answer['node'], {
@@ -81,7 +86,10 @@ export async function findRing({ admin, token, ring }: RingChoice): Promise<Gate
   );
 }
 
-/** The other nodes' gateways in a full answer of /api/v1/adoption from `admin`: all of them, or those with pods of `ring`. */
+/**
+ * Returns the other nodes' gateways from a full /api/v1/adoption response of `admin`. With `ring`, returns only those
+ * that have pods of that ring.
+ */
 export function toldGateways(admin: string, answer: Fields, ring?: unknown): readonly GatewayAt[] {
   return listOf(answer['gateways'])
     .map(fieldsOf)
@@ -91,7 +99,10 @@ export function toldGateways(admin: string, answer: Fields, ring?: unknown): rea
     .map((gateway) => ({ ...gateway, admin: adminAt(gateway.name, admin) }));
 }
 
-/** The other nodes' gateways as the API server lists them, or why it does not. `admin` and `node` belong to the local gateway. */
+/**
+ * Lists the other nodes' gateways through the API server, or resolves with the reason for a failure. `admin` and `node`
+ * identify the local gateway.
+ */
 export async function listGateways(
   admin: string,
   node: unknown,
@@ -115,13 +126,13 @@ export async function listGateways(
 }
 
 interface Search {
-  /** Gateways that are asked without waiting for the API server. */
+  /** Known gateways, which are queried without waiting for the API server's list. */
   readonly told?: readonly GatewayAt[];
-  /** Whether the others need not be waited for once this gateway has answered. */
+  /** Whether this gateway's response is sufficient, so that the search can stop waiting for the others. */
   isEnough?(gateway: GatewayFences): boolean;
 }
 
-/** `admin` and `node` belong to the local gateway. */
+/** Queries the other nodes' gateways for their fences. `admin` and `node` identify the local gateway. */
 export async function askOtherGateways(
   admin: string,
   node: unknown,
@@ -137,7 +148,8 @@ export async function askOtherGateways(
         failed.set(gateway.node, oneLine(`NO ANSWER from ${gateway.node} (${gateway.name}): ${answer}`));
         return;
       }
-      // During an update a node has two gateways, and one of them is still opening or closing its fences.
+      // During an update, a node has two gateways, and one is still starting or stopping its fences. Prefer the one
+      // with more fences.
       if (answer.fences.length >= (answered.get(gateway.node)?.fences.length ?? 0)) answered.set(gateway.node, answer);
       if (isEnough?.(answer)) resolve(undefined);
     };
@@ -152,7 +164,7 @@ export async function askOtherGateways(
   return { answered: [...answered.values()], missing: [...missing.sort(), ...notAsked] };
 }
 
-/** Every fence with its gateway; those that know members come first. */
+/** Returns every fence with its gateway. Fences that know members come first. */
 export function fencesOf(gateways: readonly GatewayFences[]): readonly { gateway: GatewayFences; fence: Fields }[] {
   return gateways
     .flatMap((gateway) => gateway.fences.map((fence) => ({ gateway, fence })))

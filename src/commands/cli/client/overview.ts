@@ -1,4 +1,7 @@
-/** The overview as `status` and `watch` read it. The server has judged and worded it; this only chooses rings and tones. */
+/**
+ * Reads the overview for `status` and `watch`. The server provides the verdicts and their text, and this file only
+ * selects rings and colours.
+ */
 
 import { type Text, type Tone, toned } from '../../../base/terminal/text.ts';
 import type { WriteToken } from '../../../report/admin/auth.ts';
@@ -11,13 +14,13 @@ export interface Choice {
   readonly ring?: string;
 }
 
-/** Undefined if the request fails, as it does at a fence of an older version. */
+/** Resolves with undefined if the request fails, as it does with an older fence. */
 export async function askOverview(admin: string, token: WriteToken | undefined): Promise<Overview | undefined> {
   const answer = await callAdmin({ admin, token, path: '/api/v1/overview' }).catch(() => undefined);
   return isOverview(answer) ? answer : undefined;
 }
 
-/** Checks enough fields to tell an overview from another program's answer. */
+/** Checks enough fields to distinguish an overview from another program's response. */
 export function isOverview(value: unknown): value is Overview {
   const { verdict, rings } = fieldsOf(value);
   return isAnswer(verdict) && Array.isArray(rings) && rings.every(isRing);
@@ -73,7 +76,7 @@ export function belongsText(belongs: string): Text {
   return belongs === 'foreign' ? toned('bad', 'FOREIGN') : toned(belongs === 'own' ? 'good' : 'warn', belongs);
 }
 
-/** "own 5, foreign 3, unknown 0". */
+/** Formats the counts of alive members, as in "own 5, foreign 3, unknown 0". */
 export function livingText({ living: { own, foreign, unknown } }: RingOverview): Text {
   return [`own ${own}, `, toned(foreign > 0 ? 'bad' : undefined, `foreign ${foreign}`), `, unknown ${unknown}`];
 }

@@ -1,8 +1,11 @@
-/** Where a command finds the write token. */
+/** Finds the write token for a command. */
 import { readFileSync } from 'node:fs';
 import type { WriteToken } from '../../../report/admin/auth.ts';
 
-/** Without `--token`: the tokens that the gateway of this pod holds now, and then RINGFENCE_TOKEN, which in a pod dates from its start. */
+/**
+ * Without `--token`, tries the current tokens of this pod's gateway, and then RINGFENCE_TOKEN. The variable comes last
+ * because in a pod it is fixed at startup, and may be stale.
+ */
 export function withToken<Flags extends { readonly token?: WriteToken | undefined }>(flags: Flags): Flags {
   const { GATEWAY_TOKENS_FILE = '', RINGFENCE_TOKEN = '' } = process.env;
   const valid = () => [...new Set([...linesOf(GATEWAY_TOKENS_FILE), RINGFENCE_TOKEN])];
@@ -13,7 +16,7 @@ function linesOf(file: string): readonly string[] {
   try {
     return readFileSync(file, 'utf8').split('\n');
   } catch {
-    // Only a gateway's pod has the file, and a gateway that cannot write it says so in its log.
+    // Only a gateway's pod has this file, and a gateway logs any failure to write it.
     return [];
   }
 }

@@ -1,4 +1,7 @@
-/** `ringfence gateway --dry-run`: which pods a gateway would fence under which cluster label, and which not and why. */
+/**
+ * `ringfence gateway --dry-run`: lists the pods that a gateway would fence and their cluster labels, and explains why
+ * it would skip the others.
+ */
 
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
@@ -21,7 +24,10 @@ export interface DryRunFlags {
   readonly node?: string;
 }
 
-/** Rejects with a CliError: 78 when `file` is not a gateway's configuration, 1 when the API server does not answer. */
+/**
+ * Rejects with a CliError: exit code 78 if `file` is not a gateway's configuration, or 1 if the API server does not
+ * respond.
+ */
 export async function dryRun(file: string, flags: DryRunFlags): Promise<number> {
   const gateway = readGatewayFile(file);
   const pods = await readPods(openApi(file, gateway), gateway);
@@ -32,7 +38,7 @@ export async function dryRun(file: string, flags: DryRunFlags): Promise<number> 
   return EXIT.ok;
 }
 
-/** Throws a CliError where neither the settings nor a pod's environment say where the API server is. */
+/** Throws a CliError if neither the settings nor the pod's environment specify an API server. */
 export function openApi(file: string, { api }: GatewayFile): WritableApi {
   const settings = api ?? settingsInPod(process.env);
   if (settings !== undefined) return createApi(settings, SYSTEM_CLOCK);
@@ -40,7 +46,7 @@ export function openApi(file: string, { api }: GatewayFile): WritableApi {
   throw new CliError(EXIT.config, [`${file}: outside of a pod no API server is known: ${how}`]);
 }
 
-/** The pods that may be members now. Rejects with a CliError. */
+/** Lists the pods that may currently be members. Rejects with a CliError. */
 export async function readPods(
   api: KubernetesApi,
   { selector, namespaces }: GatewayFile,
@@ -79,7 +85,7 @@ function toJson({ rings, others }: Survey): object {
   };
 }
 
-/** Null where the fence finds it out at its start. */
+/** Returns null if the fence determines its stage at startup. */
 function stageOf({ stage, auto, goal }: FenceConfig): string | null {
   return stage ?? (auto || goal !== undefined ? 'auto' : null);
 }
@@ -114,7 +120,7 @@ function formatSurvey({ rings, others }: Survey, { selector, namespaces }: Gatew
   return parts.map((lines) => lines.map((text) => text.replace(/[^\x20-\x7e]/g, '?')).join('\n')).join('\n\n');
 }
 
-/** Each port once, because all pods of a workload have the same. */
+/** Lists each port once, because all pods of a workload have the same ports. */
 function unfencedPortLines(members: readonly Member[]): string[] {
   const all = members.flatMap(({ pod, unfencedPorts }) => unfencedPorts.map((one) => ({ ...one, pod })));
   return groups(all, ({ port, advice }) => `${port} ${advice}`).map((same) => {

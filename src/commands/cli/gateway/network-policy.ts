@@ -7,8 +7,8 @@ import { readGatewayFile } from '../config.ts';
 import { openApi, readPods } from './dry-run.ts';
 
 /**
- * Rejects with a CliError: 78 when `file` is not a gateway's configuration, 1 when the API server does not answer. Rings without a policy are named on
- * stderr.
+ * Rings without a policy are listed on stderr. Rejects with a CliError: exit code 78 if `file` is not a gateway's
+ * configuration, or 1 if the API server does not respond.
  */
 export async function printNetworkPolicies(file: string): Promise<number> {
   const gateway = readGatewayFile(file);

@@ -1,4 +1,7 @@
-/** `ringfence gateway --remove`: takes away every kernel rule that gateways left in the network namespaces of a node, so that all gossip passes again. */
+/**
+ * `ringfence gateway --remove`: removes all kernel rules that gateways left in a node's network namespaces, so that all
+ * gossip passes again.
+ */
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
@@ -9,15 +12,15 @@ import { DEFAULT_ADMIN } from '../../../report/admin/http.ts';
 import { callAdmin } from '../client/admin.ts';
 import { loadCalls } from './run.ts';
 
-/** Each starts children that read and change the rules. */
+/** How many namespaces are processed concurrently. Each needs child processes to read and change its rules. */
 const AT_ONCE = 4;
-/** The errors for a file whose namespace has gone with its pod, or that never was a namespace. */
+/** The errors for a file whose namespace was deleted with its pod, or that was never a namespace. */
 const NO_NAMESPACE: ReadonlySet<unknown> = new Set(['ENOENT', 'EINVAL']);
 
-/** How long a gateway may take to remove the rules of all its pods, ms. */
+/** The timeout for a gateway to remove the rules of all its pods. */
 const RETIRE_MS = 30_000;
 
-/** Resolves with 0 when none is left, and with 1 when some could not be removed, which are named. */
+/** Resolves with 0 if all rules were removed. Otherwise it lists the namespaces that failed, and resolves with 1. */
 export async function removeNodeRules(directory: string): Promise<number> {
   const calls = await loadCalls();
   await retireGateway();
@@ -37,13 +40,13 @@ export async function removeNodeRules(directory: string): Promise<number> {
   return failed.length === 0 ? EXIT.ok : EXIT.failure;
 }
 
-/** A gateway that runs beside this command would install rules again, so it is told to stop first. */
+/** A gateway that runs alongside this command would reinstall the rules, so tell it to release its pods first. */
 async function retireGateway(): Promise<void> {
   try {
     await callAdmin({ admin: DEFAULT_ADMIN, path: '/api/v1/retire', body: {}, timeoutMs: RETIRE_MS });
     process.stdout.write('the gateway here has released all pods, until it is started again\n');
   } catch {
-    // No gateway runs here, or it could not remove everything. What is left is removed now.
+    // No gateway runs here, or it could not remove everything. The caller removes whatever is left.
   }
 }
 

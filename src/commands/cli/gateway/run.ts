@@ -1,4 +1,4 @@
-/** `ringfence gateway`: guards the memberlist pods of the node that it runs on, until a signal ends it. */
+/** `ringfence gateway`: fences the memberlist pods on this node, until a signal stops it. */
 
 import { networkInterfaces } from 'node:os';
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
@@ -27,17 +27,17 @@ import { watchCrashes } from '../run.ts';
 import { openApi } from './dry-run.ts';
 
 export interface GatewayFlags {
-  /** The name of this node; without it NODE_NAME in the environment says it. */
+  /** The name of this node. Defaults to the environment variable NODE_NAME. */
   readonly node?: string;
   /** Where the container runtime keeps the network namespaces of pods. */
   readonly netns: string;
-  /** Where its network plugins keep what they gave to each pod. */
+  /** The directory of cached CNI results, which record each pod's addresses. */
   readonly cniResults: string;
 }
 
 const CAP_SYS_ADMIN = 21;
 
-/** Resolves with the exit code; a start that fails rejects with a CliError. */
+/** Resolves with the exit code. Rejects with a CliError if startup fails. */
 export async function runGateway(file: string, flags: GatewayFlags): Promise<number> {
   const { config, text } = readConfigWithText(file);
   const settings = expectGateway(file, config);
@@ -100,11 +100,14 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
   }
 }
 
-/** The system calls, with the capabilities to enter network namespaces and to mark sockets if this process may have them. */
+/**
+ * Loads the system calls. If permitted, it also raises the capabilities to enter network namespaces and to mark
+ * sockets.
+ */
 export async function loadCalls(): Promise<Syscalls> {
   try {
     const calls = await loadSyscalls();
-    // A file capability may only permit them. The threads that are started later inherit them.
+    // File capabilities may make these permitted but not effective. Threads started later inherit them.
     for (const capability of [CAP_SYS_ADMIN, CAP_NET_RAW]) calls.raiseCapability(capability);
     return calls;
   } catch (error) {

@@ -1,16 +1,16 @@
-/** `ringfence completion`: a completion script for a shell, derived from the commands as the parser knows them. */
+/** `ringfence completion`: generates a shell completion script from the parser's command definitions. */
 import type { Command } from 'commander';
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import { STAGES } from '../../../core/policy/stage.ts';
 
-/** What to offer for a value: paths, or these words. */
+/** The completions for a value: file paths, or a list of words. */
 type Offer = 'paths' | readonly string[];
 
 interface Flag {
   /** The flag's names, with their dashes. */
   readonly names: readonly string[];
   readonly description: string;
-  /** Undefined: it takes no value. */
+  /** Undefined if the flag takes no value. */
   readonly value: Offer | undefined;
 }
 
@@ -48,7 +48,7 @@ function syntaxOf(command: Command): Syntax {
   };
 }
 
-/** `placeholder`: the name of a value in the help, such as `file` in `--config <file>`. */
+/** `placeholder` is the value's name in the help, such as `file` in `--config <file>`. */
 function offerFor(placeholder: string | undefined): Offer {
   if (placeholder === 'file' || placeholder === 'dir') return 'paths';
   if (placeholder === 'shell') return [...SHELLS.keys()];

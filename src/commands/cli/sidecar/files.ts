@@ -5,7 +5,7 @@ import { readError } from '../../../inputs/config/load.ts';
 import { ManifestError } from '../../../modes/sidecar/manifests/documents.ts';
 import type { ManifestFile } from '../../../modes/sidecar/manifests/manifests.ts';
 
-/** The limit for all files together. Large charts with their CRDs have a few MiB. */
+/** The total size limit for all input files. A large chart with its CRDs takes a few MiB. */
 export const INPUT_MAX_MIB = 32;
 
 /** The encodings that Kubernetes reads. */
@@ -16,7 +16,7 @@ const ENCODERS: Partial<Record<TextEncoding, (text: string) => Buffer>> = {
 };
 
 export interface Input extends ManifestFile {
-  /** Gives `text` the file's encoding and byte-order mark. */
+  /** Encodes `text` with the file's encoding and byte-order mark. */
   encode(text: string): Buffer;
 }
 

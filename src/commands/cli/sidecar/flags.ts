@@ -4,13 +4,13 @@ import { VERSION } from '../../../base/process/version.ts';
 import type { SidecarOptions } from '../../../modes/sidecar/target.ts';
 
 export interface SidecarFlags extends SidecarOptions {
-  /** What becomes of a member that cannot have a sidecar. */
+  /** What to do with a member that cannot have a sidecar. */
   readonly unfit: 'deny' | 'skip';
 }
 
 export const DEFAULT_IMAGE = `ringfence:${VERSION}`;
 
-/** `unfit`: the command's default. */
+/** `unfit` is the command's default for `--unfit`. */
 export function addSidecarFlags(command: Command, unfit: SidecarFlags['unfit']): Command {
   return command
     .addOption(

@@ -1,4 +1,7 @@
-/** `ringfence inject`: manifests go to standard output, the report to standard error. After a failure, standard output is empty. */
+/**
+ * `ringfence inject`: manifests go to standard output, the report to standard error. After a failure, standard output
+ * is empty.
+ */
 
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import { ANNOTATION_PREFIX } from '../../../inputs/kubernetes/pod.ts';

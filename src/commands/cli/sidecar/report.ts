@@ -1,4 +1,4 @@
-/** What `ringfence inject` tells its user: a line for each workload, then what to know before applying. */
+/** The report of `ringfence inject`: one line per workload, followed by notes to read before applying the manifests. */
 
 import { oneLine } from '../../../base/process/exit.ts';
 import { ANNOTATION_PREFIX } from '../../../inputs/kubernetes/pod.ts';

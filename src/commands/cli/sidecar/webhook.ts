@@ -1,4 +1,4 @@
-/** `ringfence webhook`: answers the API server's reviews of new pods, until a signal ends it. */
+/** `ringfence webhook`: serves the API server's admission reviews of new pods, until a signal stops it. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
@@ -29,10 +29,13 @@ export interface WebhookFlags extends SidecarFlags {
   readonly logFormat: LogOptions['format'];
 }
 
-/** How long reviews are still answered after a signal, ms: the Service drops a pod only after the pod was told to end. */
+/**
+ * How long reviews are still served after a signal. The Service stops routing to a pod only after its termination has
+ * begun.
+ */
 const DRAIN_MS = 5_000;
 
-/** Resolves with the exit code; a start that fails rejects with a CliError. */
+/** Resolves with the exit code. Rejects with a CliError if startup fails. */
 export async function runWebhook({ logLevel, logFormat, ...flags }: WebhookFlags): Promise<number> {
   const { certFile, keyFile, listen, adminAddress, apiServer, gatewayConfig, ...sidecar } = flags;
   const options = {
@@ -86,7 +89,7 @@ async function open(options: WebhookOptions): Promise<Webhook> {
   }
 }
 
-/** First signal: drain, then stop. Second: end at once. */
+/** On the first signal, drains and then stops. On a second signal, stops immediately. */
 async function untilSignalled(webhook: Webhook, signals: Signals, log: Log): Promise<number> {
   const signal = await signals.next();
   webhook.drain();

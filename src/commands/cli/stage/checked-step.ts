@@ -1,4 +1,4 @@
-/** A step that the fences have checked without taking it. `--dry-run` and `--wait` work with it. */
+/** A stage change that the fences have checked but not applied. `--dry-run` and `--wait` use it. */
 import type { Refusal } from '../../../base/terminal/print.ts';
 import { STARTING_WHY } from '../../../control/adoption/stage-guard.ts';
 import { STAGES, type Stage } from '../../../core/policy/stage.ts';
@@ -9,16 +9,16 @@ export interface CheckedStep {
   readonly fences: readonly Fields[];
   /** Why the step would be refused, one line each. Empty if it would be taken. */
   readonly reasons: readonly string[];
-  /** The error that the plain command would end with. Undefined if the step would be taken. */
+  /** The error that the command would fail with if it ran without those flags. Undefined if the step would be taken. */
   readonly refusal: Refusal | undefined;
-  /** Takes the step and prints the result. Rejects with a CliError if a fence refuses after all. */
+  /** Takes the step and prints the result. Rejects with a CliError if a fence refuses despite the earlier check. */
   take(): Promise<number>;
 }
 
-/** Rejects with a CliError if the fences cannot be asked. */
+/** Rejects with a CliError if the fences cannot be queried. */
 export type CheckStep = (stage: Stage) => Promise<CheckedStep>;
 
-/** Whether the fence does not know its stage yet. It will take the ring's. */
+/** Whether the fence does not know its stage yet. Such a fence will adopt the ring's stage. */
 export function isStarting({ code, error }: Fields): boolean {
   return code === 'starting' || error === STARTING_WHY;
 }

@@ -1,4 +1,4 @@
-/** Finds whom `ringfence stage --fleet` has to ask: the members of a ring, and the gateways that guard them. */
+/** Finds the targets of `ringfence stage --fleet`: the members of a ring, and the gateways that fence them. */
 
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import type { StepOrder } from '../../../control/adoption/manual-step.ts';
@@ -6,7 +6,10 @@ import { escapeText } from '../../../core/protocol/codec/text.ts';
 import { adoptionPath, askAdoption, fieldsOf, informedFirst, listOf, noSuchRing, textOf } from '../client/admin.ts';
 import { findRing, type GatewayAt, listGateways, type RingChoice, toldGateways } from '../client/other-gateways.ts';
 
-/** How long the API server may take to list the gateways, in ms. The list only adds to those that the elected gateway told. */
+/**
+ * The timeout for listing the gateways through the API server. It is short, because this list only supplements the
+ * leader's.
+ */
 export const LIST_MS = 1_000;
 
 export interface FleetFlags extends RingChoice {
@@ -15,41 +18,41 @@ export interface FleetFlags extends RingChoice {
 }
 
 export interface Member {
-  /** Escaped; undefined where gossip names nobody at the address. */
+  /** The escaped member name. Undefined if gossip lists no member at the address. */
   readonly name: string | undefined;
   readonly address: string;
-  /** Gossip says that it is dead or has left. */
+  /** Whether gossip reports it as dead or left. */
   readonly isGone: boolean;
-  /** Gossip calls it alive or suspect, or DNS or the API server lists it. */
+  /** Whether gossip reports it as alive or suspect, or DNS or the API server lists it. */
   readonly isExpected: boolean;
-  /** It has shown the label of another cluster. */
+  /** Whether it has sent another ring's cluster label. */
   readonly isForeign: boolean;
   readonly isQuarantined: boolean;
-  /** Why gateways give its pod no fence, as words that follow the pod's name. It may still run a fence of its own. */
+  /** Why gateways do not fence its pod, as text to follow the pod's name. The pod may still run its own fence. */
   readonly whySkipped: string | undefined;
 }
 
 export interface Fleet {
   /** The admin API that listed the members. */
   readonly admin: string;
-  /** What a request calls the ring, hex. */
+  /** The key that identifies the ring in a request, in hex. */
   readonly label: string;
-  /** What `--ring` calls it. */
+  /** The ring's name, as used with `--ring`. */
   readonly ring: string;
   /** The members that have, or may have, a fence in another process. */
   readonly members: readonly Member[];
   /** How many further members the fence knows but did not list. */
   readonly more: number;
-  /** The order of the last command that `admin` knows for the ring. */
+  /** The sequence number and time of the ring's last stage command that `admin` knows about. */
   readonly lastOrder: StepOrder | undefined;
   /** Undefined unless `admin` is a gateway. */
   readonly gateways: FleetGateways | undefined;
 }
 
 interface FleetGateways {
-  /** Those of the other nodes that have pods of the ring. */
+  /** The gateways on other nodes that have pods of the ring, according to the leader. */
   readonly told: readonly GatewayAt[];
-  /** Those of all other nodes, if the API server lists them within LIST_MS. */
+  /** The gateways on all other nodes, if the API server lists them within LIST_MS. */
   readonly listed: Promise<readonly GatewayAt[]>;
 }
 
@@ -70,7 +73,7 @@ export async function fleetOf(flags: FleetFlags): Promise<Fleet> {
       oneLine(`ringfence: this process guards several rings; choose one with --ring: ${names}`),
     ]);
   }
-  // Members whose fences are in the same process change with this one.
+  // Members whose fences are in this process need no separate request, because they change stage together.
   const here = new Set(fences.filter((fence) => keyOf(fence) === keyOf(first)).map(({ member }) => nameOf(member)));
   const token = admin === flags.admin ? flags.token : undefined;
   const { answer, fences: full } = await askAdoption({ admin, token, path: adoptionPath(String(first['name'])) });
@@ -102,19 +105,21 @@ export async function fleetOf(flags: FleetFlags): Promise<Fleet> {
   };
 }
 
-/** What a request for a stage calls the ring of a fence's answer. Earlier releases go by the label. */
+/**
+ * Returns the key that identifies a fence's ring in a stage request. Older releases use the cluster label as the key.
+ */
 export function keyOf({ ringKey, label }: Readonly<Record<string, unknown>>): string {
   return String(ringKey ?? label);
 }
 
-/** Undefined in the answer of an earlier release. */
+/** Returns the order of the fence's last stage command. Older releases do not report it. */
 export function lastOrderIn({ lastOrder }: Readonly<Record<string, unknown>>): StepOrder | undefined {
   const { sequence, atMs } = fieldsOf(lastOrder);
   const isWhole = Number.isSafeInteger(sequence) && Number.isSafeInteger(atMs);
   return isWhole ? { sequence: Number(sequence), atMs: Number(atMs) } : undefined;
 }
 
-/** The `member` of a fence's answer, as `Member.name` has it. */
+/** Converts the `member` field of a fence's response to the format of `Member.name`. */
 export function nameOf(member: unknown): string | undefined {
   return typeof member === 'string' ? textOf(escapeText(member)) : undefined;
 }

@@ -1,4 +1,4 @@
-/** `ringfence stage --fleet`: moves all fences of a ring, in all processes. */
+/** `ringfence stage --fleet`: changes the stage of all fences of a ring, across all processes. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { EXIT, oneLine } from '../../../base/process/exit.ts';
@@ -29,47 +29,61 @@ import { listReasons } from './reasons.ts';
 import { remark, restartWarnings } from './remark.ts';
 import { namedMembers } from './ring.ts';
 
-/** The time to open all fences once they are known, in ms. With the start of this process, that stays below five seconds. */
+/**
+ * The time limit for turning off filtering on all fences, once they are known. Including process startup, this stays
+ * under five seconds.
+ */
 const OPEN_MS = 4_000;
 
-/** How long an opening waits for the gateways, in ms, before it asks at the addresses of the members that they have not answered for. */
+/**
+ * How long `openFleet` waits for the gateways before it directly contacts the members that no gateway has responded
+ * for.
+ */
 const GATEWAYS_FIRST_MS = LIST_MS + 500;
 
-/** The time for a check, and for the step after it, in ms. Each fence asks the other members' fences first. */
+/**
+ * The timeout of a check, and separately of the step that follows. Each fence first queries the other members' fences.
+ */
 const STEP_MS = 10_000;
 
-/** The delay before asking a fence again that was in the middle of a stage change, in ms. */
+/** The delay before retrying a fence that was in the middle of a stage change. */
 const AGAIN_MS = 200;
 
 const THERE = toned('command', 'ringfence stage observe --force   # or accept, if the fence cannot run at observe');
 
-/** What the fences of one admin API answered, or why there is no answer. `isRefusal`: it is the answer of a server that runs there. */
+/**
+ * The fence rows that one admin API returned, or the reason for a failure. `isRefusal` means that a server at that
+ * address responded with an error.
+ */
 type Answer = readonly Fields[] | { readonly why: string; readonly isRefusal: boolean };
 
-/** The answers to one request. */
+/** The responses to one request that was sent to the whole fleet. */
 interface Round {
-  /** By the URL of the admin API. */
+  /** Keyed by admin API URL. */
   readonly answers: ReadonlyMap<string, Answer>;
   readonly gateways: readonly GatewayAt[];
 }
 
-/** What the answers are judged by. */
+/** The criteria for evaluating the responses. */
 interface Goal {
   /** The stages that a fence may report. */
   readonly stages: readonly unknown[];
-  /** Whether a silent gateway with pods of the ring is a failure, even if its members' fences answer at their own addresses. */
+  /**
+   * Whether an unresponsive gateway with pods of the ring is a failure, even if its members' fences respond at their
+   * own addresses.
+   */
   readonly needsGateways: boolean;
-  /** Whether it is no failure if nothing answers at the member's address. */
+  /** Whether it is acceptable that nothing responds at the member's address. */
   mayBeSilent(member: Member): boolean;
-  /** Whether the member is taken for another cluster's, and not asked. */
+  /** Whether the member is considered foreign, and therefore not contacted. */
   isForeign(member: Member): boolean;
 }
 
 interface Said {
-  /** Also true if no fence of this ring runs there. */
+  /** Whether the request succeeded. Also true if no fence of this ring runs at that address. */
   readonly isOk: boolean;
   readonly text: string;
-  /** Set if a fence has judged the step and refused it. It would do the same without `--fleet`. */
+  /** Set if a fence evaluated the step and refused it. It would also refuse without `--fleet`. */
   readonly isRefusedStep?: true;
 }
 
@@ -77,12 +91,14 @@ interface Said {
 const OPEN_STAGES = ['observe', 'accept'];
 
 /**
- * `ringfence stage observe --fleet --force`, the emergency exit when fences have split a ring: opens at once all fences that this one knows. Rejects
- * with a CliError that names every fence that may still be closed.
+ * `ringfence stage observe --fleet --force`, the emergency command for when fences have split a ring. It immediately
+ * turns off filtering on all fences that the contacted fence knows. Rejects with a CliError that lists every fence that
+ * may still be filtering.
  */
 export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Promise<number> {
   const fleet = await fleetOf(flags);
-  // Quarantine may have taken a member of ours for a foreigner, so it is asked too.
+  // Quarantined members are contacted too, because quarantine may have mistaken one of the ring's own members for a
+  // foreign one.
   const goal: Goal = {
     stages: OPEN_STAGES,
     needsGateways: false,
@@ -103,14 +119,17 @@ export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Pr
   return finish(said, 'NOT OPENED', THERE, [...restartWarnings(rows), ...(isPassedOn ? [follows] : [])]);
 }
 
-/** Asks all fences of the ring whether they would take the step, and then all of them to take it. Rejects with a CliError that names who refused or was silent. */
+/**
+ * Checks the step with all fences of the ring, and then applies it to all of them. Rejects with a CliError that lists
+ * the fences that refused or did not respond.
+ */
 export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number = STEP_MS): Promise<number> {
   const { refusal, take } = await checkFleet(stage, flags, timeMs);
   if (refusal !== undefined) throw refusal;
   return take();
 }
 
-/** Asks all fences of the ring whether they would take the step. */
+/** Checks whether all fences of the ring would take the step. */
 export async function checkFleet(stage: string, flags: FleetFlags, timeMs: number = STEP_MS): Promise<CheckedStep> {
   const fleet = await fleetOf(flags);
   const { force = false } = flags;
@@ -131,23 +150,24 @@ export async function checkFleet(stage: string, flags: FleetFlags, timeMs: numbe
   const checkAt = callsOf(flags, { ...body, check: true }, proposed);
   const check = (admin: string) => ask({ ...checkAt(admin), timeoutMs: timeMs });
   const checked = await askFleet(fleet, goal, check, timeMs + LIST_MS);
-  // A forced step down is the remedy for a member without a fence, so it cannot wait for that member's answer.
+  // Forcing the stage down is the fix for a member without a fence, so it must not require a response from that member.
   const excused = force && goesDown(stage, checked) && { needsGateways: false, mayBeSilent: () => true };
   const results = sayRound(flags, fleet, { ...goal, ...excused, stages: STAGES }, checked);
   const take = async (): Promise<number> => {
     const untilMs = performance.now() + timeMs;
     const answers = new Map(checked.answers);
-    // Another process may know more commands than the first. The time stays, because a late answer may tell of a later one.
+    // Raise the sequence number, because other processes may know more commands than the first one did. Keep the
+    // timestamp, because a late response may report a command that was issued after this one.
     const known = highestOrder([...answers.values()].flatMap(rowsOf).map(lastOrderIn));
     const callAt = callsOf(flags, body, { sequence: orderAfter(known, proposed).sequence, atMs: proposed.atMs });
     const ready = [...answers.keys()].filter((admin) => rowsOf(answers.get(admin)).length > 0);
     await askEach(ready, async (admin) => void answers.set(admin, await insist(callAt(admin), untilMs)));
-    // Whoever passed the check has a fence, and must not be silent now.
+    // A member that responded to the check has a fence, so it must also respond now.
     const mayBeSilent = (member: Member) =>
       goal.mayBeSilent(member) && !ready.includes(adminAt(member.address, fleet.admin));
     const said = sayRound(flags, fleet, { ...goal, mayBeSilent }, { ...checked, answers });
     const moved = [...answers.values()].flatMap(rowsOf).filter(({ error }) => error === undefined);
-    // A fence that was ahead has taken the same step by now, or is named as not moved.
+    // Omit `fence_ahead` objections: a fence that was ahead has taken the same step by now, or is listed as not moved.
     return finish(said, 'NOT MOVED', there, [...namedMembers('cuts', moved, 'fence_ahead'), ...restartWarnings(moved)]);
   };
   const fences = [...checked.answers.values()].flatMap(rowsOf);
@@ -171,7 +191,10 @@ function goesDown(stage: string, { answers }: Round): boolean {
   return [...answers.values()].flatMap(rowsOf).every((row) => isStarting(row) || !below.includes(row['from']));
 }
 
-/** To change only this fence would cut its member off from the others. */
+/**
+ * Throws if there are other fences but no write token, because changing only this fence would cut its member off from
+ * the others.
+ */
 function needToken({ token }: FleetFlags, { members }: Fleet, goal: Goal, there: Text): void {
   const others = members.filter((member) => !goal.isForeign(member));
   if (hasToken(token) || others.length === 0) return;
@@ -184,7 +207,7 @@ function needToken({ token }: FleetFlags, { members }: Fleet, goal: Goal, there:
   ]);
 }
 
-/** The order of a command that is given now. */
+/** Returns the sequence number and time for a new command. */
 function newOrder({ lastOrder }: Fleet): StepOrder {
   return orderAfter(highestOrder([lastOrder]), { atMs: Date.now() });
 }
@@ -195,8 +218,8 @@ function callsOf(flags: FleetFlags, body: object, { sequence, atMs }: StepOrder)
 }
 
 /**
- * Asks the first process and the gateways. A NetworkPolicy may block the admin port of a pod, so a member's own address is asked only if no gateway has
- * answered for it within `gatewaysFirstMs`.
+ * Sends a request to the first process and to the gateways. A NetworkPolicy may block a pod's admin port, so a member
+ * is contacted directly only if no gateway has responded for it within `gatewaysFirstMs`.
  */
 async function askFleet(
   fleet: Fleet,
@@ -224,12 +247,12 @@ async function askFleet(
   return { answers, gateways };
 }
 
-/** The members that no gateway has answered for. */
+/** Returns the members that no gateway has responded for. */
 function unguarded(fleet: Fleet, { answers, gateways }: Round): readonly Member[] {
   if (fleet.gateways === undefined) return fleet.members;
   const rows = [fleet, ...gateways].flatMap(({ admin = '' }) => rowsOf(answers.get(admin)));
   const addresses = new Set(rows.flatMap((row) => listOf(row['addresses'])));
-  // A gateway of an earlier release names no addresses.
+  // Also match by name, because older gateways do not report addresses.
   const names = new Set(rows.flatMap(({ member }) => nameOf(member) ?? []));
   return fleet.members.filter(
     ({ name, address }) => !addresses.has(address) && !(name !== undefined && names.has(name)),
@@ -253,7 +276,10 @@ async function ask(call: AdminCall): Promise<Answer> {
   }
 }
 
-/** Earlier releases mistake a signature for a wrong token, or refuse the key `check`. */
+/**
+ * Returns a hint if the error suggests an older release. Those mistake a signature for a wrong token, or reject the key
+ * `check`.
+ */
 function versionHint(answer: Fields, { signs }: AdminCall): string {
   if (isWrongToken(answer) && signs) return ', or a version that does not know --fleet';
   return textOf(answer['error'])?.startsWith('the body may hold')
@@ -261,22 +287,22 @@ function versionHint(answer: Fields, { signs }: AdminCall): string {
     : '';
 }
 
-/** Repeats the request until the fences at that address give a final answer, or time runs out. Never rejects. */
+/** Retries the request until the fences at that address give a final response, or time runs out. Never rejects. */
 async function insist(call: AdminCall, untilMs: number): Promise<Answer> {
   let answer: Answer = { why: 'no time was left to ask it', isRefusal: false };
   for (let leftMs = untilMs - performance.now(); leftMs > 0; leftMs = untilMs - performance.now()) {
     const next = await ask({ ...call, timeoutMs: leftMs });
-    // The last try may have had too little time, and the refusal before it says more.
+    // The last attempt may simply have run out of time, so an earlier refusal is more informative.
     if ('why' in next) return 'why' in answer ? next : answer;
     answer = next;
-    // Another change is under way there, or the evidence has changed since the check.
+    // A refusal is not final if another change is in progress, or if the evidence has changed since the check.
     if (!answer.some((row) => row['final'] === false && !isStarting(row))) break;
     await sleep(AGAIN_MS);
   }
   return answer;
 }
 
-/** Prints what went well, and throws the rest. */
+/** Prints the successes, and throws a Refusal that lists any failures. */
 function finish(said: readonly Said[], head: string, there: Text, remarks: readonly Block[] = []): number {
   print([...linesOf(said, true).map((line) => paragraph('', line, 4)), ...remarks]);
   const failed = linesOf(said, false);
@@ -295,13 +321,14 @@ function sayRound(flags: FleetFlags, fleet: Fleet, goal: Goal, round: Round): re
     rowsOf(answer).map((row) => sayFence(`${textOf(row['fence']) ?? 'this fence'} (${where})`, row, goal));
   const first = answerOf(admin);
   const isHere = admin === flags.admin;
-  // During an update a node has two gateways, and the one that the elected gateway told may be gone.
+  // During an update, a node has two gateways, and the one that the leader reported may be gone.
   const nodes = groups(round.gateways, ({ node }) => node).flatMap((ours): readonly Said[] => {
     const [{ node, admin: url }] = ours;
     const answer = answerOf(url);
     if (!('why' in answer) || ours.some((one) => !('why' in answerOf(one.admin))))
       return ours.flatMap((one) => sayRows(answerOf(one.admin), node));
-    // Another gateway may have no pod of the ring. If it has one, that member's own line tells.
+    // A gateway that the leader did not report may have no pod of the ring. If it does, that member's own line shows
+    // the failure.
     const isOk = !goal.needsGateways || !fleet.gateways?.told.some((one) => one.node === node);
     return [{ isOk, text: `the gateway of ${node}: ${answer.why}` }];
   });
@@ -332,7 +359,7 @@ function sayMember(asked: Member, answer: Answer, goal: Goal): Said {
       whySkipped === undefined || answer.isRefusal
         ? ''
         : ` (Gateways skip this pod, because it ${whySkipped}. Run nothing there unless it has a fence.)`;
-    // A refusal proves that something runs there, even if gossip says that the member is dead.
+    // An error response proves that something runs at the address, even if gossip reports the member as dead.
     if (answer.isRefusal || !goal.mayBeSilent(asked)) return { isOk: false, text: `${who}: ${answer.why}${skipped}` };
     return {
       isOk: true,
@@ -340,7 +367,7 @@ function sayMember(asked: Member, answer: Answer, goal: Goal): Said {
     };
   }
   if (answer.length === 0) return { isOk: true, text: `${who}: its fence guards another cluster, and was skipped` };
-  // A fence that has not seen its app gossip yet does not know which member it guards.
+  // A fence that has not seen its app gossip yet does not know its member's name.
   const own =
     name === undefined
       ? answer[0]

@@ -1,7 +1,7 @@
-/** The list of reasons under a refused step. */
+/** Formats the reasons why a step was refused. */
 import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 
-/** Reasons that are listed. The rest is counted. */
+/** The maximum number of reasons to list. The rest are only counted. */
 const REASONS_MAX = 20;
 
 export function listReasons(reasons: readonly string[]): readonly Block[] {

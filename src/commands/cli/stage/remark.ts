@@ -1,4 +1,4 @@
-/** A line under the result of `ringfence stage`. */
+/** Formats the remarks that follow the result of `ringfence stage`. */
 import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { toned } from '../../../base/terminal/text.ts';
 import { type Fields, textOf } from '../client/admin.ts';
@@ -11,7 +11,7 @@ export function remark(kind: RemarkKind, text: string): Block {
   return paragraph(toned(TONES[kind], `  ${kind}: `), text, 4);
 }
 
-/** How a restart would undo the step of these fences, once for each cause. */
+/** Returns warnings that a restart would undo the step on these fences, one per cause. */
 export function restartWarnings(fences: readonly Fields[]): readonly Block[] {
   return [...new Set(fences.flatMap(({ restart }) => textOf(restart) ?? []))].map((text) => remark('warning', text));
 }

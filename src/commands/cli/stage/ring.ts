@@ -9,11 +9,11 @@ import type { ObjectionCode } from '../../../control/adoption/readiness/readines
 import { againstLines, type Fields, fieldsOf, listOf, textOf } from '../client/admin.ts';
 import { type RemarkKind, remark, restartWarnings } from './remark.ts';
 
-/** Fences that one line names, and members that are listed; the rest is counted. */
+/** The maximum number of fences in one line, and of members in a list. The rest are only counted. */
 const NAMES_MAX = 3;
 const LINES_MAX = 20;
 
-/** `rows`: the fences in the answer of /api/v1/stage. Throws a CliError if a fence refused. */
+/** `rows` holds the fences in the response from /api/v1/stage. Throws a CliError if a fence refused. */
 export function sayRing(stage: string, rows: readonly Fields[]): number {
   const ring = textOf(rows[0]?.['cluster']) ?? 'the ring';
   const went = rows.filter(({ error }) => error === undefined);
@@ -32,7 +32,7 @@ export function sayRing(stage: string, rows: readonly Fields[]): number {
   ]);
 }
 
-/** Why a fence refused, without the members that its message names. Those are listed once for all fences. */
+/** Returns why a fence refused, without the members in its message, which are listed once for all fences. */
 function reasonOf({ error, cuts, unknown }: Fields): string {
   const why = textOf(error) ?? '';
   const [first] = [...againstLines(cuts), ...againstLines(unknown)];
@@ -40,7 +40,7 @@ function reasonOf({ error, cuts, unknown }: Fields): string {
   return at < 0 ? why : why.slice(0, at).replace(/[:;] $/, '');
 }
 
-/** Lists each member once, however many fences name it. Those that the step would cut off come first. */
+/** Lists each member once, even if several fences report it. Members that the step would cut off come first. */
 export function namedMembers(what: RemarkKind, rows: readonly Fields[], outdated?: ObjectionCode): readonly Block[] {
   const lines = (key: string, head: RemarkKind) =>
     rows
@@ -51,7 +51,7 @@ export function namedMembers(what: RemarkKind, rows: readonly Fields[], outdated
         const [line] = againstLines([objection]);
         return [JSON.stringify([code, name, address, port]), remark(head, line?.text ?? '')] as const;
       });
-  // The figures in their texts differ from fence to fence.
+  // Deduplicate by code and member, because the figures in the text differ between fences.
   const all = [...new Map([...lines('cuts', what), ...lines('unknown', 'unknown')]).values()];
   const more = all.length - LINES_MAX;
   return [...all.slice(0, LINES_MAX), ...(more > 0 ? [`  and ${more} more`] : [])];

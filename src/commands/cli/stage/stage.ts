@@ -39,7 +39,10 @@ export interface StageFlags {
   readonly token?: WriteToken;
 }
 
-/** If the fence refuses, rejects with a CliError that has its reason, the members that the step would cut off, and the missing evidence. */
+/**
+ * If the fence refuses, rejects with a CliError that has its reason, the members that the step would cut off, and the
+ * missing evidence.
+ */
 export async function setStage(name: string, flags: StageFlags): Promise<number> {
   const stage = STAGES.find((known) => known === name);
   if (stage === undefined) {
@@ -61,7 +64,7 @@ function waitMs({ wait = '', force, dryRun: isDryRun }: StageFlags): number {
   return timeoutMs;
 }
 
-/** Asks the fences at `--admin` whether they would take the step. */
+/** Checks whether the fences at `--admin` would take the step. */
 async function checkHere(stage: Stage, flags: StageFlags): Promise<CheckedStep> {
   const { admin, token, fence: only, force = false } = flags;
   const body = { label: await ringKeyAt(flags), stage, force, check: true };
@@ -69,7 +72,7 @@ async function checkHere(stage: Stage, flags: StageFlags): Promise<CheckedStep> 
   const fences = listOf(fieldsOf(answer)['fences'])
     .map(fieldsOf)
     .filter(({ fence }) => only === undefined || flags.ring !== undefined || fence === only);
-  // A fence whose app does not gossip yet follows the others, but alone it refuses.
+  // A fence whose app has not gossiped yet follows the others, so its refusal counts only if all fences are starting.
   const refused = fences.filter((row) => row['error'] !== undefined && (!isStarting(row) || fences.every(isStarting)));
   const reasons = refused.map(({ fence, error }) => `${textOf(fence)}: ${textOf(error)}`);
   const refusal = reasons.length === 0 ? undefined : new Refusal([toned('bad', `ringfence: ${reasons[0]}`)]);
@@ -95,10 +98,13 @@ async function stepHere(stage: Stage, flags: StageFlags): Promise<number> {
   return EXIT.ok;
 }
 
-/** The timeout of a stage request, in ms. Each fence of the ring asks all others first. */
+/** The timeout of a stage request. It is long because each fence of the ring first queries all the others. */
 const RING_TIME_MS = 30_000;
 
-/** What a request calls the ring that the flags select. Rejects with a CliError unless they select exactly one. */
+/**
+ * Returns the request key of the ring that the flags select. Rejects with a CliError unless they select exactly one
+ * ring.
+ */
 async function ringKeyAt({ admin, token, ring, fence }: StageFlags): Promise<string> {
   const fences = adoptionFences(await callAdmin({ admin, path: ADOPTION_PATH, token }), undefined) ?? [];
   const rings = fences.map(({ cluster }) => cluster);
@@ -130,7 +136,7 @@ async function ask(call: Parameters<typeof callAdmin>[0]): Promise<unknown> {
   }
 }
 
-/** A line for each member that the answer names, and a count of those that it leaves out. */
+/** Returns one line per member in the response, and a count of the members that it omits. */
 function named(what: RemarkKind, cuts: unknown, unknown: unknown, total: unknown): Block[] {
   const lines = [...rows(what, cuts), ...rows('unknown', unknown)];
   const more = typeof total === 'number' ? total - lines.length : 0;

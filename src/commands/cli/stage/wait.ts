@@ -1,4 +1,4 @@
-/** `ringfence stage --wait`: takes one step after the other, each as soon as it is safe. */
+/** `ringfence stage --wait`: changes the stage one step at a time, taking each step as soon as it is safe. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CliError, EXIT } from '../../../base/process/exit.ts';
 import { paragraph } from '../../../base/terminal/layout.ts';
@@ -12,14 +12,14 @@ import { withoutFigures } from '../../../report/findings/released.ts';
 import { type CheckedStep, type CheckStep, isStarting, stagesOf } from './checked-step.ts';
 import { lastOrderIn } from './fleet-members.ts';
 
-/** The pause between two checks, in ms. It doubles, because each check makes every fence ask all other members. */
+/** The backoff between checks. It doubles each time, because each check makes every fence query all other members. */
 const PAUSE_MS = { first: 1_000, longest: 15_000 } as const;
 
 /** What the fences have reported in one check. */
 interface Position {
   readonly lowest: Stage;
   readonly highest: Stage;
-  /** The counter of the last `ringfence stage --fleet` command. */
+  /** The sequence number of the last `ringfence stage --fleet` command. */
   readonly sequence: number;
 }
 
@@ -28,7 +28,7 @@ export interface WaitOptions {
   readonly timeoutMs: number;
 }
 
-/** Rejects with a CliError when time is up, a step is impossible, or someone lowers the stage. */
+/** Rejects with a CliError on a timeout, if a step is impossible, or if someone lowers the stage. */
 export function waitForStage(goal: Stage, options: WaitOptions): Promise<number> {
   return new StageWait(goal, options).run();
 }
@@ -41,7 +41,7 @@ class StageWait {
   #direction: 'up' | 'down' | undefined;
   /** The lowest stage at the last check, or the last step that was taken. */
   #reached: Stage | undefined;
-  /** Undefined after our own step, which changes the counter. */
+  /** The last sequence number seen. Undefined after our own step, which changes it. */
   #sequence: number | undefined;
   #pauseMs: number = PAUSE_MS.first;
   #lastReason = '';
@@ -57,7 +57,7 @@ class StageWait {
     for (;;) {
       const checked = await this.#options.check(step);
       const isFinal = checked.fences.some((row) => row['final'] === true && !isStarting(row));
-      // No fence answers if the token is wrong, for example.
+      // The list of fences is empty if the token is wrong, for example.
       if (checked.refusal !== undefined && (isFinal || checked.fences.length === 0)) throw checked.refusal;
       const position = positionOf(checked);
       if (position === undefined) {
@@ -85,7 +85,7 @@ class StageWait {
     this.#direction ??= isBelow(this.#goal, highest) && !isBelow(lowest, this.#goal) ? 'down' : 'up';
     const reached = this.#reached ?? lowest;
     if (isBelow(lowest, reached)) throw stopped(`the stage was lowered from ${reached} to ${lowest}`);
-    // The emergency command changes no stage at observe, but it must stop this one too.
+    // The emergency command changes nothing if the ring is already at `observe`, but it must still stop this wait.
     const isOtherCommand = sequence > (this.#sequence ?? sequence) && lowest === reached;
     if (isOtherCommand) throw stopped(`another command has set the stage to ${lowest}`);
     this.#reached = lowest;
@@ -97,16 +97,19 @@ class StageWait {
     return (isBelow(lowest, this.#goal) && stageAbove(lowest)) || this.#goal;
   }
 
-  /** A request sets every fence to its stage, so on the way up it would lower those that are further ahead. */
+  /**
+   * Returns a reason to wait if the step would lower any fence. A request sets all fences to the same stage, including
+   * those that are further ahead.
+   */
   #obstacle(step: Stage, { lowest, highest }: Position): string | undefined {
     const wouldLower = this.#direction === 'up' && isBelow(step, highest);
     return wouldLower ? `the fences are at ${lowest} to ${highest}, and this step would lower some` : undefined;
   }
 
-  /** Resolves with the reason if a fence has refused after all. */
+  /** Takes the step. Resolves with the reason if a fence refuses despite the earlier check. */
   async #take(step: Stage, checked: CheckedStep): Promise<string | undefined> {
     this.#sequence = undefined;
-    // On the way down, our own step lowers the stage.
+    // When stepping down, record the step first, so that it is not mistaken for someone else lowering the stage.
     if (this.#direction === 'down') this.#reached = step;
     try {
       await checked.take();
@@ -119,7 +122,7 @@ class StageWait {
     return undefined;
   }
 
-  /** Throws a CliError when time is up. */
+  /** Waits before the next check. Throws a CliError on a timeout. */
   async #pause(step: Stage, reason: string): Promise<void> {
     const { timeoutMs } = this.#options;
     const leftMs = this.#endMs - performance.now();

@@ -1,4 +1,7 @@
-/** `ringfence status --verbose` of one fence: what is wrong, the next step, then figures, settings and notes. */
+/**
+ * Formats one fence for `ringfence status --verbose`: its problems, the next step, and then counters, settings and
+ * notes.
+ */
 
 import { type Block, field } from '../../../base/terminal/layout.ts';
 import { count, type Text, type Tone, toned } from '../../../base/terminal/text.ts';
@@ -12,12 +15,12 @@ import { belongingLines, readinessTone, stepLines } from './findings.ts';
 
 const NAME_WIDTH = 14;
 
-/** What the other routes say about a fence, if they answered. */
+/** Information about the fence from other API endpoints, if they responded. */
 interface Context {
   /** The next step with all its obstacles. /api/v1/status has only the first few. */
   readonly step: unknown;
   readonly ring: RingOverview | undefined;
-  /** The verdict on top of the output. */
+  /** The verdict at the top of the output. */
   readonly verdict: Verdict | undefined;
 }
 
@@ -56,7 +59,10 @@ function counts(record: object): string {
   return pairs.join(', ') || 'none';
 }
 
-/** The rows for merge alarms and merge warnings. `areFound` selects the kinds whose count is above zero, or those whose count is zero. */
+/**
+ * Returns the rows for merge alarms and merge warnings. If `areFound` is true, only rows with a non-zero count are
+ * returned, and otherwise only those with a zero count.
+ */
 function mergeLines({ ring }: FenceStatus, areFound: boolean): Block[] {
   if (ring === null) return [];
   const lines = (name: string, tone: Tone, { total, shown }: typeof ring.mergeAlarms) => {
@@ -86,7 +92,10 @@ function figureLines(fence: FenceStatus): Block[] {
   return [...lines, row('members', `${counts(ring.members)}; ${seen}`)];
 }
 
-/** An absence gets a row when its note has expired. An earlier release reports neither absences nor marks. */
+/**
+ * Returns the rows for fence downtime and DSCP marks. Downtime gets a row only once its note has expired. Older
+ * releases report neither.
+ */
 function holdLines({ away, marks }: FenceStatus): Block[] {
   const { seconds, passed, dropped, note } = fieldsOf(away);
   const { arriving, missing } = fieldsOf(marks);

@@ -1,4 +1,7 @@
-/** What the forms of `ringfence status` share: the verdict on top, bounded lists, who belongs, and the obstacles to a step. */
+/**
+ * Formatting shared by all forms of `ringfence status`: the overall verdict, truncated lists, member counts, and the
+ * obstacles to a step.
+ */
 
 import { type Block, field, paragraph, render } from '../../../base/terminal/layout.ts';
 import { withReminder } from '../../../base/terminal/print.ts';
@@ -21,7 +24,9 @@ export function printReport(verdict: Verdict | undefined, parts: readonly (reado
   out.write(`${withReminder(text, verdict === undefined ? '' : headOf(verdict), out)}\n`);
 }
 
-/** The first `max` lines, and one more that counts the rest. `total` includes those that the server left out. */
+/**
+ * Returns the first `max` lines, plus a line that counts the rest. `total` includes the lines that the server omitted.
+ */
 export function firstOf(
   lines: readonly Block[],
   max: number,
@@ -32,11 +37,11 @@ export function firstOf(
   return total > shown.length ? [...shown, moreLine(total - shown.length)] : shown;
 }
 
-/** A member's name takes one line at most. A pod's name with the suffix that dskit adds is shorter. */
+/** Limits a member's name to one line. A pod's name with dskit's suffix is shorter than this. */
 export const NAME_MAX_CHARS = 78;
 const NAMES_MAX = 3;
 
-/** "a, b, c and 4 more". */
+/** Formats a list as "a, b, c and 4 more". */
 export function namesText(names: readonly string[], total = names.length): string {
   const shown = names.slice(0, NAMES_MAX);
   return `${shown.join(', ')}${total > shown.length ? ` and ${total - shown.length} more` : ''}`;
@@ -47,10 +52,13 @@ export function isSaid(verdict: Verdict, said: Verdict | undefined): boolean {
   return said?.head === verdict.head && said.text.startsWith(verdict.text);
 }
 
-/** Foreign members that are named; `--fleet --verbose` has all. */
+/** The maximum number of foreign members to list. `--fleet --verbose` lists all of them. */
 const FOREIGNERS_MAX = 5;
 
-/** The ring's verdict unless it is `said` on top, then who belongs. `width`: as for `field`. */
+/**
+ * Returns the ring's verdict, unless the overall verdict `said` already includes it, followed by its own and foreign
+ * members. `width` is the width of the name column.
+ */
 export function belongingLines(ring: RingOverview | undefined, said: Verdict | undefined, width: number): Block[] {
   if (ring === undefined) return [];
   const named = ring.members.rows
@@ -69,12 +77,14 @@ export function readinessTone(readiness: unknown): Tone {
   return readiness === 'safe' ? 'good' : readiness === 'unsafe' ? 'bad' : 'warn';
 }
 
-/** Follows the verdict on a step. `wait` is as in NextStep. */
+/**
+ * Returns the suffix for the verdict on a step that only needs more time. `wait` is a text such as "wait about 9 min".
+ */
 export function waitSuffix(wait: string | undefined): string {
   return wait === undefined ? '' : ` yet (${wait})`;
 }
 
-/** The members that a step would cut off, then those about which evidence is missing, then the notes on the step. */
+/** Lists the members that a step would cut off, then the members that lack evidence, and then the notes on the step. */
 export function stepLines(step: unknown, indent: number): Block[] {
   const { against, againstTotal, notes } = fieldsOf(step);
   const line = (head: Text, text: string) => paragraph([' '.repeat(indent), head], text);

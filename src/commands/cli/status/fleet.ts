@@ -1,4 +1,7 @@
-/** `ringfence status --fleet`: the members of each ring, whether they belong, and the stage of their fences. A gateway asks the other nodes too. */
+/**
+ * `ringfence status --fleet`: lists each ring's members, whether they belong to it, and the stages of their fences. On
+ * a gateway, it also queries the other nodes.
+ */
 
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import { type Block, paragraph } from '../../../base/terminal/layout.ts';
@@ -25,17 +28,19 @@ import { firstOf, NAME_MAX_CHARS, printReport, readinessTone, stepLines } from '
 import type { StatusFlags } from './status.ts';
 import { awayLines, summaryParts } from './summary.ts';
 
-/** Bounds of the summary: rows in the table of members, and nodes that did not answer. */
+/** The maximum number of members, and of unresponsive nodes, in the summary. */
 const MEMBERS_MAX = 12;
 const MISSING_MAX = 3;
 
-/** A fence's answer is shown with its age once it is older than this, in ms. */
+/** A fence's response is shown with its age once it is older than this. */
 const FENCE_FRESH_MS = 5_000;
 
 const HEADS = ['NAME', 'ADDRESS', 'STATE', 'BELONGS', 'FENCE', 'PINGS', 'SENT LABEL', 'SENT WITHOUT', 'WHY'];
 const KEYS = ['NAME', 'STATE', 'BELONGS', 'FENCE'];
 
-/** Rejects with a CliError when there is no answer, no fence of that name, or the fence's version lacks the route. */
+/**
+ * Rejects with a CliError if there is no response, no fence has that name, or the fence's version lacks the endpoint.
+ */
 export async function printFleet(flags: StatusFlags): Promise<number> {
   const { admin, token, fence: only, ring } = flags;
   if (flags.json !== true && only === undefined) {
@@ -74,7 +79,7 @@ function fleetSummary(rings: readonly RingOverview[], verdict: Verdict | undefin
   return summaryParts(shown, { verdict, membersMax: MEMBERS_MAX });
 }
 
-/** Prints the rings of all gateways. Each ring stands once, because its fences know the same members. */
+/** Prints the rings of all gateways. Each ring appears once, because its fences know the same members. */
 async function printRings({ ring, token, verbose }: StatusFlags, here: GatewayFences, node: unknown): Promise<number> {
   const { answered, missing } = await askOtherGateways(here.admin, node);
   const all = fencesOf([here, ...answered]);
@@ -95,7 +100,7 @@ async function printRings({ ring, token, verbose }: StatusFlags, here: GatewayFe
   const figures = `${count(all.length, 'fence')} in ${count(rings.length, 'ring')} on ${count(answered.length + 1, 'node')}`;
   const silent = missing.map((line) => toned('warn', line));
   const judged = asked.flatMap((one) => one.judged ?? []);
-  // A gateway of an earlier release has no overview.
+  // Older gateways have no overview, so fall back to the verbose form.
   if (verbose === true || judged.length < asked.length) {
     const parts = asked.map((one) => fleetLines(ringOf(one.told), one.judged?.verdict));
     printReport(undefined, [[figures, ...silent], ...parts]);
@@ -113,21 +118,24 @@ interface AskedRing {
   readonly judged: RingOverview | undefined;
 }
 
-/** `calls`: one for each fence of the ring. `overviews`: by admin API, so that each is asked once. */
+/**
+ * `calls` has one call per fence of the ring. `overviews` caches the overviews by admin API, so that each is queried
+ * once.
+ */
 async function askRing(
   ring: string,
   calls: readonly AdminCall[],
   overviews: Map<string, Overview | undefined>,
 ): Promise<AskedRing> {
   const told: Fields[] = [];
-  // A fence lists all members except its own, so a second fence is asked too.
+  // A fence lists all members except its own, so query a second fence too.
   for (const call of calls.slice(0, 2)) told.push(...(await askAdoption(call)).fences);
   const { admin = '', token } = calls[0] ?? {};
   if (!overviews.has(admin)) overviews.set(admin, await askOverview(admin, token));
   return { told, judged: chosenRings(overviews.get(admin), { ring })[0] };
 }
 
-/** The first fence's answer, plus the members that only the other fences list. */
+/** Returns the first fence's response, plus the members that only the other fences list. */
 function ringOf([first = {}, ...others]: readonly Fields[]): Fields {
   const all = [first, ...others].flatMap(({ members }) => listOf(members).map(fieldsOf));
   const named = new Set(all.flatMap(({ name, address }) => (name === null ? [] : address)));
@@ -143,7 +151,7 @@ function ringOf([first = {}, ...others]: readonly Fields[]): Fields {
   return { ...first, name, members, membersTotal: members.length + Math.max(0, more) };
 }
 
-/** One fence: its stage, the obstacles to the next stage, and the table of members, foreign ones first. */
+/** Formats one fence: its stage, the obstacles to the next stage, and its member table with foreign members first. */
 function fleetLines(fence: Fields, verdict?: Verdict): Block[] {
   const atMs = Date.parse(textOf(fence['at']) ?? '');
   const members = listOf(fence['members'])
@@ -204,14 +212,14 @@ function endpoint(address: string, port: string | undefined): string {
   return address.includes(':') ? `[${address}]:${port}` : `${address}:${port}`;
 }
 
-/** "12 s ago"; undefined for no time. */
+/** Formats a time as "12 s ago". Returns undefined if the time is missing or invalid. */
 function ago(value: unknown, atMs: number): string | undefined {
   const ms = typeof value === 'string' ? Date.parse(value) : Number.NaN;
   if (Number.isNaN(ms) || Number.isNaN(atMs)) return undefined;
   return `${Math.max(0, Math.round((atMs - ms) / 1_000))} s ago`;
 }
 
-/** Labelled pings; UDP and TCP are told apart only where they differ. */
+/** Describes the result of labelled pings. UDP and TCP are shown separately only if they differ. */
 function pingText(probe: unknown, atMs: number): Text {
   if (probe === null || probe === undefined) return 'not asked';
   const { packet, stream } = fieldsOf(probe);

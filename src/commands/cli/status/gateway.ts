@@ -1,4 +1,7 @@
-/** `ringfence status --verbose` of a gateway: the pods that have a problem or no fence, then each ring with its next step, merged rings first. */
+/**
+ * Formats a gateway for `ringfence status --verbose`: pods that have a problem or no fence, and then each ring with its
+ * next step, merged rings first.
+ */
 
 import { groupBy } from '../../../base/process/group-by.ts';
 import { type Block, field, paragraph } from '../../../base/terminal/layout.ts';
@@ -12,15 +15,18 @@ import { type Choice, chosenRings, chosenVerdict } from '../client/overview.ts';
 import { belongingLines, firstOf, namesText, readinessTone, waitSuffix } from './findings.ts';
 import { stepLines } from './ring-summary.ts';
 
-/** Lines in a list of pods. The rest is counted; --json has all. */
+/** The maximum number of lines in a list of pods. The rest are only counted, and --json has all of them. */
 const POD_LINES = { max: 12, flag: '--json' };
-/** Obstacles to the next step that are listed. `ringfence stage` lists all. */
+/** The maximum number of obstacles to list for the next step. `ringfence stage` lists all of them. */
 const AGAINST_MAX = 2;
-/** Rejected peers of a ring; /api/v1/rejections has all. */
+/** The maximum number of rejected peers to list per ring. /api/v1/rejections has all of them. */
 const PEERS_MAX = 3;
 const NAME_WIDTH = 9;
 
-/** `gateway`: of the answer of /api/v1/status. Throws a CliError when there is no such ring. */
+/**
+ * `gateway` is the field of that name in the response from /api/v1/status. Throws a CliError if the chosen ring does
+ * not exist.
+ */
 export function gatewayParts(
   gateway: Fields,
   overview: Overview | undefined,
@@ -50,7 +56,7 @@ export function gatewayParts(
   ];
 }
 
-/** The pods of `ring`, or all. */
+/** Returns the pods of `ring`, or all pods if it is undefined. */
 function podsOf(gateway: Fields, ring: string | undefined): readonly Fields[] {
   return listOf(gateway['pods'])
     .map(fieldsOf)
@@ -97,7 +103,7 @@ function hasAlarms({ mergeAlarms }: Fields): boolean {
   return Number(fieldsOf(mergeAlarms)['total']) > 0;
 }
 
-/** `judged`: the same ring in the overview. `said`: the verdict on top of the output. */
+/** `judged` is the same ring in the overview. `said` is the verdict at the top of the output. */
 function ringLines(ring: Fields, judged: RingOverview | undefined, said: Verdict | undefined): readonly Block[] {
   const { total, fenced } = fieldsOf(ring['pods']);
   const alarms = fieldsOf(ring['mergeAlarms']);
@@ -131,7 +137,7 @@ function noteLines(head: string, note: unknown): readonly Block[] {
   return text === undefined ? [] : [line(head, text)];
 }
 
-/** A gateway needs no admission rules for this, because it knows the pods of each ring. */
+/** On a gateway, quarantine needs no allowlist, because the gateway knows each ring's pods. */
 const SPLIT_ADVICE =
   'annotate the pods or their namespace with ringfence.dev/quarantine=on, and go to accept (docs/oncall/merged-rings.md)';
 
@@ -144,7 +150,7 @@ function line(head: Text, text: Text): Block {
   return field(head, text, NAME_WIDTH);
 }
 
-/** "accept", or "observe to accept (3 at observe, 7 at accept)". */
+/** Formats the stages as "accept", or as "observe to accept (3 at observe, 7 at accept)". */
 function stageText(stages: Fields): string {
   const found = STAGES.filter((stage) => typeof stages[stage] === 'number');
   const [lowest, second] = found;
@@ -162,7 +168,7 @@ function moreLine({ total, shown }: Fields): readonly Block[] {
   return more > 0 ? [line('', `and ${more} more`)] : [];
 }
 
-/** What can be done next, or what it waits for. */
+/** Describes the next step, or what it is waiting for. */
 function nextLines(ring: Fields, judged: RingOverview | undefined): readonly Block[] {
   const next = fieldsOf(ring['next']);
   const to = textOf(next['to']);
@@ -193,7 +199,7 @@ function nextLines(ring: Fields, judged: RingOverview | undefined): readonly Blo
   ];
 }
 
-/** Names the fences that object, if only one or two do. */
+/** Formats an obstacle. If only one or two fences report it, they are identified. */
 function objectionLine({ text, fences }: Fields, total: unknown): string {
   const names = listOf(fences).map(textOf);
   const who =

@@ -1,4 +1,4 @@
-/** One ring in the default form of `ringfence status`: what needs an operator, then what to do next. */
+/** Formats one ring for the default `ringfence status`: what needs attention, and then what to do next. */
 
 import { type Block, field, paragraph } from '../../../base/terminal/layout.ts';
 import { count, type Text, toned } from '../../../base/terminal/text.ts';
@@ -19,24 +19,27 @@ import { sentenceOf } from '../client/overview.ts';
 import { firstOf, isSaid, namesText, readinessTone, waitSuffix } from './findings.ts';
 
 const NAME_WIDTH = 9;
-/** Lines of one kind: alarms, warnings, problems, obstacles or notes on the step. */
+/** The maximum number of lines of each kind: alarms, warnings, problems, obstacles, or notes on the step. */
 const LINES_MAX = 3;
 
 export const READINESS: Readonly<Record<string, string>> = { safe: 'safe', unsafe: 'NOT SAFE', unknown: 'unknown' };
 
 export interface ShownRing {
   readonly ring: RingOverview;
-  /** What the status says of the chosen fences of the ring. Empty with `--fleet`, which does not ask for it. */
+  /** The status of the ring's chosen fences. Empty with `--fleet`, which does not request it. */
   readonly fences: readonly FenceStatus[];
-  /** Follows the ring's name and stage in the heading. */
+  /** The text that follows the ring's name and stage in the heading. */
   readonly subtitle: Text;
   /** The flags that print every note and every obstacle of the ring. */
   readonly detailFlags: string;
-  /** A gateway lists problems by pod, above the rings. */
+  /** Set on a gateway, which has already listed the fences' problems by pod, above the rings. */
   readonly areProblemsListed?: boolean;
 }
 
-/** `said`: the verdict at the top of the output. `isOnly`: no other ring is shown, so there is room for the notes on the step. */
+/**
+ * `said` is the verdict at the top of the output. `isOnly` means that no other ring is shown, which leaves space for
+ * the notes on the step.
+ */
 export function ringLines(shown: ShownRing, said: Verdict | undefined, isOnly: boolean): Block[] {
   const { ring, fences, subtitle, areProblemsListed = false } = shown;
   const { verdict, merge, ladder } = ring;
@@ -104,7 +107,9 @@ function deniedLines({ outsiders, knocks }: RingOverview): Block[] {
     : [line('rejected', `${senders}. Some passed while the ring was at observe.`)];
 }
 
-/** `isTroubled`: something above needs an operator, so a safe step must not read as if all were well. */
+/**
+ * `isTroubled` means that an earlier line needs attention, so a safe step must not suggest that the ring is healthy.
+ */
 function nextLines(shown: ShownRing, isTroubled: boolean, isOnly: boolean): Block[] {
   const { ring, fences, detailFlags } = shown;
   const { next, advice } = ring.ladder;
@@ -156,7 +161,7 @@ export function stepLines({ remedy }: Pick<Merge, 'remedy'>): Block[] {
   ]);
 }
 
-/** After a merge the next step is the remedy. The next stage is mentioned only with what speaks against it. */
+/** After a merge, the next step is to separate the rings. The next stage is mentioned only if something blocks it. */
 function remedyLines({ ring: { ladder }, detailFlags }: ShownRing, { remedy }: Merge): Block[] {
   const lines = [line('next', [toned('strong', `${remedy.head}.`), ` ${remedy.text}`]), ...stepLines({ remedy })];
   const { next, advice } = ladder;

@@ -1,4 +1,4 @@
-/** `ringfence status`: asks a running process about its fences, and prints a summary, every detail, or JSON. */
+/** `ringfence status`: queries a running process for its fences, and prints a summary, full details, or JSON. */
 
 import { CliError, EXIT } from '../../../base/process/exit.ts';
 import { groupBy } from '../../../base/process/group-by.ts';
@@ -26,7 +26,7 @@ import { printReport } from './findings.ts';
 import { gatewayParts, nodeHeading, podParts } from './gateway.ts';
 import { awayLines, summaryParts } from './summary.ts';
 
-/** Bounds of the summary: rows in the table of members, and lines in a list of pods. */
+/** The maximum number of member rows, and of lines per pod list, in the summary. */
 const MEMBERS_MAX = 6;
 const POD_LINES = { max: 3, flag: '--verbose' };
 
@@ -41,7 +41,7 @@ export interface StatusFlags {
   readonly token?: WriteToken;
 }
 
-/** Rejects with a CliError when there is no answer, or no fence of that name. */
+/** Rejects with a CliError if there is no response, or if no fence has that name. */
 export async function printStatus(flags: StatusFlags): Promise<number> {
   const answer = await callAdmin({ admin: flags.admin, path: withRecheck('/api/v1/status'), token: flags.token });
   if (!isStatus(answer)) throw new CliError(EXIT.failure, ['ringfence: the answer is not the status of a fence']);
@@ -59,7 +59,8 @@ export async function printStatus(flags: StatusFlags): Promise<number> {
     ]);
     return EXIT.ok;
   }
-  // An earlier release has no overview, and a ring without a fence has no verdict. Then the details are all there is.
+  // The summary needs an overview, which older releases lack, and a verdict, which a ring without a fence lacks.
+  // Without them, fall back to the details.
   if (flags.verbose !== true && overview !== undefined && verdict !== undefined) {
     printReport(verdict, summaryOf(answer, overview, flags));
     return EXIT.ok;
@@ -90,7 +91,7 @@ export function summaryOf(status: Status, overview: Overview, flags: StatusFlags
     const detailFlags = node === undefined ? '--verbose' : `--verbose --fence ${shellWord(ring.fences[0] ?? '')}`;
     return { ring, fences, subtitle: fencesText(ring, fences), detailFlags, areProblemsListed: node !== undefined };
   });
-  // With --fence, or one ring that has all its fences here, the table would say nothing new.
+  // The cluster-wide table adds nothing with --fence, or if there is one ring and all its fences are on this node.
   const rows = clusterRows(overview, flags.ring);
   const isAllHere =
     rows.length === 1 && rows[0]?.progress === null && !rows[0].goal && rows[0].members === chosen.length;
@@ -108,7 +109,10 @@ export function summaryOf(status: Status, overview: Overview, flags: StatusFlags
   ];
 }
 
-/** "fence traces, ready", or "3 fences (1 at accept), 2 NOT READY". The heading already has the lowest stage. */
+/**
+ * Summarises the fences, as in "fence traces, ready" or "3 fences (1 at accept), 2 NOT READY". The heading already
+ * shows the lowest stage.
+ */
 function fencesText({ ladder }: RingOverview, fences: readonly FenceStatus[]): Text {
   const [only] = fences.length === 1 ? fences : [];
   const some = (part: readonly FenceStatus[]) => (only === undefined ? `${part.length} ` : '');
@@ -133,7 +137,10 @@ function urgencyOf({ ring, ready }: FenceStatus): number {
   return (ring?.mergeAlarms.total ?? 0) > 0 ? 2 : Number(!ready);
 }
 
-/** The fences that --fence and --ring select. A gateway may have none yet. Throws a CliError when nothing fits. */
+/**
+ * Returns the fences that --fence and --ring select. A gateway may have none yet. Throws a CliError if a flag matches
+ * nothing.
+ */
 function pickFences(fences: readonly FenceStatus[], { fence, ring }: StatusFlags): readonly FenceStatus[] {
   const named = fences.filter(({ name }) => fence === undefined || name === fence);
   if (fence !== undefined && named.length === 0) {
@@ -169,7 +176,10 @@ function isStatus(value: unknown): value is Status {
   });
 }
 
-/** The next step of each fence with all its obstacles, from /api/v1/adoption. /api/v1/status has only the first few. */
+/**
+ * Extracts each fence's next step, with all its obstacles, from /api/v1/adoption. /api/v1/status has only the first few
+ * obstacles.
+ */
 function nextSteps(answer: unknown): ReadonlyMap<string, unknown> {
   const fences = adoptionFences(answer, undefined) ?? [];
   return new Map(

@@ -1,4 +1,4 @@
-/** `ringfence watch` without a terminal: a line for everything that is known, and from then on a line for each change. */
+/** `ringfence watch` without a terminal: prints the current state line by line, and then one line per change. */
 
 import { styleOf, type Terminal } from '../../../base/terminal/style.ts';
 import { draw, type Text, toned } from '../../../base/terminal/text.ts';
@@ -28,7 +28,7 @@ export async function printChanges(
     const text = linesOf(update)
       .map((line) => `${time} ${draw(line, hasColour)}\n`)
       .join('');
-    // Waiting for the write lets a slow reader hold up the events, so that they do not pile up in memory.
+    // Await the write, so that a slow reader applies backpressure and events do not pile up in memory.
     if (text !== '') await new Promise((resolve) => out.write(text, resolve));
   }
 }
@@ -36,7 +36,10 @@ export async function printChanges(
 interface Fact {
   readonly key: string;
   readonly text: Text;
-  /** The fact is printed again when this changes. The default is `text`, but counts and durations in it would change too often. */
+  /**
+   * The fact is printed again when this value changes. It defaults to `text`. Set it if the text contains counts or
+   * durations that change too often.
+   */
   readonly version?: string;
   /** The line to print when the fact no longer holds. */
   readonly end?: string | undefined;
@@ -114,14 +117,18 @@ function ringFacts(ring: RingOverview): Fact[] {
   ];
 }
 
-/** Only a complete list shows that a row is gone. In a truncated list, the row may have moved past the limit. */
+/**
+ * Reports removed rows only if the list is complete. In a truncated list, a row may merely have moved past the limit.
+ */
 function rowFacts<Row>({ total, rows }: Bounded<Row>, factOf: (row: Row) => Fact): Fact[] {
   return rows
     .map(factOf)
     .map((fact) => (total > rows.length ? fact : { ...fact, end: `${fact.key}: no longer listed` }));
 }
 
-/** Printed again after each new absence, but not when an old one drops out of the last hour's sum. */
+/**
+ * This is printed again after each new period of downtime, but not when an old one drops out of the last hour's total.
+ */
 function awayFact(away: AwayOverview): Fact {
   return { key: 'away', text: [away.isLong ? toned('bad', 'PROBLEM: ') : '', awayText(away)], version: away.until };
 }

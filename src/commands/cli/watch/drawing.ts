@@ -1,4 +1,4 @@
-/** A ring in ASCII, which every terminal and locale shows: its living members on a circle. */
+/** Draws a ring as a circle of its alive members. It uses only ASCII, which works in every terminal and locale. */
 
 import { count, type Text, toned } from '../../../base/terminal/text.ts';
 import type { RingOverview } from '../../../report/admin/overview/model.ts';
@@ -30,7 +30,10 @@ export function drawRing({ living }: RingOverview): Text[] {
   return rows;
 }
 
-/** A mark for each member. In a larger ring, each kind of member gets its share of the positions, and at least one, so that a single foreigner is visible. */
+/**
+ * Returns one mark per member. If there are more members than positions, each kind of member gets a proportional share,
+ * and at least one, so that a single foreign member is visible.
+ */
 function marksOf(living: RingOverview['living']): Text[] {
   const kinds = (['foreign', 'unknown', 'own'] as const).toSorted((a, b) => living[a] - living[b]);
   const membersPerSeat = Math.max(1, living.total / SEATS);

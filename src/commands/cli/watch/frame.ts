@@ -1,4 +1,7 @@
-/** Lays out one screen of `ringfence watch`, and handles key presses. The verdict and the list of keys stay in place; the view between them scrolls. */
+/**
+ * Lays out one screen of `ringfence watch`, and handles key presses. The verdict and the list of keys stay in place;
+ * the view between them scrolls.
+ */
 
 import { linesOf } from '../../../base/terminal/layout.ts';
 import { heightOf, type Size } from '../../../base/terminal/screen.ts';
@@ -13,7 +16,7 @@ export interface Known {
   readonly overview: Overview;
   /** The server's clock. */
   readonly nowMs: number;
-  /** Why there is no connection. */
+  /** Why the connection was lost. Undefined while connected. */
   readonly lost: string | undefined;
 }
 
@@ -24,17 +27,19 @@ export interface Place {
   readonly view: (typeof VIEWS)[number];
   /** Undefined until the user has chosen a view or a ring. Until then the worst ring is shown. */
   readonly ring: string | undefined;
-  /** The view's first line on the screen. */
+  /** The scroll offset: the index of the view's first visible line. */
   readonly top: number;
 }
 
 export const START: Place = { view: 'ring', ring: undefined, top: 0 };
 
-/** The most rows for the verdict, and for everything except the view. */
+/** The maximum number of rows for the verdict, and for everything except the view. */
 const VERDICT_ROWS_MAX = 3;
 const FIXED_ROWS_MAX = VERDICT_ROWS_MAX + 6;
 
-/** `key`: as node:readline names it. `frameOf` keeps `top` within the view. */
+/**
+ * Returns the position after a key press. `key` is the key's name in node:readline. `frameOf` clamps `top` afterwards.
+ */
 export function afterKey(key: string, place: Place, overview: Overview, { rows }: Size): Place {
   const { rings } = overview;
   const ring = shownRing(overview, place)?.id;
@@ -69,7 +74,9 @@ export function frameOf(known: Known, place: Place, { columns, rows }: Size): { 
   return { lines: [...head, ...lines, foot], place: { ...place, top } };
 }
 
-/** Caches the last layout of an overview. Laying out 1,000 members takes longer than a held key takes to repeat. */
+/**
+ * Caches the last layout of an overview, because laying out 1,000 members takes longer than the key repeat interval.
+ */
 const laidOut = new WeakMap<Overview, { readonly key: string; readonly lines: Text[] }>();
 
 function bodyLines(overview: Overview, ring: RingOverview | undefined, view: Place['view'], columns: number): Text[] {
@@ -117,7 +124,7 @@ function headLines({ overview, nowMs, lost }: Known, ring: RingOverview | undefi
   ].map((line) => clipped(line, columns));
 }
 
-/** One line with a text at each end. */
+/** Returns one line with `left` left-aligned and `right` right-aligned. */
 function spread(left: Text, right: Text, columns: number): Text {
   const room = columns - widthOf(right) - 1;
   return clipped([padded(clipped(left, room), room), ' ', right], columns);

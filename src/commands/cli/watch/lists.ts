@@ -1,4 +1,4 @@
-/** The views of `ringfence watch` that are lists: members, rejections, and all rings with the pods of a gateway. */
+/** The list views of `ringfence watch`: members, rejections, and all rings with a gateway's pods. */
 
 import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { table } from '../../../base/terminal/table.ts';
@@ -24,7 +24,7 @@ export function problemLine(problem: string): Block {
   return paragraph(toned('bad', '! '), problem);
 }
 
-/** An earlier release does not report absences. */
+/** Formats recent fence downtime. Older releases do not report it. */
 export function awayLines(away: AwayOverview | null | undefined): Block[] {
   if (!away) return [];
   return [
@@ -36,7 +36,7 @@ export function awayText({ head, until, text }: AwayOverview): string {
   return `${head}. That ended at ${timeOfDay(until)} UTC. ${text}`;
 }
 
-/** A block for each of the first rows, and how many more there are. */
+/** Returns a block for each of the first `max` rows, and a count of the rest. */
 export function listed<Row>({ total, rows }: Bounded<Row>, show: (row: Row) => Block, max = rows.length): Block[] {
   const shown = rows.slice(0, max).map(show);
   return [...shown, ...moreLine(total - shown.length)];

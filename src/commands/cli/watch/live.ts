@@ -1,4 +1,6 @@
-/** Redraws the screen of `ringfence watch` on events, keys and resizes, and restores the terminal however it ends. */
+/**
+ * Redraws the screen of `ringfence watch` on events, key presses and resizes, and always restores the terminal on exit.
+ */
 import { emitKeypressEvents, type Key } from 'node:readline';
 import { monotonicNow } from '../../../base/process/clock.ts';
 import { Screen } from '../../../base/terminal/screen.ts';
@@ -6,7 +8,7 @@ import { styleOf } from '../../../base/terminal/style.ts';
 import type { Update } from '../client/events.ts';
 import { afterKey, frameOf, type Known, START } from './frame.ts';
 
-/** `quit` must end `source`. */
+/** Calling `quit` must end the iteration of `source`. */
 export async function showLive(source: AsyncIterable<Update>, quit: () => void): Promise<void> {
   const screen = new Screen(process.stdout, styleOf(process.stdout).hasColour);
   let known: Known | undefined;
@@ -36,7 +38,7 @@ export async function showLive(source: AsyncIterable<Update>, quit: () => void):
   }
 }
 
-/** Reads single key presses, and follows resizes and job control. Returns a function that restores the terminal. */
+/** Reads single key presses, and handles resizes and job control. Returns a function that restores the terminal. */
 function holdTerminal(screen: Screen, redraw: () => void, quit: () => void, onKey: (key: string) => void): () => void {
   const keyboard = process.stdin.isTTY ? process.stdin.on('error', quit) : undefined;
   const take = () => {
@@ -48,7 +50,7 @@ function holdTerminal(screen: Screen, redraw: () => void, quit: () => void, onKe
     screen.close();
     keyboard?.setRawMode(false);
   };
-  /** Returns when the process is resumed. `pid`: 0 for the whole job. */
+  /** Suspends the process, and returns when it is resumed. A `pid` of 0 suspends the whole process group. */
   const suspend = (pid: number) => {
     release();
     process.off('SIGTSTP', onStop).kill(pid, 'SIGTSTP');

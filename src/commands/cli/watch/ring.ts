@@ -1,4 +1,7 @@
-/** The first view of `ringfence watch`: problems, the ring and the senders outside it, a merge with its remedy, and the next stage. */
+/**
+ * The main view of `ringfence watch`: problems, the ring and the senders outside it, any merge and its fix, and the
+ * next stage.
+ */
 
 import { type Block, linesOf, paragraph } from '../../../base/terminal/layout.ts';
 import { clipped, count, joined, padded, type Text, toned } from '../../../base/terminal/text.ts';
@@ -15,10 +18,10 @@ import { headOf, sentenceOf } from '../client/overview.ts';
 import { DRAWING_WIDTH, drawRing, MARKS } from './drawing.ts';
 import { awayLines, listed, membersView, problemLine, whoText } from './lists.ts';
 
-/** Rows of a list that this view shows; the other views have more. */
+/** The maximum list lengths in this view. The other views show more. */
 const CLUSTERS_MAX = 3;
 const ROWS_MAX = 10;
-/** Columns that the text beside the drawing needs. */
+/** The minimum width of the text next to the drawing, in columns. */
 const BESIDE_MIN = 30;
 
 export function ringView(ring: RingOverview, { gateway, away }: Overview): Block[] {

@@ -1,4 +1,7 @@
-/** `ringfence watch`: the overview of a running process, live. A terminal gets a screen, anything else a line for each change. */
+/**
+ * `ringfence watch`: shows the live overview of a running process. On a terminal it draws a full screen, and otherwise
+ * it prints one line per change.
+ */
 
 import { EXIT } from '../../../base/process/exit.ts';
 import { styleOf } from '../../../base/terminal/style.ts';
@@ -16,8 +19,8 @@ export interface WatchFlags extends Choice {
 }
 
 /**
- * Runs until q is pressed, a signal arrives or the reader closes the pipe. Rejects with a CliError if no fence answers at the start, or the chosen one
- * is missing.
+ * Runs until q is pressed, a signal arrives or the reader closes the pipe. Rejects with a CliError if no fence answers
+ * at the start, or the chosen one is missing.
  */
 export async function watch(flags: WatchFlags): Promise<number> {
   const ending = new AbortController();
@@ -29,7 +32,10 @@ export async function watch(flags: WatchFlags): Promise<number> {
   return EXIT.ok;
 }
 
-/** Only the first overview must have the chosen ring: the pods of a gateway come and go. */
+/**
+ * Filters the updates by the chosen ring. Only the first overview must contain it, because a gateway's pods come and
+ * go.
+ */
 async function* chosenUpdates(all: AsyncIterable<Update>, choice: Choice): AsyncGenerator<Update> {
   let isFirst = true;
   for await (const update of all) {
