@@ -1,4 +1,4 @@
-/** All that a gateway needs from the machine that it runs on. */
+/** The interface between a gateway and the node that it runs on. */
 
 import type { FenceEnv } from '../../control/fence/parts.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
@@ -10,7 +10,7 @@ import type { NamespaceListener, Namespaces } from '../gateway/node/namespaces.t
 import type { PodKernel } from '../gateway/node/pod-kernel.ts';
 import type { ConfigWatch } from '../run/reload.ts';
 
-/** A `file` is what `Namespaces.find` returns for the network namespace of a pod. */
+/** Every `file` parameter is the path of a pod's network namespace, as returned by `Namespaces.find`. */
 export interface GatewayNode {
   /** The environment variables of the gateway's process. */
   readonly environment: NodeJS.ProcessEnv;
@@ -18,16 +18,19 @@ export interface GatewayNode {
   /** Creates the data path of each fence. */
   readonly engines: FenceEnv['engines'];
   readonly scheduler: InspectionScheduler;
-  /** Once the watch is started, `onChange` gets the settings of each new valid configuration. */
+  /** Creates a watch of the configuration file. Once started, it calls `onChange` with each new valid configuration. */
   watchSettings(onChange: (settings: GatewayFile) => void): Promise<ConfigWatch>;
   watchNamespaces(listener: NamespaceListener): Namespaces;
-  /** Whether the watched namespaces include the gateway's own. If not, the container runtime keeps them elsewhere. */
+  /**
+   * Whether the watched directory contains the gateway's own network namespace. If it does not, the container runtime
+   * keeps namespaces in another directory.
+   */
   hasOwnNamespace(): boolean;
-  /** The addresses that the network plugin gave to each pod, in the format of libcni's cache. */
+  /** Reads the addresses that the CNI plugin assigned to each pod, in the format of libcni's cache. */
   readCniResults(): Promise<string>;
   /** Whether a process in the pod listens on the TCP port. Undefined if that is unknown. */
   listens(file: string, port: number): boolean | undefined;
-  /** Throws if the namespace cannot be entered. */
+  /** Opens the pod's network namespace. Throws if the namespace cannot be entered. */
   openPod(file: string): PodKernel;
   /** Serves the admin API at the gateway's own address. Rejects with an AdminStartError. */
   startAdmin(state: ProcessState, options: AdminOptions): Promise<AdminServer>;

@@ -1,4 +1,7 @@
-/** Assembles a gateway from its parts. `ringfence gateway` runs it on a Linux node, and test/simulation on a simulated one. */
+/**
+ * Assembles a gateway from its parts. `ringfence gateway` runs it on a Linux node, and test/simulation on a simulated
+ * one.
+ */
 
 import type { Clock } from '../../base/process/clock.ts';
 import type { Terminal } from '../../base/terminal/style.ts';
@@ -32,7 +35,10 @@ import { logSink, openState, processState } from '../run/process.ts';
 import { createReadyChecks } from '../run/ready-checks.ts';
 import type { GatewayNode } from './gateway-node.ts';
 
-/** How often the fences' paths are checked, ms. Each check sends a datagram through the rules of every pod. */
+/**
+ * The interval between readiness checks of the fences' data paths. Each check sends a datagram through the nftables
+ * rules of every pod.
+ */
 const READY_INTERVAL_MS = 10_000;
 
 const NOT_INSTALLED = 'the chart has not installed this gateway';
@@ -43,20 +49,23 @@ const RULES_STAY =
 
 export interface AssemblyOptions {
   readonly config: Config;
-  /** The section `gateway` of `config`. */
+  /** The `gateway` section of `config`. */
   readonly settings: GatewayFile;
   readonly nodeName: string;
   readonly clock: Clock;
-  /** Default: standard output. */
+  /** Where to write the log. Defaults to standard output. */
   readonly logDestination?: Terminal;
 }
 
 export interface RunningGateway {
-  /** Hands over the Lease and closes all fences. The kernel rules stay for the next gateway. */
+  /** Releases the Lease and closes all fences. The nftables rules stay in place for the next gateway. */
   stop(): Promise<void>;
 }
 
-/** The log exists before `start`, so that the caller can log a start that fails. The caller closes it. */
+/**
+ * Builds and starts a gateway. The constructor creates the log, so that the caller can log a failure of `start`. The
+ * caller must close the log.
+ */
 export class GatewayAssembly {
   readonly log: Log;
   readonly rings: Rings<Fence>;
@@ -64,7 +73,7 @@ export class GatewayAssembly {
   readonly #podLists: PodLists;
   readonly #podIndex: PodIndex;
   #settings: GatewayFile;
-  /** Undefined outside of the chart. */
+  /** Undefined if the gateway was not installed by the Helm chart. */
   #coordination: Coordination | undefined;
 
   constructor(options: AssemblyOptions) {
@@ -84,7 +93,7 @@ export class GatewayAssembly {
     this.#podIndex = createPodIndex(this.log, clock);
   }
 
-  /** Starts to guard the node's pods. Rejects with an AdminStartError if the admin API cannot listen. */
+  /** Starts fencing the node's pods. Rejects with an AdminStartError if the admin API cannot listen. */
   async start(node: GatewayNode): Promise<RunningGateway> {
     const { config, nodeName, clock } = this.#options;
     const { log, rings } = this;
@@ -185,7 +194,8 @@ export class GatewayAssembly {
     const state = processState(rings, readiness, { config: reload.last, stateFile: stateFile?.problem }, view);
     const retire = async () => {
       const [left] = await Promise.all([gateway.retire(), coordination?.stop()]);
-      // The rings gossip without fences from now on, so a later installation must not go on at their stages.
+      // From now on the rings gossip without fences. Delete the stored stages, so that a later installation does not
+      // resume them.
       await Promise.all([stateFile?.discard(), cluster.discardFile()]);
       return left;
     };
@@ -222,7 +232,7 @@ export class GatewayAssembly {
     };
   }
 
-  /** What the guards of all pods share. */
+  /** Returns the dependencies that the guards of all pods share. */
   #guardEnv(node: GatewayNode, writeToken: GatewayToken, stateFile: StateFile | undefined): GuardEnv {
     const { config, clock } = this.#options;
     const { log, rings } = this;
@@ -253,7 +263,7 @@ export class GatewayAssembly {
   }
 }
 
-/** The chart's DaemonSet sets these variables. */
+/** Identifies the Helm installation from environment variables that the chart's DaemonSet sets. */
 function installationOf({
   RELEASE_NAME: release,
   POD_NAMESPACE: namespace,

@@ -1,4 +1,4 @@
-/** Annotations by which people tell a gateway or the sidecar injector about one pod, or all pods of a namespace. */
+/** The annotations that configure a gateway or the sidecar injector for one pod, or for all pods of a namespace. */
 import * as z from 'zod';
 import { fenceSchema } from '../../inputs/config/fence-schema.ts';
 import { clusterTemplate, type RingSettings } from '../../inputs/config/gateway-schema.ts';
@@ -36,7 +36,7 @@ const { stage, wire, shield } = fenceSchema.shape;
 const { sends, takes, transport } = fenceSchema.shape.app.unwrap().shape;
 const { whenDown } = fenceSchema.shape.transparent.unwrap().shape;
 
-/** A gateway ignores these. */
+/** The annotations that only apply to sidecars. Gateways ignore them. */
 export const SIDECAR_ANNOTATIONS = {
   inject: z
     .enum(['enabled', 'disabled', 'on', 'off', 'true', 'false'])
@@ -70,7 +70,7 @@ export const SIDECAR_ANNOTATIONS = {
   skipped: z.string().describe('Written by the webhook: why the pod has no sidecar.'),
 } as const satisfies Readonly<Record<string, z.ZodType>>;
 
-/** Every annotation, without its prefix. Each value is text. */
+/** The schema of every annotation, keyed by its name without the prefix. Each schema parses a string. */
 export const ANNOTATIONS = {
   fence: onOrOff.describe('`off` skips the pod; `on` is for a pod whose namespace says off.'),
   cluster: clusterTemplate.describe('The name of its ring, in place of `gateway.cluster`.'),
@@ -93,7 +93,10 @@ export const ANNOTATIONS = {
 
 type Name = keyof typeof ANNOTATIONS;
 
-/** The annotations that say what the pod's app is, where a guess could cut the pod off. The others have a safe default. */
+/**
+ * The annotations that describe the pod's app. If one of them is invalid the pod is skipped, because guessing its value
+ * could cut the pod off. All other annotations have a safe default.
+ */
 const ESSENTIAL: ReadonlySet<string> = new Set<Name>([
   ...(['fence', 'cluster', 'port'] as const),
   ...(['sends', 'takes', 'transport', 'wire'] as const),
@@ -101,14 +104,17 @@ const ESSENTIAL: ReadonlySet<string> = new Set<Name>([
 
 export type AnnotationValues = { readonly [Key in Name]?: z.output<(typeof ANNOTATIONS)[Key]> };
 
-/** What the annotations of a pod and of its namespace say together. */
+/** The merged annotations of a pod and its namespace. */
 export interface PodAnnotations {
   readonly values: AnnotationValues;
-  /** What is wrong with each faulty annotation, as words that follow the pod's name. */
+  /** An error message for each invalid annotation, phrased to follow the pod's name. */
   readonly faults: ReadonlyMap<string, string>;
 }
 
-/** Annotations without their prefix, as `Pod.annotations` has them. Those of the pod win, also over a wrong one of the namespace. */
+/**
+ * Parses and merges annotations whose keys have no prefix, as in `Pod.annotations`. A pod's annotation overrides the
+ * namespace's, even if the namespace's is invalid.
+ */
 export function readAnnotated(
   ofPod: Readonly<Record<string, string>>,
   ofNamespace: Readonly<Record<string, string>>,
@@ -136,12 +142,12 @@ export function parseAnnotation(name: string, text: string): { readonly value: u
   return { fault: problems.map(({ message }) => message).join('; ') };
 }
 
-/** The fault for which a pod must be skipped. */
+/** Returns the error of the first invalid essential annotation. A pod with such an error must be skipped. */
 export function essentialFault({ faults }: PodAnnotations): string | undefined {
   return [...faults].find(([name]) => ESSENTIAL.has(name))?.[1];
 }
 
-/** The settings that the annotations give the pod's fence. */
+/** Converts the annotations into settings for the pod's fence. */
 export function settingsOf({ values }: PodAnnotations): RingSettings {
   const { stage, wire, shield, quarantine, sends, takes, transport } = values;
   const transparent = {

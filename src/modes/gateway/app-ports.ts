@@ -1,4 +1,7 @@
-/** Finds out whether the app of a pod on this node uses its gossip ports for gossip, and which of the planned fences the pod should have because of that. */
+/**
+ * Checks whether the app in a local pod really gossips on its gossip ports, and drops the planned fences that it does
+ * not need.
+ */
 
 import type { FenceState } from '../../control/fence/state.ts';
 import { START_WITHIN_MS } from '../../control/fence/unused-port.ts';
@@ -9,19 +12,24 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { knownAppOf } from './known-apps.ts';
 import type { KnownPod, PodPlan } from './plan.ts';
 
-/** For this long, ms, a pod's ports are checked at every call, because apps open them at their start. */
+/** Apps open their ports at startup, so a new pod's ports are checked more often for this long. */
 const NEW_FOR_MS = 120_000;
-/** The time between two checks after that, ms. Each costs the kernel some 4 ms. */
+/** The interval between checks once the pod is no longer new. Each check takes about 4 ms of kernel time. */
 export const CHECK_EVERY_MS = 5_000;
-/** The least time between two checks, ms. */
+/** The minimum interval between checks of a new pod. */
 const CHECK_GAP_MS = 500;
 
-/** Whether a process listens on a TCP port in the network namespace that `file` stands for. Undefined if that cannot be told. */
+/**
+ * Whether a process listens on a TCP port in the network namespace at the path `file`. Undefined if that is unknown.
+ */
 export type Listens = (file: string, port: number) => boolean | undefined;
 
 type Planned = KnownPod & { readonly plan: PodPlan };
 
-/** The ports of one pod in one network namespace. A port that was open once counts as open for good, so that a restart of the app costs no fence. */
+/**
+ * Tracks the gossip ports of one pod in one network namespace. A port that was once open counts as open from then on,
+ * so that the pod keeps its fence while the app restarts.
+ */
 export class AppPorts {
   readonly file: string | undefined;
   readonly #listens: Listens;
@@ -30,7 +38,10 @@ export class AppPorts {
   readonly #foundMs: number;
   #runningSinceMs: number | undefined;
   #notReadyAtMs = Number.NEGATIVE_INFINITY;
-  /** Whether the pod is not ready, or has only just become ready. Without a readiness probe, it is ready before its app listens. */
+  /**
+   * Whether the pod is a sibling that is not ready, or became ready only recently. A pod without a readiness probe is
+   * ready before its app listens.
+   */
   #isStarting = false;
   #dueMs = 0;
 
@@ -40,7 +51,7 @@ export class AppPorts {
     this.#foundMs = nowMs;
   }
 
-  /** Asks the kernel and the pod's running `fences`, if that is due. Returns whether anything was learnt. */
+  /** Queries the kernel and the pod's running `fences` if a check is due. Returns whether anything has changed. */
   check(planned: Planned, fences: readonly FenceState[], nowMs: number): boolean {
     const wasStarting = this.#isStarting;
     if (planned.pod.ready !== true) this.#notReadyAtMs = nowMs;
@@ -70,24 +81,35 @@ export class AppPorts {
     return hasLearnt;
   }
 
-  /** Whether the pod is a sibling that is not known to listen on any port of its rings, and so is no member. */
+  /**
+   * Whether the pod is a sibling that has not been seen listening on any of its rings' ports. Such a pod is not a
+   * member.
+   */
   isBystander({ origin }: KnownPod): boolean {
     return origin?.siblingOf?.every(({ port }) => this.#isOpen.get(port) !== true) ?? false;
   }
 
-  /** Says that the pod has opened none of its gossip ports, in words that follow its name. Undefined if it has, or may yet. */
+  /**
+   * Returns a message, phrased to follow the pod's name, if the pod has opened none of its gossip ports. Undefined if
+   * it has opened one, or is still starting.
+   */
   whyUnused({ rings = [] }: PodPlan): string | undefined {
     if (rings.length === 0 || rings.some(({ port }) => this.#isOpen.get(port) !== false)) return undefined;
     return `does not gossip: nothing listens on port ${rings.map(({ port }) => port).join(' or ')}`;
   }
 
   /**
-   * The plan without the fences that would guard nothing. A sibling gets a fence only once it listens. A known app gets it at once, and loses it if the pod
-   * is ready without listening, as a single Alertmanager is. A pod that people selected keeps it, and so does one of an app with
-   * idle components. `isAdvanced`: the pod's ring is above `observe`.
+   * Returns the plan without the fences that the pod does not need:
+   * - A sibling gets a fence only once it listens on the gossip port.
+   * - A pod of a known app gets its fence immediately. It loses the fence if it becomes ready without listening, as a
+   *   single Alertmanager does.
+   * - An explicitly selected pod keeps its fence, and so does a pod of an app that has idle components.
+   *
+   * `isAdvanced` is true if the pod's ring is above `observe`.
    */
   narrow({ pod, origin, plan }: Planned, isAdvanced = false): PodPlan {
-    // After a reboot, the pod file and the API server still call a pod ready whose app has yet to start.
+    // After a reboot, the pod file and the API server still report a pod as ready although its app has not started yet.
+    // Above `observe`, such a pod keeps its fence.
     const mayOpen = pod.ready !== true || isAdvanced;
     const fences = plan.fences.filter((fence) => this.#needsFence(pod, origin, portOf(fence), mayOpen));
     if (fences.length === plan.fences.length) return plan;
@@ -102,15 +124,19 @@ export class AppPorts {
   #needsFence(pod: Pod, origin: KnownPod['origin'], port: number, mayOpen: boolean): boolean {
     if (this.#http2.has(port)) return false;
     const isOpen = this.#isOpen.get(port);
-    // The webhook cannot tell a sibling that fits a row from a known app, and lets it wait for its fence.
+    // The webhook treats a sibling that matches a row of KNOWN_APPS as a known app, and makes it wait for its fence.
+    // Such a sibling therefore needs a fence while it starts.
     if (origin?.siblingOf !== undefined) return isOpen === true || (this.#isStarting && knownAppOf(pod) !== undefined);
     return origin?.app === undefined || origin.app.hasIdlePods === true || isOpen !== false || mayOpen;
   }
 }
 
 /**
- * Only the app's own connections count, so that no peer can take a fence away. And only at `observe`: if the pod is a member after all, it loses nothing
- * there, and its missing fence keeps the ring from advancing too far.
+ * Whether the fence has seen only HTTP/2 on the gossip port. Only connections that the app opened count, so that a peer
+ * cannot cause the fence to be removed.
+ *
+ * This applies only at `observe`. If the pod is a member after all, removing its fence is harmless at that stage, and
+ * the missing fence keeps the ring from advancing too far.
  */
 function carriesOnlyHttp2(fence: FenceState): boolean {
   const { machine } = fence.adoption;

@@ -1,4 +1,7 @@
-/** The member pods of the whole cluster, from the API server. While that is unreachable, they come from the file of the previous gateway. */
+/**
+ * Provides the member pods of the whole cluster from the API server. If the API server is unreachable at startup, they
+ * come from the pod file that the previous gateway wrote.
+ */
 
 import type { Clock } from '../../base/process/clock.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
@@ -19,19 +22,21 @@ import type { OtherRings } from './other-rings.ts';
 import { type KnownCluster, openPodFile, type PodFile } from './pod-file.ts';
 import { isSelected } from './selection.ts';
 
-/** How long the gateway waits for the API server before it uses the previous gateway's pods, ms. */
+/** How long the gateway waits for the API server before it falls back to the pod file. */
 const API_WAIT_MS = 5_000;
 const NO_ANSWER = 'the API server has not answered yet';
 
-/** The GossipRing objects. */
+/** A read-only view of the GossipRings. */
 export interface RingObjects {
-  /** Whether their first list is still under way. */
+  /** Whether the initial list request is still in progress. */
   isListing(): boolean;
-  /** As `KnownCluster.specs`. Undefined while they are not known. */
+  /**
+   * The accepted spec and the cluster labels of each ring, keyed by GossipRing name. Undefined until they are known.
+   */
   ringSettings(): KnownCluster['specs'];
-  /** As `KnownCluster.ringNames`. Undefined while they are not known. */
+  /** The names of the GossipRings whose rings have or once had fences. Undefined until they are known. */
   ringNames(): readonly string[] | undefined;
-  /** What they say of the apps of their rings. */
+  /** How each app's ring was named, according to the statuses of the GossipRings. */
   keptApps(): readonly KeptApp[];
 }
 
@@ -40,34 +45,34 @@ interface ClusterOptions {
   readonly settings: Pick<GatewayFile, 'selector' | 'namespaces' | 'ports'>;
   readonly clock: Clock;
   readonly log: Pick<Log, 'info' | 'warn'>;
-  /** The file that keeps the pods across a restart, if there is one. */
+  /** The path of the pod file, which caches the pods across restarts. Undefined if there is none. */
   readonly file: string | undefined;
-  /** The pods' previous addresses, which the file keeps too. */
+  /** The pods' previous addresses, which are also stored in the pod file. */
   readonly history: Pick<OtherRings, 'remember' | 'previous'>;
-  /** The file keeps this too. */
+  /** How each app's ring was named, which is also stored in the pod file. */
   readonly kept: Pick<KeptApps, 'remember' | 'tell' | 'list' | 'hasAdvanced'>;
-  /** The Helm release of this gateway. Undefined outside of the chart, like `ringObjects`. */
+  /** The Helm release of this gateway. Like `ringObjects`, it is undefined unless the chart installed the gateway. */
   readonly installation?: { readonly namespace: string; readonly release: string } | undefined;
   readonly ringObjects?: RingObjects | undefined;
   /** Called when the result of `known` may have changed. */
   onChange(): void;
-  /** Called with why the pods cannot be watched, in one line, and with undefined once they can. */
+  /** Called with a one-line reason when the pods cannot be watched, and with undefined once the watch recovers. */
   onProblem(why: string | undefined): void;
 }
 
 export interface Cluster {
   /** Undefined until the pods and namespaces have been listed completely. */
   known(): KnownCluster | undefined;
-  /** Whether `known` is what the API server says now. */
+  /** Whether `known` reflects the current state of the API server. */
   isCurrent(): boolean;
-  /** To be called when `ringObjects` or `kept` has changed. */
+  /** Must be called whenever `ringObjects` or `kept` has changed. */
   changed(): void;
-  /** The pods that the last gateway knew. */
+  /** The pods that the previous gateway stored in the pod file. */
   readonly former: KnownCluster['pods'];
   readonly watches: readonly [PodWatch, NamespaceWatch];
   start(): void;
   stop(): Promise<void>;
-  /** As `PodFile.discard`. */
+  /** Deletes the pod file and stops writing it. Never rejects. */
   discardFile(): Promise<void>;
 }
 
@@ -98,14 +103,16 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     ...watched,
     onProblem: sayProblem(log, 'the namespaces of the API server'),
   });
-  // Nothing waits for this watch, and readiness does not depend on it: a ClusterRole of an earlier release does not allow it.
+  // The ClusterRole of an earlier release does not allow watching Services, so neither startup nor readiness depends on
+  // this watch.
   const services = createServiceWatch({ ...watched, onProblem: sayServicesProblem(log) });
-  /** Until the API server has listed or refused them, those of the last gateway count. */
+  /** Uses the Services from the pod file until the API server has listed them or has denied access. */
   const knownServices = (): readonly Service[] =>
     hasAnswered(services)
       ? services.objects().filter(({ ports }) => ports.length > 0)
       : (memory?.atStart?.services ?? []);
-  // Nothing waits for this watch. Without it, only selected pods are recognised as other rings' pods.
+  // Startup does not wait for this watch either. Without it, a pod of another ring is recognised only if it is
+  // selected.
   const endpoints = createEndpointWatch({
     ...watched,
     isGossipPort: (port) => isGossipPort(port, settings.ports),
@@ -114,7 +121,10 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
   const gateways =
     installation &&
     watchOtherGateways(installation, { ...watched, onProblem: sayProblem(log, 'the pods of other gateways') });
-  /** With a written selector, the pods that were found before it. Rings above `observe` keep them. */
+  /**
+   * Watches the automatically discovered pods although a selector is configured. A ring above `observe` keeps the pods
+   * that were discovered before the selector was set.
+   */
   let found: PodWatch | undefined;
   const allPods = (): readonly Pod[] | undefined => {
     if (found === undefined && settings.selector !== undefined && kept.hasAdvanced() && !isStopped) {
@@ -127,7 +137,7 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     return [...new Map([...found.pods(), ...pods.pods()].map((pod) => [pod.uid, pod])).values()];
   };
   const told = (): KnownCluster | undefined => {
-    // A fence that started without its ring's settings could cut its member off.
+    // Wait for the GossipRings too, because a fence that starts without its ring's settings could cut its member off.
     if (!pods.synced() || !namespaces.synced() || (!hasWaited && ringObjects?.isListing() === true)) return undefined;
     kept.tell(ringObjects?.keptApps() ?? []);
     const all = allPods();
@@ -182,7 +192,7 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     options.onChange();
   };
   return {
-    // The file's list is from the start, and lacks every pod that the API server has listed since.
+    // Once the API server has answered, never go back to the pod file: it was read at startup and lacks all newer pods.
     known: () => told() ?? (hasTold ? undefined : remembered),
     isCurrent: () => pods.synced() && namespaces.synced() && pods.problem() === undefined,
     changed: onChange,
@@ -211,13 +221,16 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
   };
 }
 
-/** An earlier release has named every ring by its release. */
+/**
+ * Reconstructs the ring namings for a pod file of an earlier Ringfence release, which named every ring after its Helm
+ * release.
+ */
 function keptByEarlierRelease(pods: readonly Pod[]): readonly KeptApp[] {
   const ids = pods.filter(hasMemberLabel).flatMap((pod) => appIdOf(pod) ?? []);
   return ids.map((id) => ({ id, naming: 'release', isAdvanced: false }));
 }
 
-/** Logs once that Services cannot be watched, whatever the later reasons are, and once when they can again. */
+/** Logs once when the Service watch fails, even if the reason changes later, and once when it recovers. */
 function sayServicesProblem(log: Pick<Log, 'info' | 'warn'>): (why: string | undefined) => void {
   const say = sayProblem(log, 'the Services of the API server');
   let first: string | undefined;
@@ -227,12 +240,15 @@ function sayServicesProblem(log: Pick<Log, 'info' | 'warn'>): (why: string | und
   };
 }
 
-/** Whether the API server has listed the objects, or has forbidden that. While it is only unreachable, the previous gateway's list still counts. */
+/**
+ * Whether the API server has listed the objects or has denied access to them. While it is merely unreachable, the list
+ * from the pod file is used.
+ */
 function hasAnswered(watch: Watch<unknown>): boolean {
   return watch.synced() || watch.isForbidden();
 }
 
-/** Logs when `about` fails, and when it works again. */
+/** Returns a callback that logs each new failure of the component `about`, and its recovery. */
 export function sayProblem(log: Pick<Log, 'info' | 'warn'>, about: string): (why: string | undefined) => void {
   let said: string | undefined;
   return (why) => {

@@ -1,6 +1,7 @@
 /**
- * A member's gossip ports besides that of its ring, such as 9094 of Cortex's Alertmanager. They are reported, and the annotation `extra-ports` makes each a
- * ring of its own. They are not fenced automatically, because the members of such a ring may be outside the cluster. No I/O.
+ * Finds a member's additional gossip ports, such as port 9094 of Cortex's Alertmanager. These ports are reported, and
+ * the annotation `extra-ports` turns each into a separate ring. They are not fenced automatically, because the members
+ * of such a ring may be outside the cluster. No I/O.
  */
 
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -18,12 +19,15 @@ import { PORTS_PER_POD_MAX } from './ring-bounds.ts';
 const ALERTMANAGER_PORT = 9094;
 const CONSUL_WAN_PORT_NAME = /^serf-?wan/;
 
-/** A port that looks like a gossip port, and that none of the pod's rings has. */
+/** A port that looks like a gossip port but belongs to none of the pod's rings. */
 export interface UncoveredPort {
   readonly port: number;
-  /** Unset for the default port of an Alertmanager component that does not list it. It counts only where the pod is seen to listen there. */
+  /**
+   * Whether the pod's spec lists the port. False for the default port of an Alertmanager component that does not list
+   * it. An unlisted port is reported only if the pod is seen listening on it.
+   */
   readonly isListed: boolean;
-  /** Consul's ring between datacenters. Leaving it without a fence is no mistake. */
+  /** Whether this is Consul's WAN port, for gossip between datacenters. It is normal to leave that port unfenced. */
   readonly isWan: boolean;
 }
 
@@ -41,8 +45,9 @@ function isFenceable(pod: Pod, port: number, rings: readonly Pick<Membership, 'p
 }
 
 /**
- * The rings that `extra-ports` adds to the pod's `rings`. On a namespace the annotation reaches only the pods that seem to gossip on the port. A name that
- * would be too long for a cluster label makes no ring, so that port is still reported.
+ * Returns the rings that `extra-ports` adds to the pod's `rings`. If the annotation is on the namespace, it applies
+ * only to pods that appear to gossip on the port. If a ring's name would be too long for a cluster label, the ring is
+ * not created and its port is still reported as unfenced.
  */
 export function extraRings(
   pod: Pod,
@@ -71,8 +76,8 @@ function namePrefix(port: number): string {
 }
 
 /**
- * What an uncovered port means and how to fence it, as sentences without the last full stop. `annotated` are the ports in the annotation so far, and `how`
- * gives the step that sets the annotation.
+ * Explains an uncovered port and how to fence it, in sentences without the final full stop. `annotated` is the list of
+ * ports that the annotation already has, and `how` returns the instruction for setting the annotation.
  */
 export function adviceOn(
   { port, isWan }: UncoveredPort,
@@ -85,7 +90,10 @@ export function adviceOn(
     : `While it is open, another cluster can join there. To fence it as a separate ring, ${step}`;
 }
 
-/** For gateways, escaped. The annotation of a namespace reaches all pods at once, and restarts none. */
+/**
+ * Returns the advice for a pod behind a gateway, escaped. It prefers annotating the namespace, which applies to all
+ * pods at once and restarts none.
+ */
 export function adviceForGateway(
   { pod, ofNamespace }: { readonly pod: Pod; readonly ofNamespace: Pod['annotations'] },
   uncovered: UncoveredPort,

@@ -1,4 +1,7 @@
-/** Gathers what the fences of a pod need to start. control/adoption/first-stage.ts decides their stages from it. */
+/**
+ * Collects the facts that a pod's fences need at startup. control/adoption/first-stage.ts uses them to choose the
+ * initial stages.
+ */
 
 import { type FenceStart, type PodStart, predecessorOf } from '../../control/adoption/first-stage.ts';
 import type { Fence } from '../../control/fence/fence.ts';
@@ -8,7 +11,7 @@ import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { isExtraFence } from './extra-ports.ts';
 
 export interface PodFacts extends Omit<PodStart, 'isExtraPort' | 'isRingNew' | 'annotatedStage'> {
-  /** The fences that the pod had last. */
+  /** The pod's previous fences. */
   readonly former: readonly Fence[];
   readonly isStageAnnotated: boolean;
   isRingNew(ring: string): boolean;
@@ -16,14 +19,16 @@ export interface PodFacts extends Omit<PodStart, 'isExtraPort' | 'isRingNew' | '
 
 export interface FenceStarts {
   readonly configs: readonly FenceConfig[];
-  /** By ring. */
+  /** Keyed by ring name. */
   readonly starts: ReadonlyMap<string, FenceStart>;
 }
 
 /**
- * The ring's running fences may have refused an annotated stage, and a fence that started there would be cut off. So a
- * fence starts without that stage, and `takeLiveSettings` requests it afterwards. A fence also keeps what the one that
- * it replaces has learned of the app's label.
+ * Returns the configuration and the startup facts of each planned fence.
+ *
+ * A stage from an annotation is left out of the configuration, and `takeLiveSettings` requests it afterwards. The
+ * ring's running fences may have refused that stage, and a new fence that started at it would be cut off. A fence also
+ * inherits what the fence that it replaces has learned about the app's cluster label.
  */
 export function fenceStarts(planned: readonly FenceConfig[], facts: PodFacts): FenceStarts {
   const { former, isStageAnnotated, isRingNew, ...pod } = facts;
@@ -44,8 +49,11 @@ export function fenceStarts(planned: readonly FenceConfig[], facts: PodFacts): F
 }
 
 /**
- * At `accept` a fence keeps sending as its app did before, for members without a fence. A ring takes its apps' label
- * only if it has no such members, and its fences at `observe` need the frames as the apps now send them.
+ * Returns what the replaced fence has learned about the app's cluster label.
+ *
+ * At `accept`, a fence keeps sending in its app's previous label mode, for the sake of members without a fence. That
+ * state is reset if the ring's label has changed. A ring adopts its apps' label only if it has no unfenced members, and
+ * its fences at `observe` need frames in the mode that the apps use now.
  */
 function learnedBy({ app: { learned }, config }: Fence, plan: FenceConfig): LearnedLabel | undefined {
   if (learned === undefined || sameBytes(config.label, plan.label)) return learned;

@@ -1,4 +1,7 @@
-/** Plans the fences of the pods of this node, while pods, their settings and their network namespaces come and go. pod-keeper.ts carries out the plan of each. */
+/**
+ * Plans the fences of this node's pods, and updates the plans as pods, settings and network namespaces change.
+ * pod-keeper.ts carries out the plan of each pod.
+ */
 
 import { isDeepStrictEqual } from 'node:util';
 import { Differences, LiveGroups } from '../../base/process/differences.ts';
@@ -24,47 +27,56 @@ import { findRingServices } from './services.ts';
 import { isBornFenced } from './written-stage.ts';
 
 export interface GatewayOptions extends PodKeeperOptions {
-  /** Another object after each reload. */
+  /** The current settings. Each reload produces a new object, so the results can be compared by identity. */
   settings(): GatewayFile;
-  /** Whether a leader takes the rings' steps, as it does in the chart. */
+  /** Whether a leader coordinates stage changes, which is the case if the chart installed the gateway. */
   readonly isCoordinated?: boolean;
   /** The name of this node. */
   readonly node: string;
-  /** Every pod of the cluster that may be a member; undefined until all are known. */
+  /** Every pod in the cluster that may be a member. Undefined until the list is complete. */
   cluster(): KnownCluster | undefined;
   readonly former?: FormerPods;
-  /** Gets the pods of all rings, on every node. */
+  /** Receives the pods of all rings, from all nodes. */
   readonly podLists: Pick<PodLists, 'take'>;
   readonly podIndex?: Pick<PodIndex, 'take'>;
 }
 
 export interface Gateway {
   pods(): readonly LocalPod[];
-  /** As in OpenPorts. */
+  /** The additional gossip ports on which fenced pods of this node listen without a fence. */
   unfencedPorts(): readonly UnfencedPort[];
   /** The selected pods of all nodes. */
   members(): readonly KnownMember[];
-  /** Something that the options tell has changed. */
+  /** Schedules a new planning pass. Call it when any input from the options has changed. */
   refresh(): void;
   start(): void;
-  /** Closes all fences. The rules stay: they say what passes until the next gateway is there. */
+  /** Closes all fences. The nftables rules stay in place, and decide what passes until the next gateway starts. */
   stop(): Promise<void>;
-  /** Closes all fences, takes their rules away, and guards nobody from then on. Resolves with the names of pods whose rules could not be removed, and why. */
+  /**
+   * Closes all fences, removes their nftables rules, and stops fencing pods permanently. Resolves with a line for each
+   * pod whose rules could not be removed, giving its name and the reason.
+   */
   retire(): Promise<readonly string[]>;
 }
 
-/** A pod of the cluster. What the API server leaves out for a while, or a mistake hides, stays as it was. */
+/**
+ * A selected pod on any node. If the API server temporarily omits its addresses, or a misconfiguration hides its rings,
+ * the last known values are kept.
+ */
 export interface KnownMember extends KnownPod {
   readonly plan: PodPlan;
   readonly rings: PodPlan['rings'];
 }
 
 interface Known extends KnownMember {
-  /** The API's object, which is a new one after each change. `pod` is the same with the addresses that are known. */
+  /**
+   * The pod as the API server reported it, which is a new object after each change. `pod` is a copy with the known
+   * addresses filled in.
+   */
   readonly from: Pod;
-  /** The specs of its rings that it was planned with, as text to compare. */
+  /** The GossipRing specs that the plan is based on, serialised for comparison. */
   readonly specs: string;
-  /** The gateway's settings that it was planned with. */
+  /** The gateway settings that the plan is based on. */
   readonly settings: GatewayFile;
 }
 
@@ -75,11 +87,14 @@ export function createGateway(options: GatewayOptions): Gateway {
   const differences = new Differences<Known>();
   const byApp = new LiveGroups<Known>(appOfMember);
   const byRing = new LiveGroups<Known>(({ rings = [] }) => rings.map(({ cluster }) => cluster));
-  /** By namespace. A join must not be taken to a sibling, which may not listen. */
+  /**
+   * The pods to which a join through a ClusterIP may be forwarded, by namespace. Siblings are excluded, because they
+   * may not listen on the gossip port.
+   */
   const joinTargets = new LiveGroups<Known>(({ pod, origin }) => (origin?.siblingOf ? [] : pod.namespace));
   let selected: readonly Known[] = [];
   let leftovers: ReturnType<typeof removeLeftovers> | undefined;
-  /** The result of `advancedRings` at the last look. */
+  /** The most recent result of `advancedRings`. */
   let advanced: ReadonlyMap<string, boolean> = new Map();
   const births = new Map<string, boolean>();
   const openPorts = new OpenPorts(options.listens);
@@ -99,13 +114,13 @@ export function createGateway(options: GatewayOptions): Gateway {
     },
   };
 
-  /** Plans the pods of all nodes, and tells the rings their members. */
+  /** Plans the pods of all nodes, and passes the members of each ring on to the pod lists and the pod index. */
   const plan = (cluster: KnownCluster) => {
     const { pods, annotations, otherGateways, ringNames } = cluster;
     const specOf = specsIn(cluster);
     const specsOf = memoize(({ rings = [] }: PodPlan) => JSON.stringify(rings.map(({ cluster }) => specOf(cluster))));
     const specs = { specOf, specsOf, bounds: new RingBounds(byRing.all, ringNames) };
-    // A step may have been taken since the last look.
+    // A ring's stage may have changed since the last planning pass.
     const before = advanced;
     advanced = advancedRings(all());
     if (!isDeepStrictEqual(before, advanced)) kept.take(byApp.all, advanced, options.settings());
@@ -128,7 +143,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       const members = byRing.all.get(ring);
       if (members === undefined) {
         births.delete(ring);
-        // A refused ring may have room now.
+        // A ring that was refused because of the namespace's limit may fit now.
         refresh();
       } else births.set(ring, isBornFenced(members, births.get(ring) === true));
     }
@@ -137,11 +152,11 @@ export function createGateway(options: GatewayOptions): Gateway {
     options.podIndex?.take(changes, cluster.slices);
   };
 
-  /** Reads what the options tell, and begins what follows from it. */
+  /** Reads the current inputs, updates the plans, and starts applying them to the local pods. */
   const look = () => {
     isPlanned = false;
     const cluster = options.cluster();
-    // A fence that knows half of its ring would cut the other half.
+    // Wait for the complete list of pods. A fence that knew only part of its ring would cut off the rest.
     if (node.isStopped || cluster === undefined) return;
     plan(cluster);
     const here = new Map(selected.filter(({ pod }) => pod.node === options.node).map((one) => [one.pod.uid, one]));
@@ -159,7 +174,7 @@ export function createGateway(options: GatewayOptions): Gateway {
   const refresh = () => {
     if (isPlanned || node.isStopped) return;
     isPlanned = true;
-    // Changes come in bursts.
+    // Changes arrive in bursts, so they are handled together.
     queueMicrotask(look);
   };
 
@@ -193,7 +208,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     async retire() {
       node.isStopped = true;
       node.isRetired = true;
-      // A later installation finds the rings anew.
+      // Forget how the rings were named, so that a later installation discovers them from scratch.
       kept.take(new Map(), advanced, options.settings());
       cancel();
       log.warn({}, 'the gateway retires: it removes its rules and stops guarding pods');
@@ -205,7 +220,7 @@ export function createGateway(options: GatewayOptions): Gateway {
 /** The annotations of a namespace that has none. */
 const NONE = {};
 
-/** Whether each ring is above `observe`, by its fences on this node that know their stage. */
+/** Returns whether each ring is above `observe`, based on the local fences that already know their stage. */
 function advancedRings(keepers: readonly PodKeeper[]): ReadonlyMap<string, boolean> {
   const advanced = new Map<string, boolean>();
   for (const { config, adoption } of keepers.flatMap(({ fences }) => fences)) {
@@ -219,7 +234,10 @@ function fileToGuard({ wanted }: PodKeeper): string | undefined {
   return wanted?.plan.fences.length === 0 ? undefined : wanted?.file;
 }
 
-/** Plans anew only what has changed: each change of one pod would cost as much as all of them. */
+/**
+ * Plans one pod, or returns `before` if none of its inputs has changed. Without this cache, a change to one pod would
+ * require planning all pods again.
+ */
 function know(
   { pod: from, origin, ofNamespace, olderGateway }: KnownPod & { readonly origin: Origin },
   { specOf, specsOf, bounds }: { readonly specOf: SpecOf; readonly bounds: RingBounds; specsOf(plan: PodPlan): string },
@@ -245,11 +263,14 @@ function know(
   return { ...facts, from, plan, settings, specs: specsOf(plan), rings: plan.rings ?? before?.rings };
 }
 
-/** Each workload has one or two plans. */
+/** The size of the cache of shared plans. Each workload has one or two plans. */
 const SHARED_PLANS_MAX = 2_000;
 const sharedPlans = new BoundedTable<PodPlan>(SHARED_PLANS_MAX);
 
-/** The plan of another node's pod, whose fences never run here. Without their names it is the same for all pods of a workload, and is kept once. */
+/**
+ * Deduplicates the plan of a pod on another node, whose fences never run here. With the fence names removed, all pods
+ * of a workload have the same plan, so only one copy is kept.
+ */
 function sharedPlan(plan: PodPlan): PodPlan {
   const nameless = { ...plan, fixedSettings: '', fences: plan.fences.map((fence) => ({ ...fence, name: '' })) };
   const key = JSON.stringify(nameless);
@@ -258,7 +279,9 @@ function sharedPlan(plan: PodPlan): PodPlan {
   return shared;
 }
 
-/** Reads each ring's spec once. One that this release cannot read counts as none. */
+/**
+ * Returns a lookup that parses each ring's spec only once. A spec that this release cannot parse is treated as empty.
+ */
 function specsIn({ specs = {} }: KnownCluster): SpecOf {
   const read = new Map<string, ReturnType<SpecOf>>();
   return (ring) => {

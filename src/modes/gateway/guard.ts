@@ -1,4 +1,7 @@
-/** Guards one pod of this node from outside: its fences, with their sockets in the pod's network namespace, and the kernel rules there. */
+/**
+ * A guard protects one local pod from outside the pod. It consists of the pod's fences, whose sockets are in the pod's
+ * network namespace, and the nftables rules in that namespace.
+ */
 
 import { Backoff } from '../../base/process/backoff.ts';
 import { oneLine } from '../../base/process/exit.ts';
@@ -20,61 +23,88 @@ import type { PodKernel, TakenPorts } from './node/pod-kernel.ts';
 import { hasRingReached, isObserving, proveFences, type RulesWatch, watchRules } from './rules-watch.ts';
 import { deferStartLog } from './start-log.ts';
 
-/** The name that the rules of every gateway carry: a later one may replace them, and a sidecar may not. */
+/**
+ * The owner name in the nftables rules of every gateway. It lets a later gateway replace the rules, and stops a sidecar
+ * from doing so.
+ */
 const OWNER = { fence: 'ringfence-gateway' };
 
-/** The least time between two installations of a pod's rules, ms. It doubles while they bring no hold, as on a kernel that lacks its modules. */
+/**
+ * The minimum interval between two installations of a pod's rules. It doubles for as long as the kernel fallback stays
+ * unavailable, for example because the kernel lacks the required modules.
+ */
 const RENEW_GAP_MS = 30_000;
 const RENEW_GAP_MAX_MS = 3_600_000;
 
 export interface GuardEnv extends Omit<FenceEnv, 'network'> {
   readonly rings: Rings<Fence>;
-  /** The token with which `--fleet` may change stages. If it is empty, `--fleet` may not. */
+  /** The token that authorises stage changes by `--fleet`. If it is empty, such changes are rejected. */
   readonly writeToken: WriteToken;
-  /** Answers other gateways at the pod's address. */
+  /** Handles requests that other gateways send to the pod's address. */
   readonly report?: ProcessState['report'];
-  /** Called as soon as a fence runs. The rules of an earlier gateway bring it gossip from then on, and its stored stage may be out of date. */
+  /**
+   * Called as soon as a fence is running. Rules left by the previous gateway may already be redirecting gossip to it,
+   * and its stored stage may be out of date.
+   */
   onStarted?(fence: Fence): void;
   readonly log: Log;
-  /** The pod lost its rules because gossip did not get through them. At `observe` it gets them back only after a trial. */
+  /**
+   * Set if the pod's rules were removed because they blocked its gossip. At `observe`, they are tested before they are
+   * installed again.
+   */
   readonly needsTrial?: boolean;
-  /** The kernel refused the pod's rules at the last attempt, so the start is logged only if it accepts them now. */
+  /**
+   * Set if the kernel rejected the pod's rules on the last attempt. The fences' startup is then logged only if the
+   * kernel accepts the rules this time.
+   */
   readonly wasRefusedByKernel?: boolean;
-  /** The address families in which the rules are tested until the fences have seen gossip. Default: both. */
+  /** The address families in which to test the rules until the fences have seen gossip. Defaults to both. */
   readonly families?: readonly Family[];
 }
 
 export interface Guard {
   readonly fences: readonly Fence[];
-  /** The gossip ports, if another program takes one of them. The guard then has no fences, and only watches for the end of that. */
+  /**
+   * The pod's gossip ports, if another program intercepts one of them. The guard then has no fences, and only watches
+   * for the interception to end.
+   */
   readonly takenPorts?: readonly number[] | undefined;
-  /** Whether another program has taken a gossip port since, or has let go of it, so that the pod needs another guard. */
+  /**
+   * Whether another program has started or stopped intercepting a gossip port since the guard was created. If so, the
+   * pod needs a new guard.
+   */
   isOutdated(): boolean;
   /**
-   * Installs the rules again if they have lost the hold, because during an update the gateway of an earlier release may have replaced them with its own. Does
-   * nothing while an earlier call is running. Rejects with a StartError.
+   * Reinstalls the rules if they no longer provide the kernel fallback. This can happen during an upgrade, when a
+   * gateway of an earlier release replaces them with its own. Does nothing while a previous call is running. Rejects
+   * with a StartError.
    */
   renewRules(): Promise<void>;
-  /** Why the rules block gossip at `observe`, so that they must be removed. Undefined while they work. */
+  /** Returns an error if the rules block gossip at `observe`, in which case they must be removed. */
   blockage(): StartError | undefined;
-  /** Stops the fences and releases the namespace. The rules stay. */
+  /** Stops the fences and releases the namespace, but leaves the rules in place. */
   leave(): Promise<void>;
-  /** Like `leave`, but removes the rules first, so that the app goes on gossiping without a fence. */
+  /** Like `leave`, but removes the rules first, so that the app keeps gossiping without a fence. */
   remove(): Promise<void>;
 }
 
-/** The guard closes `kernel` when it ends. Rejects with an Error that says why the pod cannot be guarded; then nothing is left in it. */
+/**
+ * Starts the pod's fences and installs its rules. The guard closes `kernel` when it stops. If the pod cannot be fenced,
+ * this closes everything that it has opened and rejects with the reason.
+ */
 export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[], env: GuardEnv): Promise<Guard> {
   const { families = [4, 6] } = env;
   const fences: Fence[] = [];
   const ports = configs.map((config) => portsOf(config).port);
   const portWatch = kernel.watchPorts(ports);
-  // The rules of the pod's last guard may know it already.
+  // Rules left by the pod's previous guard may already have detected that another program intercepts the port.
   const isTaken = portWatch.isTaken() === true;
   let probeAtMs = 0;
   let answers: AdminServer | undefined;
   let watch: RulesWatch | undefined;
-  /** The change of the rules that is under way. It must end before the rules are removed, or the namespace's descriptor is closed. */
+  /**
+   * The rule change in progress. It must finish before the rules are removed or the namespace's descriptor is closed.
+   */
   let changing: Promise<void> | undefined;
   let isLeft = false;
   const endChanges = async () => {
@@ -100,7 +130,8 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
     const hasHold = fences.every(({ path }) => path.hasHold?.());
     if (hasHold) renewGap.reset();
     if (hasHold || isLeft || changing !== undefined || env.clock.now() < renewAtMs) return;
-    // In a rollback the other gateway is the one that stays.
+    // Leave the rules alone while a second gateway fences this pod, because in a rollback that gateway is the one that
+    // stays.
     changing = hasSecondGateway(fences).then((isShared) => (isShared ? undefined : install()));
     await changing.finally(() => {
       changing = undefined;
@@ -117,7 +148,7 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
       env.onStarted?.(fence);
     }
     if (env.needsTrial && isObserving(fences)) await tryRules(kernel, fences, families, portWatch);
-    // The sockets come first, so that redirected gossip finds them open.
+    // The rules are installed last, so that the sockets are already open when gossip is redirected to them.
     await install();
     startLog.release();
     answers = await answerFences(kernel, fences, env);
@@ -133,7 +164,8 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
     fences,
     takenPorts: isTaken ? ports : undefined,
     isOutdated() {
-      // A taken port may also be why the proof of the rules fails.
+      // An intercepted port can also cause the self-test of the rules to fail, so probe immediately after such a
+      // failure.
       if (env.clock.now() < probeAtMs && watch?.whyBroken() === undefined) return false;
       probeAtMs = env.clock.now() + PROBE_EVERY_MS;
       return (portWatch.isTaken() === true) !== isTaken;
@@ -146,32 +178,37 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
     leave,
     async remove() {
       await endChanges();
-      // Nobody keeps this guard afterwards, so it must let go of the namespace in any case.
+      // The caller discards this guard, so the namespace must be released even if the removal fails.
       await kernel.removeRules(OWNER).finally(leave);
     },
   };
 }
 
-/** Proves the rules without sending any gossip through them. Resolves when the pod is to get its full rules. Otherwise it leaves none of its own, and rejects with a StartError. */
+/**
+ * Tests the rules without redirecting any real gossip. Resolves if the full rules should be installed. Otherwise it
+ * leaves none of its own rules in the pod, and rejects with a StartError.
+ */
 async function tryRules(
   kernel: PodKernel,
   fences: readonly Fence[],
   families: readonly Family[],
   portWatch: TakenPorts,
 ): Promise<void> {
-  // From `label` on, a pod without a fence is cut off, so the rules can only help it.
+  // At `label` or higher, a pod without a fence is cut off anyway, so the rules cannot make things worse.
   if (await hasRingReached('label', fences)) return;
-  // All gateways write the same table, and the other one would not notice that its rules are gone.
+  // All gateways use the same nftables table. The test would replace the other gateway's rules without it noticing.
   if (await hasSecondGateway(fences))
     throw new StartError('other_fence', 'is left to another gateway, which has the same ports open');
   await kernel.installRules({ ...rulesFor(fences), isTrial: true });
   const why = await proveFences(fences, families).catch(
     (error: Error) => `the rules cannot be tested again now: ${error.message}`,
   );
-  // The full rules stand aside where the port is taken, and the guard then reports that cause.
+  // If another program intercepts the port, the full rules leave its traffic alone, and the guard reports the
+  // interception.
   if (why === undefined || portWatch.isTaken()) return;
   await kernel.removeRules(OWNER);
-  // A gateway that came during the trial may have lost its rules to it. The full rules replace them.
+  // The test may have removed the rules of a gateway that started in the meantime. In that case, install the full rules
+  // to replace them.
   if (!(await hasSecondGateway(fences))) throw blockedError(why);
 }
 
@@ -187,7 +224,7 @@ function blockedError(why: string): StartError {
   );
 }
 
-/** The causes are the same for many pods, so each log gets each warning once. */
+/** The warnings that each log has already received. Many pods trigger the same warning, so it is logged only once. */
 const warnings = new WeakMap<Log, Set<string>>();
 
 function warnOnce(log: Log, text: string): void {
@@ -196,14 +233,18 @@ function warnOnce(log: Log, text: string): void {
   warnings.set(log, given.add(text));
 }
 
-/** Removes a gateway's rules from the pod, and closes `kernel`. Resolves to whether there were any. Rejects with a StartError. */
+/**
+ * Removes a gateway's rules from the pod and closes `kernel`. Resolves with whether there were any rules. Rejects with
+ * a StartError.
+ */
 export async function removeGatewayRules(kernel: PodKernel): Promise<boolean> {
   try {
-    // The init container of a sidecar may be installing its rules right now.
+    // A sidecar's init container may be installing its own rules right now, so change nothing unless the table exists.
     const { changes } = await kernel.removeRules(OWNER, { needsTable: true });
     return changes.length > 0;
   } catch (error) {
-    // A sidecar's rules are its own. Docker keeps the node's namespace beside those of the pods, and no gateway installs rules there.
+    // Two cases are not errors: the rules belong to a sidecar, or this is the node's own namespace. Docker keeps the
+    // node's namespace in the same directory as the pods', and gateways never install rules in it.
     if (error instanceof StartError && ['other_fence', 'host_network'].includes(error.code)) return false;
     throw error;
   } finally {
@@ -212,8 +253,8 @@ export async function removeGatewayRules(kernel: PodKernel): Promise<boolean> {
 }
 
 /**
- * Answers other fences' questions at the pod's address, as a sidecar would. Undefined if the port cannot be opened; the others then judge by the gossip
- * alone.
+ * Serves the admin API for other fences at the pod's address, as a sidecar would. Returns undefined if the port cannot
+ * be opened. Other fences then have to rely on gossip alone.
  */
 async function answerFences(
   kernel: PodKernel,
@@ -235,7 +276,7 @@ async function answerFences(
   }
 }
 
-/** Not served here (AdminOptions.isForPeers). */
+/** A stub, because the admin API for peers (`AdminOptions.isForPeers`) does not serve metrics. */
 const noMetrics = async () => ({ contentType: 'text/plain', body: '' });
 
 function portsOf({ mode, streams }: FenceConfig): FencePorts {

@@ -1,6 +1,7 @@
 /**
- * Remembers how the ring of each app is named, and whether it has advanced. A ring that is renamed or loses fences above `observe` is cut, so selection.ts
- * goes by this where the pods alone would say otherwise. The rings' objects share it among the nodes, and the pod file keeps it over a restart. No I/O.
+ * Records how each app's ring was named, and whether the ring is above `observe`. Above `observe`, renaming a ring or
+ * removing some of its fences cuts members off, so selection.ts prefers this record to what the pods alone imply. The
+ * GossipRings share the record between nodes, and the pod file keeps it across restarts. No I/O.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { groupBy } from '../../base/process/group-by.ts';
@@ -10,19 +11,27 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { appIdOf } from './known-apps.ts';
 import type { Origin, PodPlan } from './plan.ts';
 
-/** `release`: by `gateway.cluster`. `app`: with the app's name, because another app of the release has the former. `table`: by its row of the known apps. */
+/**
+ * The ways in which a ring can be named:
+ * - `release`: by `gateway.cluster`.
+ * - `app`: with the app's name added, because another app in the same Helm release already has the default name.
+ * - `table`: by the app's row in KNOWN_APPS.
+ */
 export const NAMINGS = ['release', 'app', 'table'] as const;
 export type Naming = (typeof NAMINGS)[number];
 
 export interface KeptApp {
-  /** By `appIdOf`. */
+  /** The app's ID, as returned by `appIdOf`. */
   readonly id: string;
   readonly naming: Naming;
-  /** Set where a written selector takes the app's pods as they are. Such an app is remembered only for the time after the selector's removal. */
+  /**
+   * Set if a configured selector matches the app's pods directly. The record then only takes effect once the selector
+   * is removed.
+   */
   readonly isBySelector?: boolean;
-  /** Whether its ring is above `observe`. */
+  /** Whether the app's ring is above `observe`. */
   readonly isAdvanced: boolean;
-  /** The origin of its siblings, for the time when no member is listed beside them. The rings' objects do not have it. */
+  /** The origin to give the app's siblings while none of its members is listed. It is not stored in the GossipRings. */
   readonly ofSiblings?: Origin | undefined;
 }
 
@@ -32,15 +41,15 @@ interface Member {
   readonly rings: PodPlan['rings'];
 }
 
-/** What a ring's object has in place of `release` for an app with `isBySelector`. */
+/** The naming that a GossipRing's status shows instead of `release` for an app with `isBySelector`. */
 export const BY_SELECTOR = 'selector';
 
-/** The members of each app, by `appIdOf`. */
+/** Groups members by their app's ID (`appIdOf`). */
 export function membersByApp<One extends Member>(members: readonly One[]): ReadonlyMap<string, readonly One[]> {
   return groupBy(members, appOfMember);
 }
 
-/** No app for a pod that has finished or is skipped. */
+/** Returns the ID of the member's app, or an empty list if the pod has finished, is skipped or has no app ID. */
 export function appOfMember({ pod, origin }: Member): string | readonly [] {
   return pod.finished || origin?.whySkipped !== undefined ? [] : (appIdOf(pod) ?? []);
 }
@@ -51,12 +60,12 @@ const summaryOf = memoize((members: readonly Member[]) => ({
   ofSiblings: members.find(({ origin }) => origin?.siblingOf !== undefined)?.origin,
 }));
 
-/** As `KeptApp.isBySelector`. */
+/** Whether a selector is configured and matches all these members directly, without automatic discovery. */
 export function isBySelector(members: readonly Member[], { selector }: Pick<GatewayFile, 'selector'>): boolean {
   return selector !== undefined && members.every(({ origin = {} }) => Object.keys(origin).length === 0);
 }
 
-/** Whether the app's pods keep their fences although a written selector leaves them out. */
+/** Whether the app's pods keep their fences even if a configured selector excludes them. */
 export function outlastsSelector(app: KeptApp | undefined): boolean {
   return app?.isAdvanced === true && app.isBySelector !== true;
 }
@@ -76,19 +85,24 @@ export class KeptApps {
     this.#onChange = onChange;
   }
 
-  /** Takes the `list` of the last gateway of this node. */
+  /** Restores the records that the node's previous gateway got from `list`. */
   remember(apps: readonly KeptApp[]): void {
     this.#own = new Map(apps.map((app) => [app.id, app]));
   }
 
-  /** Takes what the rings' objects say. An app may be in several, and one that the leader moves out of its release's ring is in the old object first. */
+  /**
+   * Sets the records from the GossipRings. An app can appear in several of them. When the leader moves an app out of
+   * its release's ring, the new naming appears in the old GossipRing first.
+   */
   tell(apps: readonly KeptApp[]): void {
     const rank = (app: KeptApp) =>
       3 * NAMINGS.indexOf(app.naming) + Number(app.isAdvanced) + Number(outlastsSelector(app));
     this.#told = new Map(apps.toSorted((a, b) => rank(a) - rank(b)).map((app) => [app.id, app]));
   }
 
-  /** The objects outrank this gateway's own memory, so that all nodes agree. */
+  /**
+   * Returns an app's record. The GossipRings take precedence over this gateway's own records, so that all nodes agree.
+   */
   get(id: string | undefined): KeptApp | undefined {
     const [own, told] = [this.#own.get(id ?? ''), this.#told.get(id ?? '')];
     if (own === undefined || told === undefined) return own ?? told;
@@ -97,7 +111,7 @@ export class KeptApps {
     return { ...own, isAdvanced: own.isAdvanced || told.isAdvanced, isBySelector };
   }
 
-  /** Whether a ring above `observe` may have pods outside of a written selector. */
+  /** Whether any ring above `observe` may have pods that a configured selector excludes. */
   hasAdvanced(): boolean {
     return [...this.#own.values(), ...this.#told.values()].some(outlastsSelector);
   }
@@ -106,7 +120,10 @@ export class KeptApps {
     return [...this.#own.values()];
   }
 
-  /** Replaces the memory by the present members. `advanced` has the rings with a fence on this node that knows its stage. */
+  /**
+   * Rebuilds this gateway's own records from the current members. `advanced` contains only the rings that have a local
+   * fence whose stage is known.
+   */
   take(
     apps: ReadonlyMap<string, readonly Member[]>,
     advanced: ReadonlyMap<string, boolean>,
@@ -118,7 +135,8 @@ export class KeptApps {
       const [own, told] = [this.#own.get(id), this.#told.get(id)].map((one) =>
         one?.naming === naming ? one : undefined,
       );
-      // The apps of a new release are listed one after the other, and each gateway may see another one first.
+      // The apps of a new release appear one after another, and each gateway may see a different app first. So an app
+      // is recorded only once one of its pods has an address.
       if (own === undefined && members.every(({ pod }) => pod.addresses.length === 0)) continue;
       const here = rings.flatMap((ring) => advanced.get(ring) ?? []);
       const isAdvanced = here.length > 0 ? here.includes(true) : ((told ?? own)?.isAdvanced ?? false);

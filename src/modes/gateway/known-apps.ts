@@ -1,6 +1,7 @@
 /**
- * The apps whose members are found without a setting, although their pods lack the label of Grafana's charts. docs/install/platforms.md names the charts and
- * versions that the table was checked against. No I/O.
+ * The table of known apps. Their members are discovered without configuration, even though their pods lack the
+ * Kubernetes label that Grafana's charts put on members. docs/install/platforms.md lists the charts and versions that
+ * the table was checked against. No I/O.
  */
 import { memoize } from '../../base/process/memoize.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
@@ -12,26 +13,40 @@ export const APP_LABEL = 'app.kubernetes.io/name';
 export const RELEASE_LABEL = 'app.kubernetes.io/instance';
 export const COMPONENT_LABEL = 'app.kubernetes.io/component';
 
-/** The charts of Tempo, Loki, Mimir and Cortex put it on most of their members. */
+/** The Kubernetes label that the charts of Tempo, Loki, Mimir and Cortex put on most of their members. */
 export const MEMBER_LABEL = { key: 'app.kubernetes.io/part-of', value: 'memberlist' } as const;
 
 export interface KnownApp extends Pick<GatewayFile, 'ports' | 'cluster'> {
-  /** Its pods' value of APP_LABEL. Rows with a name share one watch, and each of the others needs its own. */
+  /** The value of APP_LABEL on the app's pods. All rows with a name share one watch; every other row needs its own. */
   readonly name?: string;
-  /** The other labels of its members. It demands every label that `cluster` is made of. */
+  /**
+   * A selector for the members' other Kubernetes labels. It must require every label that the `cluster` template uses.
+   */
   readonly selector: string;
-  /** The app mostly runs without gossip, and neither its pod nor a page shows whether it does. */
+  /**
+   * Set if the app usually runs without gossip, and neither its pod spec nor an HTTP status page shows whether it
+   * gossips.
+   */
   readonly mayNotGossip?: true;
-  /** Some of the app's components never open the gossip port. Their pods keep their fences, so that they count as idle. */
+  /**
+   * Set if some of the app's components never open the gossip port. Their pods keep their fences, so that they are
+   * recognised as idle pods.
+   */
   readonly hasIdlePods?: true;
   /** The revision of the table that added the row. Unset for revision 1. */
   readonly since?: number;
 }
 
-/** It has the app's name in it, so that two apps of one release are two rings, and neither takes the name of a ring with MEMBER_LABEL. */
+/**
+ * The template for a known app's ring name. It includes the app's name, so that two apps in one Helm release get
+ * separate rings, and neither collides with the ring of the pods with MEMBER_LABEL.
+ */
 export const OF_RELEASE = `{${APP_LABEL}}.{${RELEASE_LABEL}}.{namespace}`;
 
-/** The first row that fits a pod counts. A row whose `ports` has only names fits only pods that list such a port. */
+/**
+ * The first row that matches a pod applies. If a row's `ports` contains only names, the row matches only pods that list
+ * such a port.
+ */
 export const KNOWN_APPS: readonly KnownApp[] = [
   // Tempo's operator.
   {
@@ -41,7 +56,8 @@ export const KNOWN_APPS: readonly KnownApp[] = [
     cluster: OF_RELEASE,
     hasIdlePods: true,
   },
-  // Tempo as one binary, which lists no gossip port. Every pod of tempo-distributed has a component.
+  // Single-binary Tempo, which lists no gossip port. The pods of tempo-distributed do not match, because they all have
+  // a component label.
   { name: 'tempo', selector: `${RELEASE_LABEL},!${COMPONENT_LABEL}`, ports: [7946], cluster: OF_RELEASE },
   // Loki's operator.
   {
@@ -58,20 +74,20 @@ export const KNOWN_APPS: readonly KnownApp[] = [
     cluster: 'alertmanager.{alertmanager}.{namespace}',
   },
   { name: 'alertmanager', selector: RELEASE_LABEL, ports: ['clusterpeer-*'], cluster: OF_RELEASE },
-  // Bitnami's chart of Prometheus.
+  // Bitnami's Prometheus chart.
   {
     name: 'prometheus',
     selector: `${RELEASE_LABEL},${COMPONENT_LABEL}=alertmanager`,
     ports: ['*-cluster'],
     cluster: `alertmanager.{${RELEASE_LABEL}}.{namespace}`,
   },
-  // Grafana's alerting. Its chart always lists the port, and Grafana opens it only if it has ha_peers.
+  // Grafana's alerting. The chart always lists the port, but Grafana opens it only if ha_peers is set.
   { name: 'grafana', selector: RELEASE_LABEL, ports: ['gossip-*'], cluster: OF_RELEASE, mayNotGossip: true },
-  // Its chart lists no gossip port, has no label for the release, and allows one release in a namespace.
+  // Weaviate's chart lists no gossip port, sets no release label, and allows only one release per namespace.
   { name: 'weaviate', selector: 'app=weaviate', ports: [7000], cluster: 'weaviate.{namespace}' },
-  // Only the ring of the datacenter. The one between datacenters has members in other clusters.
+  // Only Consul's LAN ring. Its WAN ring, between datacenters, has members in other clusters.
   { selector: 'app=consul,release', ports: ['serflan-*'], cluster: 'consul.{release}.{namespace}' },
-  // Grafana's jsonnet, whose members join the Service gossip-ring of their namespace.
+  // Grafana's jsonnet, whose members join through the Service gossip-ring in their namespace.
   {
     selector: 'gossip_ring_member=true',
     ports: ['gossip-ring'],
@@ -84,7 +100,8 @@ export const KNOWN_APPS: readonly KnownApp[] = [
     cluster: 'loki.gossip-ring.{namespace}',
     hasIdlePods: true,
   },
-  // Tempo's jsonnet lists no gossip port. Tempo's operator and Bitnami's chart set the same label, but name a release.
+  // Tempo's jsonnet lists no gossip port. Tempo's operator and Bitnami's chart set the same Kubernetes label, but they
+  // also set a release label.
   {
     selector: `tempo-gossip-member=true,!${RELEASE_LABEL}`,
     ports: [7946],
@@ -92,7 +109,8 @@ export const KNOWN_APPS: readonly KnownApp[] = [
     hasIdlePods: true,
     since: 2,
   },
-  // Bitnami's charts. The port decides, because Mimir's query-frontend lists it and lacks the chart's gossip label.
+  // Bitnami's charts. They are matched by port, because Mimir's query-frontend lists the port but lacks the chart's
+  // gossip label.
   ...['grafana-loki', 'grafana-mimir', 'grafana-tempo'].map(
     (name): KnownApp => ({
       name,
@@ -105,14 +123,18 @@ export const KNOWN_APPS: readonly KnownApp[] = [
   ),
   // VictoriaMetrics' operator.
   { name: 'vmalertmanager', selector: RELEASE_LABEL, ports: ['mesh-*'], cluster: OF_RELEASE, since: 2 },
-  // With one replica Alertmanager's chart lists no gossip port, but Alertmanager still listens on its default.
+  // With a single replica, Alertmanager's chart lists no gossip port, but Alertmanager still listens on its default
+  // port.
   { name: 'alertmanager', selector: RELEASE_LABEL, ports: [9094], cluster: OF_RELEASE, since: 2 },
 ];
 
-/** The chart puts this number on the gateways' pods, so that gateways can tell which rows the others lack (other-gateways.ts). */
+/**
+ * The latest revision of the table. The chart labels gateway pods with it, so that each gateway knows which rows the
+ * others lack (other-gateways.ts).
+ */
 export const TABLE_REVISION = Math.max(...KNOWN_APPS.map(({ since = 1 }) => since));
 
-/** The values of APP_LABEL in the charts that set MEMBER_LABEL, and in these rows. */
+/** Returns the values of APP_LABEL that `rows` use, plus those of the charts that set MEMBER_LABEL. */
 export function namesOf(rows: readonly KnownApp[]): readonly string[] {
   return [...new Set(['cortex', 'loki', 'mimir', ...rows.flatMap(({ name }) => name ?? [])])].sort();
 }
@@ -123,7 +145,10 @@ export function hasMemberLabel({ labels }: Pick<Pod, 'labels'>): boolean {
   return labels[MEMBER_LABEL.key] === MEMBER_LABEL.value;
 }
 
-/** The row of the table that fits the pod. A gateway asks about all pods at every change of one. */
+/**
+ * Returns the row of KNOWN_APPS that matches the pod. It is memoised, because a gateway calls it for every pod whenever
+ * any pod changes.
+ */
 export const knownAppOf = memoize((pod: Pod): KnownApp | undefined => {
   const fits = ({ name, selector, ports }: KnownApp) =>
     (name === undefined || pod.labels[APP_LABEL] === name) &&
@@ -132,13 +157,19 @@ export const knownAppOf = memoize((pod: Pod): KnownApp | undefined => {
   return KNOWN_APPS.find(fits);
 });
 
-/** The same text for pods of one app in one release and namespace. Undefined for a pod that names no release. */
+/**
+ * Returns a key that is the same for all pods of one app, Helm release and namespace. Undefined for a pod without a
+ * release label.
+ */
 export function installationOf({ namespace, labels }: Pick<Pod, 'namespace' | 'labels'>): string | undefined {
   const release = labels[RELEASE_LABEL];
   return release ? `${namespace}/${release}/${labels[APP_LABEL] ?? ''}` : undefined;
 }
 
-/** Like `installationOf`, but also for the known apps that name no release. Undefined for other pods without one. */
+/**
+ * Like `installationOf`, but also returns a key for known apps that have no release label. Undefined for other pods
+ * without that label.
+ */
 export const appIdOf = memoize((pod: Pod): string | undefined => {
   const installation = installationOf(pod);
   const app = installation === undefined ? knownAppOf(pod) : undefined;

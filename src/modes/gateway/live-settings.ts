@@ -1,4 +1,7 @@
-/** Applies a pod's changed settings to its running fences, as a reload does: the fences keep what they know, and the stage guard judges a step up. */
+/**
+ * Applies changed settings to a pod's running fences, in the same way as a configuration reload. The fences keep their
+ * state, and the stage guard checks that it is safe to raise a stage.
+ */
 
 import { isDeepStrictEqual } from 'node:util';
 import { nearestPossible } from '../../control/adoption/stage-guard.ts';
@@ -7,7 +10,10 @@ import { reconfigureAll } from '../../control/fence/reconfigure.ts';
 import { STAGE_INDEX } from '../../core/policy/stage.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 
-/** Puts `planned` in force, which has one entry for each fence. Returns why that has to wait; undefined when it is done. */
+/**
+ * Applies `planned`, which has one entry per fence. Returns the reason if the settings cannot be applied yet, and
+ * undefined on success.
+ */
 export async function takeLiveSettings(
   fences: readonly Fence[],
   planned: readonly FenceConfig[],
@@ -16,10 +22,12 @@ export async function takeLiveSettings(
   for (const { fence, to } of changes) {
     const from = fence.config;
     const { machine } = fence.adoption;
-    // A fence's own stage goes down at once, because that is how operators open a ring whose gossip is blocked.
+    // Lowering a fence's own stage skips the safety checks, because that is how users turn off filtering when gossip is
+    // blocked.
     const [before, stage] = [from, to].map((config) => config.stage ?? config.ownStage);
     if (stage === undefined || stage === before || STAGE_INDEX[stage] >= STAGE_INDEX[machine.stage()]) continue;
-    // The fence must know of the new stage before a command can arrive, or it would take the stage for the later one.
+    // Tell the fence about the new configured stage before a manual stage change can arrive. Otherwise the fence would
+    // treat the configured stage as the more recent of the two.
     await fence.reconfigure(to, { onlyCheck: true });
     await machine.request({
       stage: nearestPossible(stage, from),
@@ -31,10 +39,10 @@ export async function takeLiveSettings(
   return reconfigureAll(changes);
 }
 
-/** Whether the fences have all of `planned` that does not concern their stage. */
+/** Whether the fences' settings match `planned` in everything except the stage. */
 export function lacksOnlyStage(fences: readonly Fence[], planned: readonly FenceConfig[]): boolean {
   const withoutStage = ({ stage, ownStage, goal, birthStage, auto, learned, ...rest }: FenceConfig) => rest;
-  // JSON leaves out the keys that are undefined.
+  // The JSON round trip drops keys whose value is undefined.
   const plain = (configs: readonly FenceConfig[]): unknown => JSON.parse(JSON.stringify(configs.map(withoutStage)));
   return isDeepStrictEqual(plain(fences.map(({ config }) => config)), plain(planned));
 }

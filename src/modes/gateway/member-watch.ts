@@ -1,5 +1,10 @@
 /**
- * Watches the pods that may be members (selection.ts). Every node has a gateway, so none watches all pods: the API server filters them by their labels.
+ * Watches the pods that may be members (selection.ts). Every node runs a gateway, so watching all pods would be too
+ * expensive. Instead, the API server filters them by their Kubernetes labels.
+ *
+ * Without a configured selector there is one watch for LABELLED, one for each entry of KNOWN, and up to two for the
+ * siblings of other apps. With a selector there is one watch for each of its entries. All watches are repeated for each
+ * entry of `gateway.namespaces`.
  */
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
@@ -22,20 +27,26 @@ type Scope = Pick<GatewayFile, 'selector' | 'namespaces'>;
 const LABELLED = [`${MEMBER_LABEL.key}=${MEMBER_LABEL.value}`];
 const UNLABELLED = `${MEMBER_LABEL.key}!=${MEMBER_LABEL.value}`;
 
-/** Loki's canary never gossips, and has a pod on every node. */
+/** Excludes Loki's canary, which has a pod on every node and never gossips. */
 const byNames = (names: readonly string[]) => `${APP_LABEL} in (${names}),${COMPONENT_LABEL}!=canary,${UNLABELLED}`;
 const byReleases = (releases: readonly string[]) => `${RELEASE_LABEL} in (${releases}),!${APP_LABEL},${UNLABELLED}`;
 
-/** The pods of known apps, and their siblings. */
+/** The selectors for the pods of known apps and their siblings. */
 const KNOWN = [
   byNames(KNOWN_NAMES),
   ...KNOWN_APPS.flatMap(({ name, selector }) => (name === undefined ? selector : [])),
 ];
 
-/** The most names, and the most releases, whose siblings are watched beside those of known apps. They are part of a URL. */
+/**
+ * The maximum number of app names, and of release names, for which siblings are watched in addition to those of known
+ * apps. It is limited because the values are part of the request URL.
+ */
 export const SIBLING_VALUES_MAX = 200;
 
-/** What tells the siblings that KNOWN misses: the names of other apps, and the releases of members that have no name. */
+/**
+ * The Kubernetes label values that identify the siblings that KNOWN does not cover: the names of other apps, and the
+ * releases of members without an app name.
+ */
 interface SiblingValues {
   readonly names: readonly string[];
   readonly releases: readonly string[];
@@ -43,7 +54,10 @@ interface SiblingValues {
 
 const NO_VALUES: SiblingValues = { names: [], releases: [] };
 
-/** Values that are `watched` already come first, so that new apps push none of them over the limit. */
+/**
+ * Collects the label values to watch. Values that are already `watched` come first, so that new apps cannot displace
+ * them at the limit.
+ */
 function siblingValues(pods: readonly Pod[], watched = NO_VALUES): SiblingValues {
   const [names, releases] = [new Set<string>(), new Set<string>()];
   for (const pod of pods) {
@@ -61,7 +75,7 @@ function selectorsOf({ names, releases }: SiblingValues): readonly string[] {
   return [...(names.length > 0 ? [byNames(names)] : []), ...(releases.length > 0 ? [byReleases(releases)] : [])];
 }
 
-/** A pod whose labels change is in two watches for a moment. */
+/** Merges the results of the watches. A pod whose Kubernetes labels change briefly appears in two of them. */
 function joined(labelled: readonly Pod[], others: readonly Pod[]): readonly Pod[] {
   const rest = new Map(others.filter((pod) => !hasMemberLabel(pod)).map((pod) => [pod.uid, pod]));
   if (rest.size > 0) for (const { uid } of labelled) rest.delete(uid);
@@ -84,7 +98,10 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
   let isRunning = false;
   let isDue = false;
   let values = NO_VALUES;
-  /** The last one is for `values`. The one before it stays until the last has listed its pods. */
+  /**
+   * The last watch is the one for the current `values`. The previous watch keeps running until the last has listed its
+   * pods.
+   */
   let siblings: readonly PodWatch[] = [];
 
   const onProblem = () => {
@@ -96,7 +113,7 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
     options.onProblem(first);
   };
   const onChange = () => {
-    // Changes come in bursts.
+    // Changes arrive in bursts, so they are handled together.
     if (!isDue) queueMicrotask(followSiblings);
     isDue = true;
     options.onChange();
@@ -113,10 +130,10 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
 
   const followSiblings = () => {
     isDue = false;
-    // One list at a time, however fast apps are added.
+    // Run only one list request at a time, however quickly apps are added.
     if (!isRunning || !all().every((watch) => watch.synced())) return;
     const wanted = siblingValues(labelled.pods().concat(known.pods()), values);
-    // A list is expensive for the API server, so an app that goes causes none.
+    // Listing is expensive for the API server, so the watch is restarted only for new values, not for removed ones.
     const isNew = (key: keyof SiblingValues) => wanted[key].some((one) => !values[key].includes(one));
     if (isNew('names') || isNew('releases')) {
       values = wanted;
@@ -125,7 +142,8 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
       next.start();
     } else if (siblings.length > 1 || !isSynced) {
       keepSiblings(siblings.slice(-1));
-      // Only now, because a gateway that starts without knowing the siblings would take their fences away.
+      // Report the watch as synced only now. A gateway that started without knowing the siblings would remove their
+      // fences.
       isSynced = true;
       options.onChange();
     }
@@ -146,7 +164,8 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
         [...siblings, known].flatMap((watch) => watch.pods()),
       ),
     synced: () => isSynced,
-    // A watch that is still listing its first pods does not make the others' pods stale.
+    // Ignore sibling watches that are still doing their initial list, because they do not make the other watches' pods
+    // stale.
     lastAnswerMs: () =>
       Math.min(...[labelled, known, ...siblings.filter((one) => one.synced())].map((one) => one.lastAnswerMs())),
     problem: () => problem,

@@ -1,4 +1,4 @@
-/** Which rings a pod is a member of: its gossip ports, and the cluster label of each. No I/O. */
+/** Determines which rings a pod is a member of: its gossip ports, and the ring name for each. No I/O. */
 
 import { matchesName } from '../../core/policy/admission.ts';
 import { fenceSchema } from '../../inputs/config/fence-schema.ts';
@@ -7,25 +7,30 @@ import { DEFAULT_CLUSTER, type GatewayFile } from '../../inputs/config/gateway-s
 import { ANNOTATION_PREFIX, type ContainerPort, type Pod } from '../../inputs/kubernetes/pod.ts';
 import type { PodAnnotations } from './annotations.ts';
 
-/** One gossip port is one ring. */
+/** A pod's membership in one ring. Each gossip port belongs to a separate ring. */
 export interface Membership {
   readonly port: number;
   /** The ring's name. */
   readonly cluster: string;
-  /** Set where people chose the name. It is the ring's label then, whatever label the apps set. */
+  /**
+   * Set if the name was configured explicitly. The name is then the ring's cluster label, whatever label the apps set.
+   */
   readonly isWritten?: boolean;
   /** Set for a ring that the annotation `extra-ports` adds (extra-ports.ts). */
   readonly isExtra?: true;
-  /** The entries of `gateway.rings` that are about the ring. */
+  /** The entries of `gateway.rings` that apply to the ring. */
   readonly entries: GatewayFile['rings'];
 }
 
-/** Why a fact about a pod is not known, as words that follow the pod's name. */
+/** The reason why a fact about a pod cannot be determined, phrased to follow the pod's name. */
 export interface Unknown {
   readonly why: string;
 }
 
-/** `settings` has the names by which messages refer to the two settings. */
+/**
+ * Returns the pod's rings, or why they cannot be determined. `settings` gives the names under which error messages
+ * refer to the two settings.
+ */
 export function findMemberships(
   pod: Pod,
   { values: annotated, faults }: PodAnnotations,
@@ -35,7 +40,8 @@ export function findMemberships(
   const fault = faults.get('cluster') ?? faults.get('port');
   if (fault !== undefined) return { why: fault };
   const named = annotated.port ?? gossipPorts(pod, gateway.ports);
-  // From `accept` on a fence would reject all HTTP there, also the probes, so that the kubelet would take the pod out of service.
+  // Skip ports that have HTTP or gRPC probes. At `accept` or higher a fence would reject the probes, and the kubelet
+  // would take the pod out of service.
   const ports = named.filter((port) => !pod.httpPorts?.includes(port));
   if (ports.length === 0 && named.length > 0) {
     return {
@@ -71,13 +77,16 @@ export function findMemberships(
   return [...found.values()];
 }
 
-/** A pod need not list its ports. So if none matches, a port that the settings give by number is used anyway. */
+/**
+ * Returns the pod's gossip ports. A pod does not have to list its ports, so if no listed port matches, the numeric
+ * entries of `wanted` are used anyway.
+ */
 export function gossipPorts(pod: Pod, wanted: GatewayFile['ports']): readonly number[] {
   const listed = listedPorts(pod, wanted);
   return listed.length > 0 ? listed : [...new Set(wanted.filter((one) => typeof one === 'number'))];
 }
 
-/** The container ports that `wanted` names. */
+/** Returns the container ports that match `wanted`. */
 export function listedPorts(pod: Pod, wanted: GatewayFile['ports']): readonly number[] {
   const listed = pod.containers.flatMap(({ ports }) =>
     ports.filter((one) => isGossipPort(one, wanted)).map(({ port }) => port),
@@ -85,12 +94,12 @@ export function listedPorts(pod: Pod, wanted: GatewayFile['ports']): readonly nu
   return [...new Set(listed)];
 }
 
-/** Whether `wanted` names the port of a container or a Service. */
+/** Whether a port of a container or Service matches `wanted`, by number or by name. */
 export function isGossipPort({ name, port }: ContainerPort, wanted: GatewayFile['ports']): boolean {
   return wanted.some((one) => (typeof one === 'number' ? one === port : matchesName(one, name)));
 }
 
-/** A template with the pod's values. */
+/** Replaces the placeholders in `template` with the pod's namespace, the port, and the pod's Kubernetes labels. */
 export function fillIn(template: string, pod: Pod, port: number): string | Unknown {
   const missing: string[] = [];
   const text = template.replace(/\{([^}]+)\}/g, (_, key: string) => {

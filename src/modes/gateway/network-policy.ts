@@ -1,6 +1,7 @@
 /**
- * NetworkPolicies that let a ring's members gossip only with each other: a further layer, which the cluster's network enforces. No I/O. A policy selects a
- * ring by the labels that its name is made of, so that it covers later members too.
+ * Generates NetworkPolicies that allow a ring's members to gossip only with each other. They are an additional layer of
+ * protection, enforced by the cluster's network. A policy selects pods by the Kubernetes labels that the ring's name is
+ * derived from, so it also covers future members. No I/O.
  */
 
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
@@ -9,9 +10,9 @@ import type { Member, RingSurvey } from './survey.ts';
 
 export interface RingPolicies {
   readonly cluster: string;
-  /** Objects for the API server, one for each namespace of the ring. */
+  /** The NetworkPolicy objects, one for each namespace of the ring. */
   readonly policies: readonly object[];
-  /** Why there are none, as words that follow the ring's name. */
+  /** Why no policies could be generated, phrased to follow the ring's name. */
   readonly why: string | undefined;
 }
 
@@ -40,7 +41,10 @@ export function policiesFor(rings: readonly RingSurvey[], gateway: GatewayFile):
   });
 }
 
-/** The labels that the ring's name is made of, and those that tell its app from the others. */
+/**
+ * Returns the keys of the Kubernetes labels that the ring's name is derived from, plus those that distinguish its app
+ * from other apps.
+ */
 function keysOf(ring: RingSurvey, rings: readonly RingSurvey[], gateway: GatewayFile): readonly string[] {
   const app = ring.members[0]?.origin.app;
   const keys = [...(app ?? gateway).cluster.matchAll(/\{([^}]+)\}/g)].flatMap(([, key = '']) =>
@@ -54,14 +58,20 @@ function keysOf(ring: RingSurvey, rings: readonly RingSurvey[], gateway: Gateway
   return keys.length > 0 && rings.some(sharesRelease) ? [...keys, APP_LABEL] : keys;
 }
 
-/** The labels `keys` with the values that all members have; undefined where they differ, or there are none. */
+/**
+ * Returns the Kubernetes labels `keys` with the values that all members share. Undefined if a value differs or is
+ * missing, or if `keys` is empty.
+ */
 function labelsOf(members: readonly Member[], keys: readonly string[]): Readonly<Record<string, string>> | undefined {
   const values = keys.map((key) => [key, members[0]?.pod.labels[key]] as const);
   const isCommon = values.every(([key, value]) => value && members.every(({ pod }) => pod.labels[key] === value));
   return keys.length > 0 && isCommon ? (Object.fromEntries(values) as Record<string, string>) : undefined;
 }
 
-/** Whether a policy for these labels in the namespaces of `members` would hold for pods of `other`, too. What several policies allow adds up. */
+/**
+ * Whether a policy that selects `labels` in the namespaces of `members` would also select pods of `other`. Policies are
+ * additive, so it would allow traffic between the two rings.
+ */
 function sharesPods(other: RingSurvey, members: readonly Member[], labels: Readonly<Record<string, string>>): boolean {
   const namespaces = new Set(members.map(({ pod }) => pod.namespace));
   return other.members.some(
@@ -101,14 +111,15 @@ function policy(
           })),
           ports: ports.flatMap((port) => both(port)),
         },
-        // A pod with a policy is closed to all that no policy allows, so this rule keeps the other ports open.
+        // Once a policy selects a pod, all traffic that no policy allows is denied. This rule keeps the other ports
+        // open.
         { ports: gapsOf(ports).flatMap(([first, last]) => both(first, last)) },
       ],
     },
   };
 }
 
-/** The ranges of ports between `ports`, which are sorted. */
+/** Returns the port ranges that `ports` does not cover. `ports` must be sorted. */
 function gapsOf(ports: readonly number[]): readonly (readonly [number, number])[] {
   const ends = [0, ...ports, PORT_LAST + 1];
   return ends.slice(1).flatMap((end, i) => {

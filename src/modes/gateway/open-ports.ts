@@ -1,4 +1,7 @@
-/** Finds the uncovered gossip ports (extra-ports.ts) on which the pods of this node really listen. Charts also list ports that their apps never open. */
+/**
+ * Finds the uncovered gossip ports (extra-ports.ts) on which this node's pods actually listen. The check is needed
+ * because charts also list ports that their apps never open.
+ */
 
 import type { UnfencedPort } from '../../control/telemetry/gateway-state.ts';
 import type { Listens } from './app-ports.ts';
@@ -6,38 +9,40 @@ import { adviceForGateway, uncoveredPorts } from './extra-ports.ts';
 import type { KnownPod, PodPlan } from './plan.ts';
 import { nameOf } from './survey.ts';
 
-/** The time between two checks of a pod whose plan stays the same, ms. */
+/** The interval between checks of a pod whose plan has not changed. */
 export const OPEN_PORTS_CHECK_MS = 10_000;
 
 export interface FencedPod extends KnownPod {
   readonly plan: PodPlan;
-  /** Stands for its network namespace. */
+  /** The path of the pod's network namespace. */
   readonly file: string;
 }
 
 interface Checked {
   readonly atMs: number;
   readonly plan: PodPlan;
-  /** A port stays open while the app restarts, so that its finding does not come and go. */
+  /**
+   * The ports that were seen open. A port stays in this set while the app restarts, so that its finding does not flap.
+   */
   readonly open: ReadonlySet<number>;
   readonly unfenced: readonly UnfencedPort[];
 }
 
 export class OpenPorts {
   readonly #listens: Listens;
-  /** By the pod's uid. */
+  /** Keyed by pod UID. */
   #pods: ReadonlyMap<string, Checked> = new Map();
 
   constructor(listens: Listens) {
     this.#listens = listens;
   }
 
-  /** The names of rings and pods are not escaped. */
+  /** Returns the open ports that have no fence. Ring and pod names are not escaped. */
   unfenced(): readonly UnfencedPort[] {
     return [...this.#pods.values()].flatMap(({ unfenced }) => unfenced);
   }
 
-  /** Takes all pods of this node that have a fence, and checks those that are due. */
+  /** Checks the pods for which a check is due. `pods` must contain all fenced pods of this node. */
   check(pods: readonly FencedPod[], nowMs: number): void {
     this.#pods = new Map(pods.map((one) => [one.pod.uid, this.#checkPod(one, nowMs)]));
   }

@@ -1,19 +1,22 @@
-/** Watches for gateways that do not find the same rings as this one: those of another installation, and those of an earlier release in this one. */
+/**
+ * Watches for gateways that may discover different rings than this one: those of another installation, and those of an
+ * earlier release in this installation.
+ */
 import { type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
 import { createPodWatch, type PodWatch } from '../../inputs/kubernetes/pod-watch.ts';
 import { listAll, type WatchOptions } from '../../inputs/kubernetes/watch.ts';
 import { APP_LABEL, RELEASE_LABEL, TABLE_REVISION } from './known-apps.ts';
 
-/** The chart puts it on the pods of gateways that have the table of known apps. */
+/** The Kubernetes label that the chart puts on the pods of gateways that have the table of known apps. */
 const FINDS_MEMBERS_LABEL = 'ringfence.dev/finds-members';
 
-/** Has the TABLE_REVISION of a gateway. Those of revision 1 lack it. */
+/** The Kubernetes label whose value is a gateway's TABLE_REVISION. Gateways of revision 1 do not have it. */
 export const REVISION_LABEL = 'ringfence.dev/known-apps';
 
-/** Selects the gateways of every installation and release. Only the pods of a DaemonSet have the second label. */
+/** Selects the gateways of every installation and release. Only DaemonSet pods have the second label. */
 export const GATEWAY_PODS = `${APP_LABEL}=ringfence,pod-template-generation`;
 
-/** The gateways of one installation on a node. Rejects with an ApiError. */
+/** Lists the gateway pods of one installation on one node. Rejects with an ApiError. */
 export function listGatewaysOn(
   api: WatchOptions['api'],
   { namespace, release }: { readonly namespace: string; readonly release: string },
@@ -27,18 +30,24 @@ export function listGatewaysOn(
   return listAll(api, [{ path: `/api/v1/namespaces/${namespace}/pods`, query, read: readPod }], signal);
 }
 
-/** One pod of each kind, as `namespace/name`. */
+/** One example pod for each kind of other gateway, as `namespace/name`. */
 export interface OtherGateways {
-  /** It may guard any pod, because its selector is not known here. */
+  /** A gateway of another installation. Its selector is unknown here, so it may be fencing any pod. */
   readonly ofOtherInstallation?: string | undefined;
-  /** An upgrade or a rollback is under way. Its pod is listed some seconds before it guards anything. */
+  /**
+   * A gateway without the table of known apps, which means that an upgrade or rollback is in progress. Its pod is
+   * listed a few seconds before it fences anything.
+   */
   readonly ofEarlierRelease?: string | undefined;
-  /** The same for a release that may have the table of known apps, but lacks its latest rows and the annotation `extra-ports`. */
+  /**
+   * A gateway of a release that may have the table of known apps, but lacks the latest rows and the annotation
+   * `extra-ports`.
+   */
   readonly ofEarlierRevision?: string | undefined;
 }
 
 export interface OtherGatewaysWatch {
-  /** Undefined until the API server has listed or refused the pods. */
+  /** Undefined until the API server has listed the pods or has denied access. */
   known(): OtherGateways | undefined;
   start(): void;
   stop(): void;
@@ -48,7 +57,9 @@ export function watchOtherGateways(
   { namespace, release }: { readonly namespace: string; readonly release: string },
   options: WatchOptions,
 ): OtherGatewaysWatch {
-  /** A refusal stays an answer when later requests fail for another reason. */
+  /**
+   * The watches that were denied access. A denial still counts as an answer if later requests fail for another reason.
+   */
   const refused = new Set<PodWatch>();
   const open = (selector: string, namespaces: readonly string[]) => {
     const watch: PodWatch = createPodWatch({
@@ -65,14 +76,15 @@ export function watchOtherGateways(
     return watch;
   };
   const others = open(`${RELEASE_LABEL},${RELEASE_LABEL}!=${release}`, []);
-  // Such a pod takes fences away, so only one in the gateways' own namespace counts.
+  // A gateway of an earlier release causes fences to be removed, so only pods in the gateways' own namespace are
+  // trusted.
   const earlier = open(`${RELEASE_LABEL}=${release},${REVISION_LABEL}!=${TABLE_REVISION}`, [namespace]);
   const watches = [others, earlier];
   return {
     known: () =>
       watches.every((watch) => watch.synced() || refused.has(watch))
         ? {
-            // Anybody can give a pod the labels of a gateway.
+            // Anyone can give a pod the Kubernetes labels of a gateway, so the pod must also be running and privileged.
             ofOtherInstallation: firstOf(others.pods().filter(({ running, isPrivileged }) => running && isPrivileged)),
             ofEarlierRelease: firstOf(earlier.pods().filter(({ labels }) => !(FINDS_MEMBERS_LABEL in labels))),
             ofEarlierRevision: firstOf(earlier.pods().filter(hasEarlierRevision)),
@@ -87,12 +99,17 @@ export function watchOtherGateways(
   };
 }
 
-/** The watch also lists the gateways of later revisions, which make allowances for this one themselves. */
+/**
+ * The watch also lists gateways of later revisions. They are ignored, because it is their job to adapt to this gateway.
+ */
 function hasEarlierRevision({ labels }: Pod): boolean {
   return Number(labels[REVISION_LABEL] ?? 1) < TABLE_REVISION;
 }
 
-/** A deleted pod stays listed for as long as its node is down. */
+/**
+ * Returns the first pod that is neither finished nor terminating. A deleted pod stays listed for as long as its node is
+ * down.
+ */
 function firstOf(pods: readonly Pod[]): string | undefined {
   return pods.flatMap(({ namespace, name, finished, leaving }) =>
     finished || leaving ? [] : `${namespace}/${name}`,

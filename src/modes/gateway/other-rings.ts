@@ -1,4 +1,7 @@
-/** Keeps the directory of pods in step with the API server's selected pods and EndpointSlices, and remembers the addresses that pods have had. No I/O. */
+/**
+ * Keeps the pod directory in sync with the selected pods and EndpointSlices from the API server, and records the
+ * previous addresses of pods. No I/O.
+ */
 
 import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../base/process/clock.ts';
@@ -7,27 +10,33 @@ import { groups } from '../../base/process/group-by.ts';
 import { type DirectoryPod, PodDirectory, type PodName } from '../../core/gossip/merge/pod-directory.ts';
 import type { EndpointSlice, PodAddresses } from '../../inputs/kubernetes/endpoint-watch.ts';
 
-/** A living pod that the selector fits. */
+/** A selected pod that has not finished. */
 export interface SelectedPod {
   readonly pod: PodAddresses;
-  /** Undefined or empty where they are not known. */
+  /** Undefined or empty if the pod's rings are unknown. */
   readonly rings: readonly { readonly cluster: string }[] | undefined;
 }
 
 export interface OtherRings {
   readonly directory: PodDirectory;
-  /** Takes the pods that the last gateway of this node knew, for their previous addresses: first its `previous`, then its last list. To be called before `take`. */
+  /**
+   * Restores previous addresses from the pod file. Call it before `take`: first with the stored result of `previous`,
+   * then with the stored list of pods.
+   */
   remember(pods: readonly PodAddresses[]): void;
-  /** The last addresses that pods have had and are not listed at any more. */
+  /** Returns the most recent addresses at which each pod is no longer listed. */
   previous(): readonly PodAddresses[];
-  /** Takes the changes of the selected pods, and all slices. A slice that was given the last time too has not changed. */
+  /**
+   * Applies the changes to the selected pods, and the full list of slices. A slice object that was also passed in the
+   * previous call is treated as unchanged.
+   */
   take(selected: Changes<SelectedPod>, slices: readonly EndpointSlice[]): void;
 }
 
-/** Pods that are no longer listed and still remembered. */
+/** The maximum number of pods that are remembered after they are no longer listed. */
 export const UNLISTED_MAX = 2_000;
 
-/** What lists a pod. */
+/** An object that lists a pod. */
 type Source = SelectedPod | EndpointSlice;
 
 interface Mention {
@@ -40,7 +49,7 @@ export function createOtherRings(clock: Clock): OtherRings {
   const directory = new PodDirectory();
   const sliceChanges = new Differences<EndpointSlice>();
   const mentions = new Map<string, readonly Mention[]>();
-  /** The pod that has been unlisted for longest comes first. */
+  /** The pods that are no longer listed, oldest first. */
   const unlisted = new Map<string, PodName>();
   return {
     directory,
@@ -100,7 +109,7 @@ function podAfter(
   if (last !== undefined && mentions.length === 0) return { ...last, listing: 'unlisted' };
   const [selected] = mentions.flatMap(({ source }) => ('pod' in source ? source : []));
   const services = mentions.flatMap(({ source }) => ('service' in source ? source.service : [])).sort();
-  // A slice lags behind its pods.
+  // Prefer the pod's own addresses, because an EndpointSlice lags behind its pods.
   const told = selected?.pod.addresses ?? mentions.flatMap(({ addresses }) => addresses);
   const node = selected?.pod.node ?? mentions[0]?.node;
   return {
@@ -115,7 +124,7 @@ function podAfter(
   };
 }
 
-/** A pod that is listed without an address keeps its last ones. */
+/** Returns the pod's current and previous addresses. A pod that is listed without an address keeps its last ones. */
 function addressesAfter(
   last: DirectoryPod | undefined,
   told: readonly string[],
@@ -125,7 +134,8 @@ function addressesAfter(
   const had = (isPrevious: boolean) => known.flatMap((one) => (one.isPrevious === isPrevious ? one.address : []));
   const present = told.length > 0 ? told : had(false);
   const left = had(false).filter((address) => !present.includes(address));
-  // The two families of a pod change in two slices, one after the other.
+  // A dual-stack pod's addresses change in two separate slices, one after the other. So a previous address is only
+  // replaced by one of the same family.
   const kept = had(true).filter((old) => !left.some((address) => isIPv6(address) === isIPv6(old)));
   const listed = last?.listing === 'unlisted' ? [] : known;
   return [...new Set([...present, ...left, ...kept])].map((address) => ({

@@ -1,20 +1,26 @@
-/** Which nodes wait for a gateway. Gateways preempt no pod, so on a full node an install or an update waits until somebody makes room. No I/O. */
+/**
+ * Finds the nodes whose gateway pod cannot be scheduled. Gateways never preempt other pods, so on a full node an
+ * install or upgrade waits until someone frees capacity. No I/O.
+ */
 
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from './known-apps.ts';
 
 export interface PendingGateway {
-  /** As the API server names it. */
+  /** The node's name, not escaped. */
   readonly node: string;
-  /** Whole sentences, escaped. */
+  /** A description in complete sentences, escaped. */
   readonly text: string;
 }
 
-/** What the scheduler says of a full node. The rest of its message counts the other nodes, and changes whenever the cluster grows. */
+/**
+ * Matches the part of the scheduler's message that describes a full node. The rest of the message counts the other
+ * nodes, so it changes whenever the cluster grows.
+ */
 const SHORTAGE = /Insufficient [\w./-]*\w|Too many pods/g;
 
-/** One entry for each node whose gateway cannot be scheduled, in the order of the nodes' names. */
+/** Returns one entry for each node whose gateway cannot be scheduled, sorted by node name. */
 export function pendingGateways(gateways: readonly Pod[]): readonly PendingGateway[] {
   const living = gateways.filter(({ leaving, finished }) => !leaving && !finished);
   const placeOf = ({ namespace, labels }: Pod, node: string | undefined) =>

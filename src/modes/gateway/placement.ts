@@ -1,17 +1,20 @@
-/** Matches the pods of this node to network namespaces, by addresses that may be out of date. */
+/** Matches this node's pods to network namespaces by their addresses, allowing for addresses that are out of date. */
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { Namespaces } from './node/namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
 
-/** Where a pod's guard was opened. */
+/** The network namespace in which a pod's guard was opened. */
 export interface Placement {
-  /** Stands for the network namespace. */
+  /** The path of the network namespace. */
   readonly file: string;
-  /** The addresses that the pod had then, as text to compare. */
+  /** The pod's addresses when the guard was opened, serialised for comparison. */
   readonly addresses: string;
 }
 
-/** The file of a pod's namespace. A pod keeps its `present` one until that is gone, or the pod gets other addresses that are found in another one. */
+/**
+ * Returns the path of a pod's network namespace. The pod keeps its `present` namespace until that disappears, or until
+ * the pod gets new addresses that are found in another namespace.
+ */
 export function fileOf(
   { addresses, finished, leaving }: Pod,
   present: Placement | undefined,
@@ -19,14 +22,15 @@ export function fileOf(
 ): string | undefined {
   if (finished) return undefined;
   const kept = present !== undefined && namespaces.has(present.file) ? present.file : undefined;
-  // The address of a pod that is being deleted may be a newer pod's already.
+  // The address of a terminating pod may already belong to a newer pod.
   const isSettled = kept !== undefined && (leaving || addresses.join() === present?.addresses);
   return isSettled ? kept : (namespaces.find(addresses) ?? kept);
 }
 
 /**
- * Whether the node has given one of the pod's addresses to another pod. After a power cut the API server names a pod's old addresses for a while, and the
- * namespace that has one of them may be another ring's by now. `listedPod` finds a pod of this node by its uid.
+ * Whether the node has assigned one of the pod's addresses to another pod. After a power cut, the API server reports a
+ * pod's old addresses for a while, and the namespace with such an address may now belong to another ring. `listedPod`
+ * looks up a local pod by its UID.
  */
 export async function isMisplaced(
   pod: Pod,
@@ -35,7 +39,8 @@ export async function isMisplaced(
 ): Promise<boolean> {
   const { uid, addresses } = pod;
   const owners = await nodeAddresses.ownersOf(pod);
-  // The network plugin may have left an old result. Beside this pod's own, it counts only while the API server lists that pod at the address too.
+  // The CNI plugin may have left a stale result for another pod. If this pod has a result too, the other one counts
+  // only while the API server also lists the other pod at that address.
   const isListedThere = (owner: string) => {
     const other = listedPod(owner);
     return other?.finished === false && other.addresses.some((address) => addresses.includes(address));
@@ -43,14 +48,14 @@ export async function isMisplaced(
   return owners.some((owner) => owner !== uid && (!owners.includes(uid) || isListedThere(owner)));
 }
 
-/** Whether this node has given the address to that pod and to no other, and a network namespace has it now. */
+/** Whether this node has assigned the address to this pod and no other, and a network namespace currently has it. */
 export async function isPlacedHere(
   { namespace, name, address }: Readonly<Record<'namespace' | 'name' | 'address', string>>,
   nodeAddresses: Pick<NodeAddresses, 'ownersOf'>,
   namespaces: Pick<Namespaces, 'find'>,
 ): Promise<boolean> {
   if (namespaces.find([address]) === undefined) return false;
-  // An EndpointSlice is all that is known of some pods, so the results are matched by name.
+  // Some pods are known only from an EndpointSlice, so the CNI results are matched by name instead of UID.
   const uid = `${namespace}/${name}`;
   return (await nodeAddresses.ownersOf({ uid, namespace, name, addresses: [address] })).join() === uid;
 }

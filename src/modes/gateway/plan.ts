@@ -1,4 +1,4 @@
-/** Judges a pod: which rings it is a member of, and which fences guard it, or why none does. No I/O. */
+/** Plans one pod: which rings it is a member of, and which fences it gets or why it gets none. No I/O. */
 
 import { suspectLabel } from '../../inputs/config/file/suspicious-label.ts';
 import { fenceFileOf, isPattern } from '../../inputs/config/gateway.ts';
@@ -21,75 +21,103 @@ import { fenceLabelsOf, type RingLabels, withoutLabels } from './ring-labels.ts'
 import { generalSettings } from './unasked-rings.ts';
 import { stageSettings, type WrittenStage, writtenStageOf } from './written-stage.ts';
 
-/** How a pod was found (selection.ts). Empty for a pod that the selector fits, or that has the members' label. */
+/** How a pod was discovered (selection.ts). Empty for a pod that matches the selector or has MEMBER_LABEL. */
 export interface Origin {
-  /** The known app whose row of the table names the pod's ring. */
+  /** The row of KNOWN_APPS that determines the name of the pod's ring. */
   readonly app?: KnownApp;
-  /** Set where another app of the pod's release has the ring with the default name (umbrella.ts). A written name still counts. */
+  /**
+   * Set if another app in the pod's Helm release owns the default ring name, so that this ring's name includes the
+   * app's name (umbrella.ts). An explicit ring name still takes precedence.
+   */
   readonly hasAppName?: true;
-  /** Why the pod of a known app gets no ring, as words that follow its name. */
+  /** Why a pod of a known app gets no ring, phrased to follow the pod's name. */
   readonly whySkipped?: string;
-  /** Set with `whySkipped` while gateways run whose table lacks the app. */
+  /** Set together with `whySkipped` while gateways are running whose table does not include the app. */
   readonly isSuspended?: true;
-  /** Why it may be in another ring, in the same form. Its own ring leaves `observe` only by a person's decision then. */
+  /**
+   * Why the pod may already belong to another ring, phrased to follow the pod's name. Its own ring then stays at
+   * `observe` until a user decides otherwise.
+   */
   readonly doubt?: string;
-  /** Set for a sibling: a pod of the same app, release and namespace as members of these rings. It is a member of those on whose port it listens. */
+  /**
+   * Set for a sibling, which is a pod with the same app, release and namespace as the members of these rings. It is a
+   * member of each ring on whose port it listens.
+   */
   readonly siblingOf?: readonly Membership[];
 }
 
-/** What is known of a pod that is or may be a member. */
+/** The known facts about a pod that is or may be a member. */
 export interface KnownPod {
-  /** Its addresses may come from the node, before the API server has them. */
+  /** The pod. Its addresses may come from the node's CNI results if the API server does not have them yet. */
   readonly pod: Pod;
-  /** The annotations of its namespace, as `Pod.annotations` has them. */
+  /** The Ringfence annotations of the pod's namespace, without their prefix. */
   readonly ofNamespace: Readonly<Record<string, string>>;
   readonly origin?: Origin;
-  /** As `OtherGateways.ofEarlierRevision`. */
+  /** A running gateway with an earlier revision of the table of known apps, as `namespace/name`. */
   readonly olderGateway?: string | undefined;
-  /** Only a forecast needs it. */
+  /** The service mesh settings of the pod's namespace. Only `forecastPod` uses them. */
   readonly namespaceMesh?: MeshSettings | undefined;
 }
 
 export interface PodPlan {
   /**
-   * The rings that it is a member of, fenced or not. Its addresses belong to them. A finished pod has none, because its addresses may have been reused.
-   * Undefined if a ring's name is not known, so that the pod counts as neither foreign nor own.
+   * The rings that the pod is a member of, whether or not it is fenced. Its addresses count as belonging to these
+   * rings. The list is empty for a finished pod, because its addresses may have been reused. Undefined if a ring's name
+   * is unknown, so that the pod is classified as neither foreign nor own.
    */
   readonly rings: readonly Membership[] | undefined;
-  /** Rings that it would be a member of if no older gateway ran. They have no fences on any node, so their former stages no longer hold. */
+  /**
+   * The rings that the pod would be a member of if no older gateway were running. They have no fences on any node, so
+   * their previous stages no longer apply.
+   */
   readonly suspendedRings?: readonly Membership[];
-  /** The fences to run for it, one for each ring. */
+  /** The fences to run for the pod, one per ring. */
   readonly fences: readonly FenceConfig[];
-  /** The settings that cannot change while the fences run, as text. A plan with another text needs new fences. */
+  /**
+   * The settings that cannot change while the fences run, serialised. If this value changes, the fences must be
+   * replaced.
+   */
   readonly fixedSettings: string;
-  /** The stage that the gateway's settings or the annotations name for each of `fences`, whatever the ring's spec says. */
+  /**
+   * The stage that the gateway's settings or the annotations specify for each of `fences`, regardless of the
+   * GossipRing's spec.
+   */
   readonly written?: readonly (WrittenStage | undefined)[];
-  /** Whether an annotation names the fences' own stage. */
+  /** Whether an annotation sets the fences' `ownStage`. */
   readonly isStageAnnotated?: boolean;
-  /** Why the spec of one of its rings does not fit it. Only that spec's stage counts then. */
+  /**
+   * Why the spec of one of the pod's GossipRings conflicts with the pod's settings. Only the spec's stage is then
+   * applied.
+   */
   readonly specConflict?: string;
-  /** As `RingBounds.admit` gives it. */
+  /** A new ring of this pod that was refused because its namespace has reached the limit on rings. */
   readonly waitingRing?: string;
-  /** Undefined where it has fences. */
+  /** Why the pod is skipped. Undefined if it has fences. */
   readonly alone: Skipped | undefined;
-  /** What is wrong, and stops nothing: words that follow the pod's name. */
+  /** Problems that do not prevent fencing, each phrased to follow the pod's name. */
   readonly warnings: readonly string[];
 }
 
 export interface Skipped {
-  /** Words that follow the pod's name. */
+  /** The reason, phrased to follow the pod's name. */
   readonly why: string;
-  /** Whether an operator has to correct a mistake. Until then the pod's running fences stay as they are, because without them it could lose its ring. */
+  /**
+   * Whether the cause is a misconfiguration that a user must fix. Until then, the pod's running fences stay as they
+   * are, because removing them could cut the pod off from its ring.
+   */
   readonly isMistake: boolean;
 }
 
 /** The name of the container in which a sidecar's fence runs (docs/install/sidecars.md). */
 export const FENCE_CONTAINER = 'ringfence';
 
-/** The accepted spec of the GossipRing object of a ring, and the labels in its status. */
+/** Returns the accepted spec of a ring's GossipRing, together with the cluster labels from its status. */
 export type SpecOf = (ring: string) => (RingSpec & RingLabels) | undefined;
 
-/** `isCoordinated`: the gateway is one of the chart's, which elect a leader. */
+/**
+ * Returns the pod's plan. `isCoordinated` is true if the chart installed the gateway, so that the gateways elect a
+ * leader.
+ */
 export function planPod(
   known: KnownPod,
   gateway: GatewayFile,
@@ -124,7 +152,8 @@ export function planPod(
   const fencesBy = (spec: SpecOf) => fencesOf(pod, found, annotations, gateway, spec, written, isUnasked);
   const specified = fencesBy(specOf);
   const specConflict = conflictIn(specified);
-  // A pod that does not fit its ring's spec is still better off with a fence than without.
+  // If the GossipRing's spec conflicts with the pod's settings, apply only its stage. That is better than leaving the
+  // pod without a fence.
   const stageOnly: SpecOf = (ring) => ({ stage: specOf(ring)?.stage });
   const fences = specConflict === undefined ? specified : fencesBy(stageOnly);
   const conflict = specConflict && conflictIn(fences);
@@ -142,7 +171,8 @@ export function planPod(
   ];
   const labels = found.map(({ cluster }) => specOf(cluster)?.label ?? cluster);
   const fixedSettings = [...fences.map(fixedSettingsOf), JSON.stringify(labels)].join();
-  // Earlier releases fenced no pod of a mesh, and the mesh may keep other members from having a fence. So such a pod takes its ring's stage, or `observe`.
+  // Earlier releases did not fence pods in a service mesh, and the mesh may prevent other members from getting a fence.
+  // So a pod in a mesh starts at its ring's current stage, or at `observe`.
   const startOf = (i: number) => ({ isCoordinated, isUnasked: isUnasked[i] || meshOf(pod.mesh) !== undefined });
   const configs = fences.map(
     (fence, i): FenceConfig => ({
@@ -165,7 +195,10 @@ export function planPod(
   };
 }
 
-/** What a gateway is expected to do with the pod. The gateway itself asks the pod's kernel rules whether a mesh takes the gossip port. */
+/**
+ * Predicts what a gateway will do with the pod. The forecast infers from the manifest whether a service mesh intercepts
+ * the gossip port, whereas a running gateway detects that with nftables rules in the pod.
+ */
 export function forecastPod(known: KnownPod, gateway: GatewayFile): PodPlan {
   const plan = planPod(known, gateway);
   const ports = (plan.rings ?? []).map(({ port }) => port);
@@ -175,7 +208,11 @@ export function forecastPod(known: KnownPod, gateway: GatewayFile): PodPlan {
     : { ...plan, fences: [], alone: { why, isMistake: false } };
 }
 
-/** An older gateway removes the fences that it does not know from its node. Above `accept` that would cut the ring, so all nodes drop them at once. */
+/**
+ * Returns the rings that the pod should be in, and those that are suspended. An older gateway removes fences that it
+ * does not recognise from its own node. Above `accept` that would cut members off, so while such a gateway runs, all
+ * nodes suspend those rings together.
+ */
 function wantedRings(
   known: KnownPod,
   annotations: PodAnnotations,
@@ -200,7 +237,8 @@ function ringsOf(
     if (!hasAppName || 'why' in found || found.some(({ isWritten }) => isWritten)) return found;
     return findMemberships(pod, annotations, { ...gateway, cluster: OF_RELEASE, isKnownApp: true });
   }
-  // A name or port that is written for many rings would put this pod into a ring that it has nothing to do with.
+  // Ignore ring names and ports that are configured for many rings at once, because they would put this pod into an
+  // unrelated ring.
   const rings = gateway.rings.map((entry) => (isPattern(entry) ? { ...entry, cluster: undefined } : entry));
   return findMemberships(pod, readAnnotated(pod.annotations, {}), { ...app, rings, isKnownApp: true });
 }
@@ -213,7 +251,10 @@ function conflictIn(fences: readonly FenceFile[]): string | undefined {
   return problem && `${formatPath(problem.path)} ${problem.message}`;
 }
 
-/** The label may come from an annotation, so the gateway's own variables stay out of it. */
+/**
+ * Warns about a suspicious ring name. The name may come from an annotation, so the check must not use the gateway's
+ * environment variables.
+ */
 function labelWarnings({ cluster }: Membership): string[] {
   const found = suspectLabel(cluster, {}, 'gateway');
   if (found === undefined) return [];
@@ -223,7 +264,7 @@ function labelWarnings({ cluster }: Membership): string[] {
   ];
 }
 
-/** Why a gateway skips the pod whatever its settings are: the pod cannot be fenced, or has opted out. */
+/** Returns why a gateway skips the pod regardless of its settings: the pod cannot be fenced, or has opted out. */
 function whyUnfit({ pod }: KnownPod, { values }: PodAnnotations): string | undefined {
   if (pod.hostNetwork) {
     return 'is on the network of its node (hostNetwork), where a gateway installs no rules: run a fence on that node (docs/install/hosts.md)';
@@ -233,7 +274,7 @@ function whyUnfit({ pod }: KnownPod, { values }: PodAnnotations): string | undef
   return undefined;
 }
 
-/** Whether the pod's owners want no gateway's fence in it. */
+/** Whether the pod has opted out of a gateway's fence, by an annotation or by having a sidecar. */
 export function hasOptedOut({ pod, ofNamespace }: KnownPod): boolean {
   return readAnnotated(pod.annotations, ofNamespace).values.fence === false || hasSidecar(pod);
 }
@@ -242,7 +283,10 @@ export function hasSidecar({ containers }: Pod): boolean {
   return containers.some(({ name }) => name === FENCE_CONTAINER);
 }
 
-/** One for each ring, as a file would have them. `isUnasked`: for each ring, whether unasked-rings.ts applies. */
+/**
+ * Returns one fence per ring, in the format of the configuration file. `isUnasked` specifies, for each ring, whether
+ * the rules in unasked-rings.ts apply.
+ */
 function fencesOf(
   pod: Pod,
   rings: readonly Membership[],
@@ -252,20 +296,21 @@ function fencesOf(
   stages: readonly (WrittenStage | undefined)[],
   isUnasked: readonly boolean[],
 ): readonly FenceFile[] {
-  // A ring's object outranks the annotations of its namespace, and those of the pod outrank both.
+  // The GossipRing's spec overrides the namespace's annotations, and the pod's annotations override both.
   const ofPod = settingsOf(readAnnotated(pod.annotations, {}));
   const hasSeveral = rings.filter(({ isExtra }) => !isExtra).length > 1;
   const fences = rings.map(({ port, cluster, entries, isExtra }, i) => {
-    // The state file and the metrics go by the name, so an extra ring leaves the names of the others alone.
+    // The state file and the metrics are keyed by fence name, so adding an extra ring must not rename the other fences.
     const name = `${pod.namespace}/${pod.name}${hasSeveral || isExtra ? `:${port}` : ''}`;
-    // Annotations that describe the app's transport and label are about its first ring.
+    // Annotations that describe the app's transport and label mode do not apply to an extra ring.
     const fitted = (settings: RingSettings) => (isExtra ? { ...settings, app: undefined, wire: undefined } : settings);
     const spec = withoutLabels(specOf(cluster) ?? {});
     const written = { gateway, entries, annotated: fitted(settingsOf(annotations)) };
     const general = isUnasked[i] ? generalSettings(written) : written;
     const closer = [general.annotated, spec, fitted(ofPod)];
     const fence = fenceFileOf(general.gateway, general.entries, closer, { name, cluster, port });
-    // The elected gateway takes the whole ring to that stage, so no fence may start at one of its own, or advance by itself.
+    // The leader moves the whole ring to the spec's stage, so no fence may start at a different configured stage or
+    // advance on its own.
     if (spec.stage !== undefined) return { ...fence, stage: undefined };
     return { ...fence, stage: stages[i]?.stage };
   });

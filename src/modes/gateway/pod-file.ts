@@ -1,6 +1,6 @@
 /**
- * Keeps the API server's last list of pods in a file. A gateway that starts while the API server is unreachable guards those pods, because the rules in them
- * would otherwise keep blocking their gossip.
+ * The pod file caches the last list of pods from the API server. A gateway that starts while the API server is
+ * unreachable fences the cached pods. Otherwise the nftables rules left in them would keep blocking their gossip.
  */
 
 import { rm } from 'node:fs/promises';
@@ -14,53 +14,61 @@ import { type KeptApp, NAMINGS } from './kept-apps.ts';
 import type { OtherGateways } from './other-gateways.ts';
 
 const VERSION = 1;
-/** How long changes are collected before they are written, ms: a rollout changes hundreds of pods within minutes. */
+/** How long changes are batched before they are written. A rollout changes hundreds of pods within minutes. */
 const WRITE_AFTER_MS = 10_000;
-/** How often the file is written although nothing changed, ms. In a quiet cluster it would otherwise get too old. */
+/** How often the file is rewritten even if nothing has changed. In a quiet cluster it would otherwise expire. */
 const RENEW_MS = 60 * 60 * 1_000;
-/** An older file is not used, ms, because too many addresses have changed hands since. */
+/** The maximum age of a usable file. After that, too many of its addresses have been reused by other pods. */
 const AGE_MAX_MS = 24 * 60 * 60 * 1_000;
-/** 20,000 pods have some 12 MB. */
+/** For comparison, 20,000 pods take about 12 MB. */
 const FILE_MAX_BYTES = 64 * 1024 * 1024;
 
 export interface KnownCluster {
   readonly pods: readonly Pod[];
-  /** By the name of the namespace, as in `Pod.annotations`. */
+  /** The Ringfence annotations of each namespace, without their prefix, keyed by namespace name. */
   readonly annotations: ReadonlyMap<string, Readonly<Record<string, string>>>;
-  /** Undefined where they are not known. Earlier releases neither write nor read them. */
+  /** Undefined if the Services are unknown. Earlier releases neither write nor read them. */
   readonly services?: readonly Service[];
-  /** Of the Services that have a gossip port. Older releases do not write them. */
+  /** The EndpointSlices of Services that have a gossip port. Earlier releases do not write them. */
   readonly slices?: readonly EndpointSlice[];
-  /** The accepted specs, each with its ring's labels (ring-labels.ts), by the name of their GossipRing object. Older releases do not write them. */
+  /**
+   * The accepted specs, each with its ring's cluster labels (ring-labels.ts), keyed by GossipRing name. Earlier
+   * releases do not write them.
+   */
   readonly specs?: Readonly<Record<string, unknown>> | undefined;
-  /** The names of the objects of rings that have or had fences. Older releases do not write them. */
+  /** The names of the GossipRings whose rings have or once had fences. Earlier releases do not write them. */
   readonly ringNames?: readonly string[];
-  /** As `OtherRings.previous`. Gossip may still name a pod there. Only the file has them, and older releases do not write them. */
+  /**
+   * The previous addresses of pods, which gossip may still refer to. Set only in the file. Earlier releases do not
+   * write them.
+   */
   readonly previous?: readonly PodAddresses[];
-  /** As `KeptApps.list`. Only the file has them, and older releases do not write them. */
+  /** How each app's ring was named (kept-apps.ts). Set only in the file. Earlier releases do not write it. */
   readonly kept?: readonly KeptApp[];
-  /** Undefined outside of the chart. */
+  /** Undefined if the gateway was not installed by the Helm chart. */
   readonly otherGateways?: OtherGateways;
 }
 
 export interface PodFile {
-  /** What the file had at the start; undefined without one. */
+  /** The contents of the file at startup. Undefined if there was no usable file. */
   readonly atStart: KnownCluster | undefined;
-  /** Called when the pods have changed. The file is written soon after. */
+  /** Schedules a write. Call it when the pods have changed. */
   changed(): void;
   stop(): Promise<void>;
-  /** Deletes the file, and writes it no more. Never rejects. */
+  /** Deletes the file and stops writing it. Never rejects. */
   discard(): Promise<void>;
 }
 
 interface PodFileOptions {
   readonly file: string;
   readonly clock: Clock;
-  /** What is known now; undefined: nothing. */
+  /** Returns the state to store, or undefined if it is not known yet. */
   known(): KnownCluster | undefined;
-  /** Whether the gateway of an earlier release would watch the pod too. */
+  /** Whether a gateway of an earlier release would also watch the pod. */
   isSelected(pod: Pod): boolean;
-  /** Why the file cannot be read or written, in one line; undefined: all is well. */
+  /**
+   * Called with a one-line reason when the file cannot be read or written, and with undefined after a successful write.
+   */
   onProblem(why: string | undefined): void;
 }
 
@@ -75,7 +83,8 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
     if (cluster === undefined || isDiscarded) return;
     const annotations = Object.fromEntries(cluster.annotations);
     const pods = cluster.pods.map((pod) => (options.isSelected(pod) ? pod : optedOut(pod)));
-    // An earlier release refuses a spec with these keys, and they count only while the API server answers.
+    // These two keys are not stored. An earlier release rejects a spec that has them, and they only apply while the API
+    // server is reachable.
     const stored = (spec: unknown) => ({ ...fieldsOf(spec), needsListing: undefined, installation: undefined });
     const specs =
       cluster.specs && Object.fromEntries(Object.entries(cluster.specs).map(([name, spec]) => [name, stored(spec)]));
@@ -143,8 +152,9 @@ async function load({ file, clock, onProblem }: PodFileOptions): Promise<KnownCl
 type StoredPod = Pod & { readonly ownAnnotations?: Pod['annotations'] };
 
 /**
- * After a rollback without the API server, the earlier release fences every pod in the file that has not opted out. The pod cannot be left out, because that
- * release removes our rules only from the pods in the file.
+ * Marks a pod as opted out, for the case of a rollback while the API server is unreachable. The earlier release would
+ * then fence every pod in the file that has not opted out. The pod cannot simply be omitted, because that release
+ * removes leftover rules only from pods that are in the file.
  */
 function optedOut(pod: Pod): StoredPod {
   return { ...pod, annotations: { ...pod.annotations, fence: 'off' }, ownAnnotations: pod.annotations };

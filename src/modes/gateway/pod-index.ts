@@ -1,4 +1,7 @@
-/** Which pod has an address, according to the API server, and which rings may really be several. It words that for the log and the status. */
+/**
+ * Looks up which pod has an address, according to the API server, and detects rings that may really be several rings.
+ * It formats the results for the log and the status.
+ */
 
 import type { Clock } from '../../base/process/clock.ts';
 import { type Changes, LiveGroups } from '../../base/process/differences.ts';
@@ -17,25 +20,27 @@ import { doubtOf, nameOf } from './survey.ts';
 
 interface IndexedPod {
   readonly pod: Pick<Pod, 'namespace' | 'name' | 'addresses' | 'labels' | 'annotations' | 'finished' | 'ready'>;
-  /** As in PodPlan. */
+  /** The rings that the pod is a member of. Undefined if a ring's name is unknown. */
   readonly rings: readonly Pick<Membership, 'cluster'>[] | undefined;
   readonly plan?: Pick<PodPlan, 'alone'>;
 }
 
 export interface PodIndex {
-  /** Takes the changes of the selected pods, and all slices of the Services that have a gossip port. */
+  /**
+   * Applies the changes to the selected pods, and the full list of EndpointSlices of Services that have a gossip port.
+   */
   take(changes: Changes<IndexedPod>, slices?: readonly EndpointSlice[]): void;
-  /** "10.0.0.3 is default/loki-0 of the ring loki.default", escaped. */
+  /** Describes a peer, for example "10.0.0.3 is default/loki-0 of the ring loki.default". The text is escaped. */
   readonly peerText: PeerText;
   readonly podAt: GatewayState['podAt'];
   readonly podsOf: GatewayState['podsOf'];
-  /** Whether a pod of a ring has the address. */
+  /** Whether a selected pod has this address. */
   isPod(address: string): boolean;
   readonly directory: OtherRings['directory'];
   readonly history: Pick<OtherRings, 'remember' | 'previous'>;
-  /** Whether `take` was called. */
+  /** Whether `take` has been called at least once. */
   isKnown(): boolean;
-  /** For each ring that may really be several, the reason in one line. */
+  /** Returns a one-line reason for each ring that may really be several rings. */
   doubts(): ReadonlyMap<string, string>;
 }
 
@@ -79,7 +84,7 @@ export function createPodIndex(log: Pick<Log, 'warn'>, clock: Clock): PodIndex {
         name: escapeText(only.pod.name),
         namespace: only.pod.namespace,
         rings: (only.rings ?? []).map(ringIdOf),
-        // A pod with a mistake in its settings keeps the fence that it has.
+        // A misconfigured pod keeps its existing fence, so it does not count as skipped.
         ...(only.plan?.alone?.isMistake === false && { whySkipped: escapeText(only.plan.alone.why, WHY_BYTES) }),
       };
     },

@@ -1,4 +1,7 @@
-/** Opens, changes and closes the fences of one pod of this node, one thing at a time, until it has what the gateway has planned for it. */
+/**
+ * Reconciles the fences of one local pod with the gateway's plan. It opens, reconfigures and closes them, one operation
+ * at a time.
+ */
 
 import { Backoff } from '../../base/process/backoff.ts';
 import type { Clock } from '../../base/process/clock.ts';
@@ -26,55 +29,64 @@ import { fileOf, isMisplaced, type Placement } from './placement.ts';
 import type { KnownPod, PodPlan } from './plan.ts';
 import { familyOf, gossipFamilies } from './rules-watch.ts';
 
-/** How often stages are compared with the kernel rules, and pods that could not be guarded are tried again, ms. */
+/** How often each pod is reconciled: its nftables rules are checked, and failed attempts to fence it are retried. */
 export const TICK_MS = 1_000;
-/** The longest time between two tries, ms. */
+/** The maximum backoff between two attempts to fence a pod. */
 const TRY_AGAIN_MAX_MS = 30_000;
-/** The network plugin writes a pod's result a moment after its namespace has the address. So the results are read again after this time, ms. */
+/**
+ * The CNI plugin writes a pod's result shortly after its namespace gets the address. So the results are checked once
+ * more, this long after the guard was opened.
+ */
 const CHECK_AGAIN_MS = 1_000;
-/** Pods that are opened at a time: each starts children that lay its rules. */
+/** The maximum number of guards that are opened concurrently. Each spawns child processes to install its rules. */
 const OPENED_AT_ONCE = 4;
-/** Codes of a StartError that say: the pod has somebody else's rules, or ours do not work in it. No gateway could guard it, so an update must not wait for it. */
+/**
+ * The StartError codes which mean that the pod has another program's rules, or that our rules do not work in it. No
+ * gateway could fence such a pod, so an upgrade must not wait for it.
+ */
 const TAKEN = ['other_fence', 'routing_clash', 'rules_harm'];
 
 export interface PodKeeperOptions {
   readonly namespaces: Pick<Namespaces, 'find' | 'has'>;
   readonly addresses: Pick<NodeAddresses, 'of' | 'find' | 'ownersOf'>;
   readonly listens: Listens;
-  /** Gets the fences that run. */
+  /** The registry of running fences. */
   readonly rings: Pick<Rings<Fence>, 'add' | 'remove'>;
   readonly clock: Clock;
   readonly log: Log;
-  /** Guards the pod whose network namespace `file` stands for. */
+  /** Opens a guard for the pod whose network namespace is at the path `file`. */
   guard(file: string, fences: readonly FenceConfig[], past: PodPast): Promise<Guard>;
   readonly kept: Pick<KeptApps, 'get' | 'take'>;
 }
 
-/** What the keepers of one node share. */
+/** The state that all PodKeepers of one node share. */
 export interface KeepersNode {
-  /** How many pods are getting their fences. */
+  /** The number of pods whose guards are currently being opened or replaced. */
   opening: number;
   isStopped: boolean;
   isRetired: boolean;
   listedPod(uid: string): Pod | undefined;
-  /** Whether a pod holds the namespace, or leftover rules are being removed from it. */
+  /** Whether a pod's guard is using the namespace, or leftover rules are being removed from it. */
   isInUse(file: string): boolean;
-  /** Whether this gateway has seen the ring before any of its pods ran. */
+  /** Whether this gateway saw the ring before any of its pods was running. */
   isRingNew(ring: string): boolean;
   workAll(): void;
 }
 
 export interface PodPast {
   readonly podUid: string;
-  /** Its app gossips already. */
+  /** Whether the pod was already running, so that its app may already be gossiping. */
   readonly foundRunning: boolean;
-  /** Its last rules were removed because they blocked its gossip, or another program took its gossip port. */
+  /**
+   * Whether new rules must be tested before they are installed. This is the case if the last rules blocked the pod's
+   * gossip, or another program intercepted its gossip port.
+   */
   readonly needsTrial: boolean;
   /** The last attempt failed because the kernel lacks something that the rules need. */
   readonly wasRefusedByKernel: boolean;
-  /** The address families that its app is presumed to gossip in. */
+  /** The address families in which the app is assumed to gossip. */
   readonly families: readonly Family[];
-  /** What decides the first stage of each of its fences, by ring. */
+  /** The facts that determine the initial stage of each fence, keyed by ring name. */
   readonly starts: ReadonlyMap<string, FenceStart>;
 }
 
@@ -82,31 +94,34 @@ export interface PodPast {
 export interface LocalPod {
   readonly pod: Pod;
   readonly plan: PodPlan;
-  /** Why it has no fence, as words that follow its name; undefined where it has. */
+  /** Why the pod has no fence, phrased to follow its name. Undefined if it has one. */
   readonly why: string | undefined;
-  /** Why its changed settings are not in force yet, as words that follow its name. */
+  /** Why the pod's changed settings have not been applied yet, phrased to follow its name. */
   readonly waits: string | undefined;
-  /** Set where those settings differ only in the pod's stage. */
+  /** Set if the only pending change is the pod's stage. */
   readonly waitsOnlyForStage?: true;
-  /** Set where it has no fence because nothing listens on its gossip ports. */
+  /** Set if the pod has no fence because nothing listens on its gossip ports. */
   readonly hasNoListener?: true;
-  /** Set where it has no fence because another program takes its gossip port. No gateway could give it one. */
+  /** Set if the pod has no fence because another program intercepts its gossip port. No gateway could fence it. */
   readonly isPortTaken?: true;
-  /** Set if it has no fence because the node's kernel refuses the rules: what the kernel lacks, and the remedy. */
+  /**
+   * Set if the pod has no fence because the node's kernel rejects the rules. Describes what the kernel lacks and how to
+   * fix it.
+   */
   readonly kernelProblem?: string;
 }
 
 type PlannedPod = KnownPod & { readonly plan: PodPlan };
 
-/** What a pod should have. */
+/** The desired state of a pod. */
 interface Wanted {
   readonly pod: Pod;
   readonly plan: PodPlan;
-  /** Whether it is a sibling that does not listen on a gossip port. The status leaves it out. */
+  /** Whether the pod is a sibling that does not listen on a gossip port. The status omits such pods. */
   readonly isBystander: boolean;
-  /** Stands for its network namespace; undefined while there is none. */
+  /** The path of the pod's network namespace. Undefined until one is found. */
   readonly file: string | undefined;
-  /** All settings of its fences, as text to compare. */
+  /** All settings of the pod's fences, serialised for comparison. */
   readonly settings: string;
 }
 
@@ -114,34 +129,43 @@ export class PodKeeper {
   readonly #options: PodKeeperOptions;
   readonly #node: KeepersNode;
   readonly #onGone: () => void;
-  /** Undefined: the pod is gone, or is no longer selected. */
+  /** Undefined if the pod is gone or no longer selected. */
   #wanted: Wanted | undefined;
   #ports: AppPorts | undefined;
   #guard: (Guard & Placement & { readonly fixedSettings: string }) | undefined;
-  /** The namespace in which its guard is opening, running or closing. No other pod's guard may open there meanwhile. */
+  /**
+   * The namespace in which this pod's guard is opening, running or closing. No other pod's guard may open there in the
+   * meantime.
+   */
   #holds: string | undefined;
-  /** When it is checked once more that the namespace is this pod's. */
+  /** When to verify once more that the namespace belongs to this pod. */
   #checkAgainMs = Number.POSITIVE_INFINITY;
-  /** The settings that are in force, as in Wanted. */
+  /** The settings that are currently applied, serialised like `Wanted.settings`. */
   #settings = '';
-  /** The settings that the guard has refused, why, and when they are tried again. */
+  /** The settings that the fences have refused, with the reason and the time of the next retry. */
   #refused: { readonly settings: string; readonly why: string; readonly againMs: number } | undefined;
-  /** The fences that it had last. */
+  /** The pod's previous fences. */
   #former: readonly Fence[] = [];
-  /** Whether its deletion had begun when the API server last told of it. */
+  /** Whether the pod was terminating when the API server last reported it. */
   #isLeaving = false;
   #wasGuarded = false;
   #isBusy = false;
   #problem: string | undefined;
-  /** Whether the problem is one of TAKEN. */
+  /** Whether `#problem` has one of the codes in TAKEN. */
   #isTaken = false;
-  /** What the kernel lacks, if that is the problem. */
+  /** What the kernel lacks, if that is the cause of `#problem`. */
   #kernelProblem: string | undefined;
-  /** As in PodPast. */
+  /**
+   * Set if the last rules blocked gossip, or the port was intercepted. New rules are then tested before they are
+   * installed.
+   */
   #needsTrial = false;
-  /** Whether its last guard had no fences, because another program took a gossip port. */
+  /** Whether the last guard had no fences because another program intercepted a gossip port. */
   #wasPortTaken = false;
-  /** The address families that its app gossiped in when its rules were removed. A trial sees no gossip to tell them by. */
+  /**
+   * The address families in which the app was gossiping when its rules were removed. They are saved because a test of
+   * new rules sees no gossip from which to infer them.
+   */
   #families: readonly Family[] = [];
   readonly #backoff = new Backoff(2 * TICK_MS, TRY_AGAIN_MAX_MS);
   #notBeforeMs = 0;
@@ -165,11 +189,11 @@ export class PodKeeper {
     return this.#holds === file;
   }
 
-  /** Takes the pod's latest plan, which `work` carries out. */
+  /** Stores the pod's latest plan, which `work` then applies. */
   want(one: PlannedPod): void {
     const { clock, namespaces, kept, listens } = this.#options;
     const file = fileOf(one.pod, this.#guard, namespaces);
-    // What failed in another namespace says nothing about this one.
+    // A failure in the previous namespace is irrelevant to the new one, so retry immediately.
     if (file !== this.#wanted?.file) this.#notBeforeMs = 0;
     if (this.#ports === undefined || this.#ports.file !== file) this.#ports = new AppPorts(file, listens, clock.now());
     this.#ports.check(one, this.fences, clock.now());
@@ -183,7 +207,7 @@ export class PodKeeper {
     this.#wanted = undefined;
   }
 
-  /** Looks on which ports the app listens. Returns whether the pod must be planned anew. */
+  /** Checks which ports the app listens on. Returns whether the pod must be planned again. */
   checkPorts(one: PlannedPod): boolean {
     return this.#ports?.check(one, this.fences, this.#options.clock.now()) ?? false;
   }
@@ -194,7 +218,7 @@ export class PodKeeper {
   }
 
   status(): LocalPod | undefined {
-    // A pod that has finished gossips no more, so it lacks no fence.
+    // A finished pod no longer gossips, so it is not reported as lacking a fence.
     if (this.#wanted === undefined || this.#wanted.pod.finished || this.#wanted.isBystander) return undefined;
     const { pod, plan, file } = this.#wanted;
     const waits = this.#refused && `has new settings that are not in force yet: ${this.#refused.why}`;
@@ -218,7 +242,7 @@ export class PodKeeper {
     };
   }
 
-  /** Closes the fences and removes their rules. If that fails, it resolves with the pod's name and why. */
+  /** Closes the fences and removes their rules. If that fails, it resolves with the pod's name and the reason. */
   retire(): Promise<readonly string[]> {
     this.#problem = 'has no fence any more: the gateway has retired';
     return this.close(false).then(
@@ -227,7 +251,10 @@ export class PodKeeper {
     );
   }
 
-  /** `keepsRules`: for the next fence, or because the namespace goes too. */
+  /**
+   * Closes the guard. Pass `keepsRules` if a new fence will replace the rules, or if the namespace is about to be
+   * deleted.
+   */
   async close(keepsRules: boolean): Promise<void> {
     const guard = this.#guard;
     if (guard === undefined) return;
@@ -238,7 +265,7 @@ export class PodKeeper {
     await (keepsRules ? guard.leave() : guard.remove()).finally(() => {
       this.#holds = undefined;
     });
-    // Another pod may have waited for the namespace.
+    // Another pod may be waiting for this namespace.
     queueMicrotask(this.#node.workAll);
   }
 
@@ -258,13 +285,14 @@ export class PodKeeper {
     if (this.#wanted === undefined && this.#guard === undefined) this.#onGone();
   }
 
-  /** Does the next thing that a pod needs. Whether there was one. */
+  /** Performs the next operation that the pod needs. Returns false if there is nothing to do. */
   async #step(): Promise<boolean> {
     const { clock, namespaces, addresses } = this.#options;
     const [wanted, guard] = [this.#wanted, this.#guard];
     const file = wanted?.file;
     if (guard !== undefined && (wanted === undefined || file !== guard.file)) {
-      // The rules would keep gossip closed in a namespace that lives on: its pod only lost its label, or it was another pod's.
+      // The namespace outlives the guard if the pod was merely deselected, or if the namespace turned out to be another
+      // pod's. The rules must then be removed, or they would keep blocking gossip.
       const livesOn = !this.#isLeaving && wanted?.pod.finished !== true && namespaces.has(guard.file);
       await this.close(!livesOn);
       return true;
@@ -275,7 +303,7 @@ export class PodKeeper {
       if (await isMisplaced(wanted.pod, addresses, this.#node.listedPod)) await this.close(false);
       return true;
     }
-    // It waits for its turn, so that no pod is left with rules and without a guard.
+    // Close an outdated guard only when a new one can be opened, so that the pod is not left with rules but no guard.
     if (this.#node.opening < OPENED_AT_ONCE && guard?.isOutdated()) {
       this.#node.opening++;
       await this.close(wanted.plan.fences.length > 0).finally(() => this.#node.opening--);
@@ -290,13 +318,13 @@ export class PodKeeper {
       return true;
     }
     const { fences: planned, alone } = wanted.plan;
-    // A pod that has a fence keeps it while its settings are wrong: without it, it could lose its ring.
+    // A misconfigured pod keeps its existing fence, because removing the fence could cut it off from its ring.
     if (alone?.isMistake === true && guard !== undefined) return false;
     if (guard !== undefined && guard.fixedSettings !== wanted.plan.fixedSettings) {
-      // A pod keeps its fences until it is its turn to get new ones, because its gossip may stop in between.
+      // Keep the old fences until new ones can be opened, because the pod's gossip may stop in between.
       if (planned.length > 0 && this.#node.opening >= OPENED_AT_ONCE) return false;
       this.#node.opening++;
-      // The rules stay for the next fence, which replaces them.
+      // If there will be new fences, leave the rules in place for them to replace.
       await this.close(planned.length > 0).finally(() => this.#node.opening--);
       return true;
     }
@@ -329,7 +357,7 @@ export class PodKeeper {
         isStageAnnotated: plan.isStageAnnotated === true,
         isRingNew: this.#node.isRingNew,
       });
-      // An app advertises its pod's first address unless it is told otherwise.
+      // By default, an app advertises its pod's first address.
       const families = this.#families.length > 0 ? this.#families : pod.addresses.slice(0, 1).map(familyOf);
       const past: PodPast = {
         podUid: pod.uid,
@@ -360,12 +388,12 @@ export class PodKeeper {
     } finally {
       this.#node.opening--;
       this.#holds = this.#guard?.file;
-      // Another pod may have waited for its turn.
+      // Another pod may be waiting to open its guard.
       queueMicrotask(this.#node.workAll);
     }
   }
 
-  /** Brings the wanted settings to running fences. Whether anything was tried. */
+  /** Applies the desired settings to the running fences. Returns whether it made an attempt. */
   async #changeSettings(guard: Guard, { pod, plan, settings }: Wanted): Promise<boolean> {
     const { clock, log } = this.#options;
     const refused = this.#refused;
@@ -373,7 +401,7 @@ export class PodKeeper {
       refused === undefined
         ? settings !== this.#settings
         : settings !== refused.settings || clock.now() >= refused.againMs;
-    // An annotated stage is judged once the fences know at which stage their ring is.
+    // An annotated stage can only be checked for safety once the fences know their ring's stage.
     if (!isDue || (plan.isStageAnnotated && guard.fences.some(({ adoption }) => adoption.machine.starting())))
       return false;
     const name = `${pod.namespace}/${pod.name}`;
@@ -388,7 +416,7 @@ export class PodKeeper {
     return true;
   }
 
-  /** Says why a pod has no fence, and puts off the next try. */
+  /** Records and logs why the pod has no fence, and delays the next attempt. */
   #noteFailure(pod: Pod, error: unknown): void {
     const { clock, log } = this.#options;
     const name = `${pod.namespace}/${pod.name}`;
@@ -407,7 +435,7 @@ function whyTaken({ mesh }: Pod, ports: readonly number[]): string {
   return `has no fence, because ${ofMesh === undefined ? takenText(ports) : `it ${ofMesh}`}`;
 }
 
-/** A pod's fences admit the pods of their rings. */
+/** Returns the planned fence configurations, with the ring's pods added to each allowlist. */
 function configsOf({ fences }: PodPlan): readonly FenceConfig[] {
   return fences.map((fence) => ({ ...fence, sources: [...fence.sources, { kind: 'pods', name: fence.cluster }] }));
 }

@@ -1,4 +1,7 @@
-/** Asks the other gateways of this node and installation which pods they guard. There is one during an update. */
+/**
+ * Queries the other gateways of this installation on the same node for the pods that they fence. Such a gateway exists
+ * during an upgrade.
+ */
 import { get, type IncomingMessage } from 'node:http';
 import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
@@ -6,19 +9,22 @@ import { fieldsOf, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { readBody } from '../../report/admin/server.ts';
 import { listGatewaysOn } from './other-gateways.ts';
 
-/** Less than the timeout of the chart's readiness probe, ms. */
+/** The timeout of the query. It must be shorter than the timeout of the chart's readiness probe. */
 const ASK_WITHIN_MS = 2_500;
-/** An answer has less than 1 KiB for each fence. */
+/** A response needs less than 1 KiB per fence. */
 const ANSWER_MAX_BYTES = 4 * 1024 * 1024;
 
 export interface Predecessor {
-  /** As the subject of a sentence. */
+  /** The gateway's name, phrased as the subject of a sentence. */
   readonly name: string;
-  /** Its pods as `namespace/name`, or why they are not known. */
+  /** The pods that the gateway fences, as `namespace/name`, or the reason why they are unknown. */
   readonly guards: ReadonlySet<string> | string;
 }
 
-/** `port` is the admin port. Outside of the chart no other gateway is known. Never rejects. */
+/**
+ * Queries each other gateway at the admin `port`. Returns an empty list if the chart did not install this gateway.
+ * Never rejects.
+ */
 export async function askPredecessors(
   api: KubernetesApi,
   installation: Readonly<Record<'namespace' | 'release' | 'pod', string>> | undefined,
@@ -37,7 +43,7 @@ export async function askPredecessors(
   }
 }
 
-/** Empty if no gateway runs in the pod. */
+/** Queries one gateway pod. Returns an empty list if no gateway is running in it. */
 async function askOne(pod: Pod, port: number, signal: AbortSignal): Promise<readonly Predecessor[]> {
   const [host] = pod.addresses;
   if (host === undefined) return [];
@@ -48,11 +54,11 @@ async function askOne(pod: Pod, port: number, signal: AbortSignal): Promise<read
       asked.on('response', resolve).on('error', reject),
     );
     const { fences } = fieldsOf(JSON.parse((await readBody(response, ANSWER_MAX_BYTES)) ?? ''));
-    // A fence has its pod's name, and a port after it if the pod has several.
+    // A fence is named after its pod, with a `:port` suffix if the pod has several fences.
     if (Array.isArray(fences))
       return [{ name, guards: new Set(fences.map((fence) => String(fieldsOf(fence)['name']).replace(/:\d+$/, ''))) }];
   } catch (error) {
-    // A firewall may refuse too, so the kubelet must agree that the gateway is down.
+    // A firewall can also refuse a connection, so the gateway counts as down only if its pod is also not ready.
     if ((error as NodeJS.ErrnoException).code === 'ECONNREFUSED' && !pod.ready) return [];
   } finally {
     asked.destroy();

@@ -1,17 +1,17 @@
-/** Bounds the rings that one namespace can bring to the gateways. A ring that exists is never refused. No I/O. */
+/** Limits the number of rings that one pod or namespace can add. An existing ring is never refused. No I/O. */
 import { objectNameOf } from '../../inputs/kubernetes/gossip-ring.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { Membership } from './membership.ts';
 
-/** A server of Consul has two. */
+/** The maximum number of gossip ports per pod. For comparison, a Consul server has two. */
 export const PORTS_PER_POD_MAX = 16;
 export const RINGS_PER_NAMESPACE_MAX = 500;
 
 interface Admitted {
   readonly rings: readonly Membership[];
-  /** Words that follow the pod's name. */
+  /** Why some rings were refused, phrased to follow the pod's name. */
   readonly refusal?: string;
-  /** A ring for which the namespace has no room now. */
+  /** A ring that was refused because the namespace has reached its limit. */
   readonly waitingRing?: string;
 }
 
@@ -19,7 +19,10 @@ export class RingBounds {
   readonly #existing: Set<string>;
   readonly #counts = new Map<string, number>();
 
-  /** `rings` has the pods of each ring so far. `objects` are the names of the rings' objects, by which all nodes agree. */
+  /**
+   * `rings` contains the pods of each existing ring. `objects` contains the names of the GossipRings, which make all
+   * nodes agree on which rings exist.
+   */
   constructor(
     rings: ReadonlyMap<string, readonly { readonly pod: Pod }[]> = new Map(),
     objects: readonly string[] = [],
@@ -28,7 +31,7 @@ export class RingBounds {
     for (const [ring, [first]] of rings) this.#add(ring, first?.pod.namespace ?? '');
   }
 
-  /** Returns the rings that the pod may be a member of, and counts the new ones. */
+  /** Returns the rings that the pod may join, and counts any new ones against the limit. */
   admit(pod: Pod, wanted: readonly Membership[]): Admitted {
     const hasManyPorts = wanted.length > PORTS_PER_POD_MAX;
     const refused = new Set<Membership>();

@@ -1,9 +1,12 @@
-/** The labels that the elected gateway has decided for a ring (leader/ring-label.ts), on their way from the ring's object into the fences. No I/O. */
+/**
+ * Carries the cluster labels that the leader has chosen for a ring (leader/ring-label.ts) from the GossipRing's status
+ * into the fences' configuration. No I/O.
+ */
 
 import { LABEL_MAX_BYTES } from '../../core/protocol/limits.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 
-/** As in the object's status. */
+/** The label fields of a GossipRing's status. leader/status.ts describes each of them. */
 export interface RingLabels {
   readonly label?: string | undefined;
   readonly secondLabel?: string | undefined;
@@ -14,7 +17,7 @@ export interface RingLabels {
 
 type FenceLabels = Pick<FenceConfig, keyof RingLabels>;
 
-/** Reads them from a status or from the pod file, and leaves out what is missing or unusable. */
+/** Reads the label fields from a status or from the pod file, and omits those that are missing or invalid. */
 export function readRingLabels({
   label,
   secondLabel,
@@ -34,7 +37,7 @@ function isLabel(value: unknown): value is string {
   return typeof value === 'string' && value !== '' && Buffer.byteLength(value) <= LABEL_MAX_BYTES;
 }
 
-/** The other fields of a value that also holds a ring's labels. */
+/** Returns a copy of `fields` without the label fields. */
 export function withoutLabels<Fields extends { readonly [Key in keyof RingLabels]?: unknown }>(
   fields: Fields,
 ): Omit<Fields, keyof RingLabels> {
@@ -62,7 +65,7 @@ export function fenceLabelsOf(
   };
 }
 
-/** The reverse of `fenceLabelsOf`. */
+/** Extracts the label fields from a fence's configuration. This is the inverse of `fenceLabelsOf`. */
 export function ringLabelsOf({
   cluster,
   label,

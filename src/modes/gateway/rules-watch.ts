@@ -1,4 +1,11 @@
-/** Tests at intervals that gossip gets through the rules of a pod at `observe`, because another program may change the pod's network at any time. */
+/**
+ * Periodically tests that gossip gets through a pod's nftables rules at `observe`, because another program can change
+ * the pod's network at any time.
+ *
+ * The test sends datagrams and streams inside the pod, including to and from the addresses of other members. It cannot
+ * detect a firewall rule that applies only to traffic arriving at the pod's network interface, or only to datagrams
+ * leaving through it.
+ */
 
 import type { Clock } from '../../base/process/clock.ts';
 import { oneLine } from '../../base/process/exit.ts';
@@ -7,27 +14,33 @@ import type { Log } from '../../control/telemetry/log/log.ts';
 import { STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import type { Family } from '../../proxy/transparent/syscalls.ts';
 
-/** The time between two proofs, ms. */
+/** The interval between tests. */
 export const PROOF_INTERVAL_MS = 10_000;
-/** The same after a failure, ms. */
+/** The interval after a failed test. */
 export const PROOF_RETRY_MS = 300;
 /** The rules count as broken after this many failures in a row. */
 export const PROOF_FAILURES_MAX = 3;
 
 export interface RulesWatch {
-  /** Why the rules must be removed. Undefined while they work, and from `accept` on, where nothing foreign may get through. */
+  /**
+   * Returns why the rules must be removed. Undefined while they work, and also at `accept` or higher, where removing
+   * them would let foreign traffic through.
+   */
   whyBroken(): string | undefined;
   stop(): void;
 }
 
-/** Whether the fences themselves are at `observe`. A new fence is there until its first frame, whatever the stage of its ring is (`hasRingReached`). */
+/**
+ * Whether all these fences are at `observe`. A new fence stays at `observe` until its first frame, whatever its ring's
+ * stage is. `hasRingReached` checks the ring's stage.
+ */
 export function isObserving(fences: readonly Fence[]): boolean {
   return fences.every(({ adoption }) => adoption.machine.stage() === 'observe');
 }
 
 /**
- * Whether a peer's fence in any of the pod's rings is at `stage` or later. A configured stage needs no question. A peer that does not answer counts as one
- * without a fence, because broken rules may stop the question too.
+ * Whether any peer's fence in one of the pod's rings is at `stage` or higher. A fence with a configured stage does not
+ * query its peers. A peer that does not respond is treated as unfenced, because broken rules may also block the query.
  */
 export async function hasRingReached(stage: Stage, fences: readonly Fence[]): Promise<boolean> {
   const unsure = fences.filter(({ adoption }) => adoption.machine.origin() !== 'config');
@@ -35,12 +48,15 @@ export async function hasRingReached(stage: Stage, fences: readonly Fence[]): Pr
   return stages.flat().some((one) => STAGE_INDEX[one] >= STAGE_INDEX[stage]);
 }
 
-/** The family of an address as `formatAddress` writes it. */
+/** Returns the family of an address that was formatted by `formatAddress`. */
 export function familyOf(address: string): Family {
   return address.includes(':') ? 6 : 4;
 }
 
-/** The address families in which the app has sent gossip, or got it from an admitted peer. `presumed` while the fences have seen none. */
+/**
+ * Returns the address families in which the app has sent gossip, or has received it from an allowlisted peer. Returns
+ * `presumed` until the fences have seen gossip.
+ */
 export function gossipFamilies(fences: readonly Fence[], presumed: readonly Family[]): readonly Family[] {
   const peers = fences.flatMap(({ context }) =>
     context.peers
@@ -50,14 +66,20 @@ export function gossipFamilies(fences: readonly Fence[], presumed: readonly Fami
   return peers.length === 0 ? presumed : [...new Set(peers.map(({ address }) => familyOf(address)))];
 }
 
-/** Resolves to the first problem of any fence. Rejects where the proof cannot be made now. `presumed`: as in `gossipFamilies`. */
+/**
+ * Tests the rules of all fences, and resolves with the first problem. Rejects if the test cannot run at the moment.
+ * `presumed` gives the address families to test until the fences have seen gossip.
+ */
 export async function proveFences(fences: readonly Fence[], presumed: readonly Family[]): Promise<string | undefined> {
   const families = gossipFamilies(fences, presumed);
   const problems = await Promise.all(fences.map(({ path }) => path.proveRules?.(families)));
   return problems.find((problem) => problem !== undefined);
 }
 
-/** Begins the first proof at once. `presumed`: as in `gossipFamilies`. */
+/**
+ * Starts testing the rules, with the first test immediately. `presumed` gives the address families to test until the
+ * fences have seen gossip.
+ */
 export function watchRules(
   fences: readonly Fence[],
   presumed: readonly Family[],
@@ -75,7 +97,7 @@ export function watchRules(
       const wouldRemove = found !== undefined && failures + 1 >= PROOF_FAILURES_MAX && !isStopped;
       problem = wouldRemove && (await hasRingReached('accept', fences)) ? undefined : found;
     } catch (error) {
-      // A gateway that is out of descriptors, for example, has learnt nothing about the rules.
+      // The test itself could not run, for example for lack of file descriptors. That does not count against the rules.
       problem = undefined;
       const obstacle = oneLine((error as Error).message);
       if (obstacle !== lastObstacle && !isStopped)

@@ -1,7 +1,13 @@
 /**
- * Which pods a gateway takes for members, and on what grounds. With a written selector, those are the pods that it fits. Otherwise they are the pods with
- * MEMBER_LABEL, those of known apps, and the siblings of both. A ring keeps the name that it was found under, and above `observe` also the pods that were
- * found for it (kept-apps.ts). Only the API server's facts count, never gossip, in which a merge looks the same. No I/O.
+ * Decides which pods a gateway treats as members, and why. No I/O.
+ *
+ * If a selector is configured, the members are the pods that match it. Otherwise they are the pods with MEMBER_LABEL,
+ * the pods of known apps, and the siblings of both. A sibling is a pod with the same app name, Helm release and
+ * namespace as a member.
+ *
+ * A ring keeps the name under which it was discovered. Above `observe`, it also keeps the pods that were discovered for
+ * it (kept-apps.ts). Only data from the API server is used. Gossip is ignored, because in a merged ring foreign members
+ * gossip just like real ones.
  */
 
 import { groupBy, groups } from '../../base/process/group-by.ts';
@@ -29,27 +35,33 @@ interface Planned {
   readonly rings: PodPlan['rings'];
 }
 
-/** What only a running gateway knows. Without it the pods are judged as in a new cluster. */
+/** State that only a running gateway has. Without it, pods are selected as they would be in a new cluster. */
 export interface Circumstances {
   readonly kept?: Pick<KeptApps, 'get'>;
   readonly otherGateways?: OtherGateways | undefined;
-  /** As in KnownCluster. */
+  /** The names of the GossipRings whose rings have or once had fences. */
   readonly ringNames?: readonly string[] | undefined;
 }
 
-/** The living pods of one app in one release and namespace. */
+/** The unfinished pods of one app in one Helm release and namespace. */
 interface App {
   readonly pods: readonly Pod[];
   readonly selected: readonly Pod[];
   readonly kept: KeptApp | undefined;
 }
 
-/** Whether the pod is a member without the table of known apps, and not as a sibling. */
+/**
+ * Whether the pod is selected directly, by the selector or by MEMBER_LABEL, as opposed to being a known app or a
+ * sibling.
+ */
 export function isSelected(pod: Pod, { selector }: Pick<GatewayFile, 'selector'>): boolean {
   return selector?.some((one) => matchesSelector(one, pod.labels)) ?? hasMemberLabel(pod);
 }
 
-/** Returns the results of `plan` for each pod that is or may be a member. `pods` are those that the gateway's watches list, or that its file has. */
+/**
+ * Calls `plan` for each pod that is or may be a member, and returns the results. `pods` comes from the gateway's
+ * watches or from the pod file.
+ */
 export function selectPods<One extends Planned>(
   pods: readonly Pod[],
   settings: Pick<GatewayFile, 'selector' | 'cluster' | 'ports'>,
@@ -62,7 +74,8 @@ export function selectPods<One extends Planned>(
   const loose = byApp.get(NO_APP) ?? [];
   byApp.delete(NO_APP);
   const planned = loose.filter((pod) => isSelected(pod, settings)).map((pod) => plan(pod, SELECTED));
-  // All gateways then name the rings as the earlier release does, at once and not node by node.
+  // While a gateway of an earlier release is running, all gateways name the rings as that release does. This makes the
+  // names change on all nodes together.
   const isMixed = otherGateways.ofEarlierRelease !== undefined;
   const maySplit = selector === undefined && cluster === DEFAULT_CLUSTER && !isMixed;
   const apart = maySplit ? appsToSetApart(byApp, (id) => kept?.get(id)?.naming) : new Set<string>();
@@ -71,13 +84,13 @@ export function selectPods<One extends Planned>(
   for (const [id, all] of byApp) {
     const known = kept?.get(id);
     const selected = all.filter((pod) => isSelected(pod, settings));
-    // A selector that leaves out a pod with the label is meant to end that ring's fences.
+    // If a selector excludes a pod that has MEMBER_LABEL, assume that the user wants to stop fencing that ring.
     const findsMore =
       selector === undefined ||
       (outlastsSelector(known) && all.every((pod) => !hasMemberLabel(pod) || isSelected(pod, settings)));
     const app = { pods: findsMore ? all : selected, selected, kept: known };
     const naming = isMixed && selected.length > 0 ? 'release' : apart.has(id) ? 'app' : namingFor(app, selector, plan);
-    // An older gateway cannot name the ring of a pod without a release, even if it selects the pod.
+    // An older gateway cannot derive a ring name for a pod without a release label, even if it selects the pod.
     const isLeftOut = isSuspended(app, otherGateways) && selected.every((pod) => installationOf(pod) === undefined);
     if (naming === 'table' && (selected.length === 0 || isLeftOut)) unasked.push(app);
     else planned.push(...planApp(app, naming, ports, plan));
@@ -91,7 +104,7 @@ export function selectPods<One extends Planned>(
   const admitting = unasked.length > 0 ? admittingOf(planned) : [];
   for (const app of unasked) {
     const doubt = app.kept?.isAdvanced ? undefined : whyAdmitted(app, admitting);
-    // Any team may write `admit`, so it takes no fence away.
+    // Any team can configure `admit`, so an allowlist never causes existing fences to be removed.
     const whySkipped =
       whyNotGuarded(app, otherGateways) ?? (doubt === undefined || hasHadFences(app) ? undefined : doubt);
     const planDoubted = (pod: Pod, origin: Origin): One =>
@@ -114,13 +127,16 @@ function namingFor(
   if (kept?.isAdvanced) return kept.naming;
   if (first === undefined) return 'table';
   const asSelected = () => plan(first, SELECTED).plan.rings;
-  // At observe, a name that people have written replaces that of the table.
+  // At `observe`, an explicit ring name replaces the name from the table.
   if (kept?.naming === 'table') return asSelected()?.some(({ isWritten }) => isWritten) ? 'release' : 'table';
   const mayLackName = selector === undefined && installationOf(first) === undefined;
   return mayLackName && asSelected() === undefined ? 'table' : (kept?.naming ?? 'release');
 }
 
-/** The pods that fit a row of the table. A ring of sidecars needs no gateway. */
+/**
+ * Returns the app's pods that match a row of KNOWN_APPS. Pods with a sidecar are excluded, because they need no
+ * gateway.
+ */
 function ofTable({ pods }: App): readonly (readonly [Pod, Origin])[] {
   return pods.flatMap((pod) => {
     const app = hasSidecar(pod) ? undefined : knownAppOf(pod);
@@ -128,7 +144,7 @@ function ofTable({ pods }: App): readonly (readonly [Pod, Origin])[] {
   });
 }
 
-/** The members of the app, and their siblings. */
+/** Plans the app's members and their siblings. */
 function planApp<One extends Planned>(
   app: App,
   naming: Naming,
@@ -142,14 +158,16 @@ function planApp<One extends Planned>(
   if (members.length === pods.length) return members;
   const taken = new Set(fitting.length > 0 ? fitting.map(([pod]) => pod) : selected);
   const rings = ringsOf(members);
-  // The rings' objects have only the naming, so a gateway on a new node works out which ring the pods would have as members.
+  // The GossipRings store only the naming, not the siblings' origin. So a gateway on a new node works out which ring
+  // the pods would be in if they were members.
   const presumedOrigin = () => {
     if (naming === 'table') return undefined;
     const listing = pods.filter((pod) => listedPorts(pod, ports).length > 0);
     const presumed = (listing.length > 0 ? listing : pods).map((pod) => plan(pod, origin));
     return siblingOrigin(presumed, ringsOf(presumed));
   };
-  // No member is listed while the only one is replaced, or after the members have lost their label or their selector.
+  // An app has no listed member while its only member is being replaced, or after its members have lost MEMBER_LABEL or
+  // no longer match the selector.
   const ofSiblings =
     members.length === 0 && kept?.isAdvanced ? (kept.ofSiblings ?? presumedOrigin()) : siblingOrigin(members, rings);
   const others = pods.flatMap((pod) => {
@@ -160,13 +178,16 @@ function planApp<One extends Planned>(
   return [...members, ...others];
 }
 
-/** A fence that admits more than its ring's pods, and the namespace of its pod. */
+/** A fence whose allowlist covers more than its ring's pods, with the namespace of its pod. */
 interface Admitting extends Pick<FenceConfig, 'cluster' | 'cidrs' | 'sources'> {
   readonly port: number;
   readonly namespace: string;
 }
 
-/** Returns one of the fences that admit the same, because every known app is compared with each. */
+/**
+ * Returns the fences with such an allowlist. Duplicates are removed, because every known app is compared with every
+ * result.
+ */
 function admittingOf(planned: readonly Planned[]): readonly Admitting[] {
   const all = planned.flatMap(({ pod: { namespace }, plan }) =>
     plan.fences
@@ -184,14 +205,17 @@ function admittingOf(planned: readonly Planned[]): readonly Admitting[] {
   return groups(all, keyOf).map(([first]) => first);
 }
 
-/** Whether a gateway runs whose table lacks all of the app's rows. It would take the fences away on its node alone. */
+/**
+ * Whether a gateway is running whose table lacks all the app's rows. That gateway would remove the app's fences on its
+ * own node only.
+ */
 function isSuspended(app: App, { ofEarlierRevision }: OtherGateways): boolean {
   if (ofEarlierRevision === undefined) return false;
   const rows = ofTable(app).map(([, origin]) => origin.app);
   return rows.length > 0 && rows.every((row) => row?.since === TABLE_REVISION);
 }
 
-/** Why an app that only the table has found gets no ring beside other gateways. */
+/** Returns why a known app that is not otherwise selected gets no ring because of other gateways. */
 function whyNotGuarded(app: App, others: OtherGateways): string | undefined {
   const { ofEarlierRelease, ofEarlierRevision, ofOtherInstallation } = others;
   const older = isSuspended(app, others) ? ofEarlierRevision : ofEarlierRelease;
@@ -201,13 +225,17 @@ function whyNotGuarded(app: App, others: OtherGateways): string | undefined {
   return `may be guarded by the gateway ${ofOtherInstallation} of another installation: if it is not, add it to gateway.selector`;
 }
 
-/** Why the pods of such an app may be in a ring already, whose fences would take them for foreigners. */
+/**
+ * Returns why the app's pods may already belong to another ring. If they got a ring of their own, that ring's fences
+ * would treat them as foreign members.
+ */
 function whyAdmitted(app: App, admitting: readonly Admitting[]): string | undefined {
   const unnamed = ofTable(app).filter(([{ annotations }]) => annotations['cluster'] === undefined);
   const fence = admitting.find(({ port, cidrs, sources, namespace }) => {
     const pods = unnamed.filter(([pod, { app }]) => gossipPorts(pod, app?.ports ?? []).includes(port));
     if (pods.length === 0) return false;
-    // Only the fences look up DNS names, so any pod of the fence's namespace, or of one that the name spells, may be behind one.
+    // Only fences resolve DNS names, so it is not known here which pods a name covers. Assume that it may cover any pod
+    // in the fence's namespace, or in a namespace that appears in the name.
     const named = sources.flatMap(({ name }) => [namespace, ...name.toLowerCase().split('.').slice(1)]);
     const { admits } = createAdmission({ ...NO_ADMISSION_RULES, cidrs, byListing: true });
     return pods.some(([pod]) => named.includes(pod.namespace) || pod.addresses.some(admits));
@@ -221,15 +249,15 @@ function whyAdmitted(app: App, admitting: readonly Admitting[]): string | undefi
 /** The rings of an app's members. */
 interface AppRings {
   readonly all: readonly Membership[];
-  /** The rings of the members that name none themselves. */
+  /** The rings of the members that have no `cluster` annotation. */
   readonly usual: readonly Membership[];
-  /** The members' annotations that name a ring. */
+  /** The values of the members' `cluster` annotations. */
   readonly names: ReadonlySet<string | undefined>;
 }
 
 function ringsOf(members: readonly Planned[]): AppRings {
   const distinct = (some: readonly Planned[]) => {
-    // An extra ring belongs to the pods that have its port, not to their siblings.
+    // An extra ring contains only the pods that have its port, not their siblings.
     const rings = some.flatMap(({ rings = [] }) => rings).filter(({ isExtra }) => !isExtra);
     return [...new Map(rings.map((ring) => [`${ring.port} ${ring.cluster}`, ring])).values()];
   };
@@ -248,11 +276,15 @@ function mayBeSibling(
   const name = annotations['cluster'];
   const namesOtherRing =
     name !== undefined && (usual.length > 0 || !names.has(name)) && siblingOf.every(({ cluster }) => cluster !== name);
-  // The address of a pod on the host's network is that of its node, which must not be admitted on a guess.
+  // A hostNetwork pod has its node's address, which must not be allowlisted on a guess.
   return !hostNetwork && !namesOtherRing && !siblingOf.some(({ port }) => httpPorts?.includes(port));
 }
 
-/** One annotated pod, such as a canary, does not take the siblings out of their ring. Otherwise nothing says which of several rings on one port they are in. */
+/**
+ * Returns the origin for the app's siblings. Rings from a pod's `cluster` annotation are used only if all members have
+ * one, so that a single annotated pod, such as a canary, does not take the siblings out of their ring. A port with
+ * several rings is skipped, because it is unknown which of them the siblings belong to.
+ */
 function siblingOrigin([first]: readonly Planned[], { all, usual }: AppRings): Origin | undefined {
   const siblingOf = groups(usual.length > 0 ? usual : all, ({ port }) => `${port}`)
     .flatMap((onPort) => (onPort.length === 1 ? onPort : []))

@@ -1,4 +1,4 @@
-/** Which Services lead to the gossip port of which ring. No I/O. */
+/** Determines which Services route to the gossip port of which ring. No I/O. */
 
 import { memoize } from '../../base/process/memoize.ts';
 import type { RingService } from '../../core/policy/ring-services.ts';
@@ -6,18 +6,24 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { Service, ServicePort } from '../../inputs/kubernetes/service-watch.ts';
 import type { Membership } from './membership.ts';
 
-/** Pods of one Service that a join may go to. Any one of them will do, and every fence of the ring keeps the list. */
+/**
+ * The maximum number of pods that are kept as join targets for one Service. A join needs only one, and every fence of
+ * the ring stores the list.
+ */
 export const SERVICE_PODS_MAX = 32;
-/** ClusterIPs and ports of one ring. A ring may have a Service for each pod. */
+/** The maximum number of ClusterIP and port pairs per ring. A ring may have a Service for each pod. */
 export const RING_SERVICES_MAX = 1_024;
 
 export interface ServedPod {
   readonly pod: Pod;
-  /** As in PodPlan. */
+  /** The rings that the pod is a member of. Undefined if a ring's name is unknown. */
   readonly rings: readonly Pick<Membership, 'cluster' | 'port'>[] | undefined;
 }
 
-/** The Services of each ring, by the ring's name. A Service that also selects a pod of another ring belongs to no ring. */
+/**
+ * Returns the Services of each ring, keyed by ring name. A Service that also selects a pod of another ring belongs to
+ * no ring.
+ */
 export function findRingServices(
   services: readonly Service[],
   byNamespace: ReadonlyMap<string, readonly ServedPod[]>,
@@ -26,7 +32,7 @@ export function findRingServices(
   for (const service of services) {
     const members = byNamespace.get(service.namespace);
     const here = members && gossipersAmong(members);
-    // Most Services have nothing to do with gossip, and are not compared with every pod.
+    // Most Services are unrelated to gossip, so filter by target port before comparing selectors with every pod.
     for (const port of service.ports.filter(({ target }) => here?.gossipPorts.has(target))) {
       const selected = here?.pods.filter(({ pod }) => selects(service, pod)) ?? [];
       const ring = ringBehind(port, selected);
@@ -45,7 +51,8 @@ const gossipersAmong = memoize((members: readonly ServedPod[]) => {
     for (const { port } of rings) gossipPorts.add(port);
     for (const { name, port } of portsOf(pod)) if (rings.some((ring) => ring.port === port)) gossipPorts.add(name);
   }
-  // The members come in the order of their last change, and another order would give the ring's fences new rules.
+  // The members are ordered by their last change. Sort them, because every change of order would push new rules to the
+  // ring's fences.
   const pods = members.filter(({ rings = [] }) => rings.length > 0).sort((a, b) => (a.pod.name < b.pod.name ? -1 : 1));
   return { gossipPorts, pods };
 });
@@ -58,13 +65,15 @@ function portsOf({ containers }: Pod): Pod['containers'][number]['ports'] {
   return containers.flatMap(({ ports }) => ports);
 }
 
-/** A pod, and its gossip port. */
+/** A pod and its gossip port. */
 interface Target {
   readonly pod: Pod;
   readonly port: number;
 }
 
-/** The one ring that a Service's port leads to. A pod may be in several rings, one for each port. */
+/**
+ * Returns the ring that a Service port routes to, if there is exactly one. A pod can be in several rings, one per port.
+ */
 function ringBehind(
   { target }: ServicePort,
   selected: readonly ServedPod[],
@@ -80,7 +89,10 @@ function ringBehind(
   return isAlone ? { cluster, targets: reached } : undefined;
 }
 
-/** One for each ClusterIP that has pods of its family. It leads to the ready pods; while there are none, to those that run, or else to any. */
+/**
+ * Returns one entry for each ClusterIP that has pods of its address family. The entry lists the ready pods. If there
+ * are none, it lists the running pods, or else all pods.
+ */
 function entriesOf(service: Service, { port }: ServicePort, targets: readonly Target[]): readonly RingService[] {
   const ready = targets.filter(({ pod }) => pod.ready === true && !pod.leaving);
   const running = targets.filter(({ pod }) => pod.running && !pod.leaving);

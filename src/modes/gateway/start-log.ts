@@ -1,6 +1,6 @@
 /**
- * Defers what a pod's fences log while they start. A gateway starts the fences before it installs their rules, so on a
- * kernel that refuses the rules, every retry would log that they have started.
+ * Defers the log lines that a pod's fences write at startup. A gateway starts the fences before it installs their
+ * rules. If the kernel rejects the rules, every retry would otherwise log that the fences have started.
  */
 
 import type { FenceSink } from '../../control/fence/parts.ts';

@@ -1,4 +1,4 @@
-/** The selected pods by ring: which have a fence, and why the others have none. No I/O. */
+/** Groups the selected pods by ring, and predicts which get a fence and why the others do not. No I/O. */
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
@@ -9,20 +9,20 @@ import { forecastPod, type KnownPod, type Origin, type PodPlan } from './plan.ts
 import { selectPods } from './selection.ts';
 
 export interface Survey {
-  /** By name. */
+  /** Sorted by name. */
   readonly rings: readonly RingSurvey[];
-  /** Pods of no ring, or of one whose name is not known. */
+  /** The pods that have no ring, or whose ring's name is unknown. */
   readonly others: readonly PlannedPod[];
 }
 
 export interface RingSurvey {
-  /** The cluster label. */
+  /** The ring's name. */
   readonly cluster: string;
-  /** Those without a fence first. */
+  /** The members, with unfenced ones first. */
   readonly members: readonly Member[];
-  /** The pods that are members if they listen on the port, which only the gateway of their node sees. */
+  /** The pods that are members if they listen on the gossip port. Only the gateway on their node can check that. */
   readonly siblings: readonly Member[];
-  /** Why this may really be several rings, in one line. */
+  /** A one-line reason why this may really be several rings. */
   readonly doubt: string | undefined;
 }
 
@@ -30,11 +30,14 @@ interface PlannedPod {
   readonly pod: Pod;
   readonly origin: Origin;
   readonly plan: PodPlan;
-  /** The gossip ports that a fenced pod lists besides those of its rings. Only the gateway of its node sees whether it listens there. */
+  /**
+   * The gossip ports that a fenced pod lists in addition to those of its rings. Only the gateway on its node can check
+   * whether it listens on them.
+   */
   readonly unfencedPorts: readonly { readonly port: number; readonly isWan: boolean; readonly advice: string }[];
 }
 
-/** A pod, by one of its gossip ports. */
+/** A pod together with one of its gossip ports. */
 export interface Member extends PlannedPod {
   readonly port: number;
   readonly fence: FenceConfig | undefined;
@@ -48,7 +51,10 @@ export function withNamespaces(pods: readonly Pod[], namespaces: readonly Namesp
   });
 }
 
-/** `pods` are those that the gateway's watches list. With `node` the survey has only the pods of that node. */
+/**
+ * Surveys `pods`, which are the pods that a gateway's watches would list. If `node` is given, the result covers only
+ * that node.
+ */
 export function surveyPods(pods: readonly KnownPod[], gateway: GatewayFile, node?: string): Survey {
   const known = new Map(pods.map((one) => [one.pod, one]));
   const planned = selectPods([...known.keys()], gateway, (pod, origin) => {
@@ -90,7 +96,11 @@ export function nameOf({ namespace, name }: Pick<Pod, 'namespace' | 'name'>): st
   return `${namespace}/${name}`;
 }
 
-/** Charts that one release installs share its name, so by default their rings do too. A pod that names its ring by its own annotation is there on purpose. */
+/**
+ * Returns a warning if a ring's members belong to several apps. Charts that are installed in one Helm release share its
+ * name, so by default they also share a ring name. Pods with a `cluster` annotation are ignored, because they were put
+ * in the ring on purpose.
+ */
 export function doubtOf(members: readonly Pick<Pod, 'labels' | 'annotations'>[]): string | undefined {
   const unnamed = members.filter(({ annotations }) => annotations['cluster'] === undefined);
   const apps = new Set(unnamed.flatMap(({ labels }) => labels[APP_LABEL] ?? []));

@@ -1,6 +1,7 @@
 /**
- * When a gateway is ready. An update ends a node's old gateway as soon as the new one is ready, so ready means that the node loses nothing by that. A pod
- * that the old gateway does not guard either is no reason to wait.
+ * Decides when a gateway is ready. A DaemonSet update stops a node's old gateway as soon as the new one is ready, so
+ * ready means that no pod loses protection when the old gateway stops. The new gateway does not wait for pods that the
+ * old one does not fence either.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -15,22 +16,28 @@ import type { LocalPod } from './pod-keeper.ts';
 import type { Predecessor } from './predecessors.ts';
 import { nameOf } from './survey.ts';
 
-/** For this long after the first probe that finds the pods listed, every pod is waited for, ms. So after `helm install --wait` the fences are there. */
+/**
+ * The gateway waits this long for all pods to be fenced, counted from the first probe after the pods were listed. As a
+ * result, the fences are running when `helm install --wait` returns.
+ */
 export const FIRST_FENCES_MS = 15_000;
 
 export interface TakeoverOptions {
   readonly clock: Clock;
   readonly log: Pick<Log, 'warn'>;
   readonly settings: GatewayFile;
-  /** Why this gateway is not expected to find the network namespace of any pod. */
+  /** Set to the reason if this gateway is unlikely to find the network namespace of any pod. */
   readonly namespacesFault: string | undefined;
   apiServer(): ApiServerState;
   pods(): readonly LocalPod[];
-  /** Never rejects. */
+  /** Queries the node's other gateways. Never rejects. */
   predecessors(): Promise<readonly Predecessor[]>;
 }
 
-/** Returns the readiness probe, which resolves with the reasons against, one line each. Probes that overlap share one answer. */
+/**
+ * Returns the readiness probe. It resolves with one line for each reason why the gateway is not ready. Concurrent
+ * probes share one result.
+ */
 export function createTakeover(options: TakeoverOptions): () => Promise<readonly string[]> {
   const { clock, log } = options;
   let answer: Promise<readonly string[]> | undefined;
@@ -53,7 +60,8 @@ export function createTakeover(options: TakeoverOptions): () => Promise<readonly
   return async () => {
     answer ??= probe();
     const reasons = await answer;
-    // A gateway that was ready stays so: during an update Kubernetes ends an unready old gateway at once, however far the new one is.
+    // Once ready, a gateway stays ready. During an update, Kubernetes immediately deletes an old gateway that is not
+    // ready, even if the new one is not ready either.
     if (reasons.length > 0) answer = undefined;
     return reasons;
   };
@@ -68,7 +76,7 @@ async function findLosses({
   const fileFaults = await findFileFaults(settings);
   const hasFences = pods().some(({ why }) => why === undefined);
   const ownFaults = hasFences || namespacesFault === undefined ? fileFaults : [namespacesFault, ...fileFaults];
-  // A pod whose settings have become wrong keeps its fence, but gets none from a new gateway.
+  // A pod whose settings have become invalid keeps its fence in the old gateway, but gets none from a new gateway.
   const unfenced = pods().filter((one) => isWaiting(one) || (one.why !== undefined && one.plan.alone?.isMistake));
   if (ownFaults.length === 0 && unfenced.length === 0) return [];
   const others = await predecessors();
@@ -79,7 +87,7 @@ async function findLosses({
       return guards.has(nameOf(pod)) ? `${name} guards ${nameOf(pod)}, which has no fence here: ${why}` : [];
     }),
   );
-  // The gateway's own faults would also hit the pods that come to this node later.
+  // The gateway's own configuration problems would also affect pods that are scheduled to this node later.
   const areFaultsFelt = others.length > 0 || (!hasFences && unfenced.length > 0);
   return areFaultsFelt ? [...ownFaults, ...losses] : losses;
 }
@@ -88,7 +96,7 @@ function isWaiting({ why, plan, isPortTaken }: LocalPod): boolean {
   return why !== undefined && plan.fences.length > 0 && !isPortTaken;
 }
 
-/** The keys and certificates of all rings that cannot be used, whether or not a pod of this node needs them now. */
+/** Returns an error for each unusable key or certificate of any ring, whether or not a local pod currently needs it. */
 async function findFileFaults(settings: GatewayFile): Promise<readonly string[]> {
   const samples = [[], ...settings.rings.map((entry) => [entry])].map((rings) =>
     resolveFence(sampleFence(settings, rings)),

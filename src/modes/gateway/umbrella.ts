@@ -1,4 +1,7 @@
-/** Decides which app keeps the ring RELEASE.NAMESPACE where one release has several, as an umbrella chart does. No I/O. */
+/**
+ * Decides which app keeps the ring name RELEASE.NAMESPACE if one Helm release contains several apps, as an umbrella
+ * chart does. No I/O.
+ */
 
 import { groups } from '../../base/process/group-by.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
@@ -6,12 +9,19 @@ import type { Naming } from './kept-apps.ts';
 import { APP_LABEL, hasMemberLabel, KNOWN_APPS, namesOf, RELEASE_LABEL } from './known-apps.ts';
 import { hasSidecar } from './plan.ts';
 
-/** Apps of later rows may already share a release's ring by the members' label. Counting them would rename it in an upgrade. */
+/**
+ * The app names that get separate rings. Rows from later revisions of the table are excluded: those apps may already
+ * share a release's ring through MEMBER_LABEL, and an upgrade must not rename their ring.
+ */
 const SEPARATE_APPS = namesOf(KNOWN_APPS.filter(({ since }) => since === undefined));
 
 /**
- * The apps that need a ring with their own name. `apps` has the pods by `appIdOf`, and `namingOf` says how an app's ring is named so far. Only known names
- * count, because the workloads of one app may have several names.
+ * Returns the IDs of the apps whose ring name must include the app's name. `apps` contains the pods by `appIdOf`, and
+ * `namingOf` returns how an app's ring is currently named. Only known app names are considered, because the workloads
+ * of a single app can have different names.
+ *
+ * An app that already has the default name keeps it. Among new apps, Tempo gets it, or else the first in alphabetical
+ * order.
  */
 export function appsToSetApart(
   apps: ReadonlyMap<string, readonly Pod[]>,
@@ -24,14 +34,15 @@ export function appsToSetApart(
     const [naming, members] = [namingOf(id), pods.filter(hasMemberLabel)];
     const isNamed = members.length > 0 && members.every(({ annotations }) => annotations['cluster'] !== undefined);
     if (isNamed || (naming === undefined ? members.length === 0 : naming !== 'release')) return [];
-    // A sidecar has the release's name as its label. Mimir replaces Cortex within one ring.
+    // A sidecar uses the default ring name as its cluster label, so an app with sidecars keeps that name. Cortex and
+    // Mimir count as one app, because a migration replaces one with the other in the same ring.
     const isSettled = naming !== undefined || members.some(hasSidecar);
     return { id, release: `${namespace}/${release}`, app: name === 'cortex' ? 'mimir' : name, isSettled };
   });
   const apart = groups(rivals, ({ release }) => release).flatMap((ofRelease) => {
     const settled = ofRelease.flatMap(({ app, isSettled }) => (isSettled ? app : []));
     const names = ofRelease.map(({ app }) => app).sort();
-    // Tempo's chart sets RELEASE.NAMESPACE as the app's own label.
+    // Tempo has priority, because its chart configures RELEASE.NAMESPACE as the app's own cluster label.
     const keepers = settled.length > 0 ? settled : [names.includes('tempo') ? 'tempo' : names[0]];
     return ofRelease.flatMap(({ id, app }) => (keepers.includes(app) ? [] : id));
   });

@@ -1,20 +1,21 @@
 /**
- * The settings of a ring that only the table of known apps has found. Nobody asked for its fences, and an upgrade of the gateway may be what brings them. So
- * it starts at `observe` whatever is configured, and advances only by steps that are known to be safe. No I/O.
+ * Adjusts the settings of a ring that was discovered only through the table of known apps. No user asked for its
+ * fences, which may appear merely because the gateway was upgraded. So the ring starts at `observe` whatever is
+ * configured, and advances only when that is known to be safe. No I/O.
  */
 import { fenceFileOf, isPattern } from '../../inputs/config/gateway.ts';
 import type { GatewayFile, RingSettings } from '../../inputs/config/gateway-schema.ts';
 import { resolveFence } from '../../inputs/config/resolve.ts';
 
-/** The places whose settings may be meant for other rings. */
+/** The sources of settings that may have been intended for other rings. */
 interface GeneralSettings {
   readonly gateway: GatewayFile;
   readonly entries: GatewayFile['rings'];
-  /** By the pod's and its namespace's annotations. */
+  /** The settings from the annotations of the pod and its namespace. */
   readonly annotated: RingSettings;
 }
 
-/** Drops label modes that were written for many rings, if they rule `observe` out. */
+/** Drops label modes that are configured for many rings at once, if they would make `observe` impossible. */
 export function generalSettings(written: GeneralSettings): GeneralSettings {
   const { gateway, entries, annotated } = written;
   const sample = fenceFileOf(gateway, entries, [annotated], { name: 'pod', cluster: 'ring', port: 1 });

@@ -1,4 +1,7 @@
-/** Names the pod at an address that gossips with a ring and belongs to no selected pod. It is only named: gossip makes no pod a member. */
+/**
+ * Identifies an unselected pod whose address gossips with a ring. The result is only used in messages, because gossip
+ * never makes a pod a member.
+ */
 
 import type { Clock } from '../../base/process/clock.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -9,18 +12,21 @@ import { listPodsAt } from '../../inputs/kubernetes/pod-watch.ts';
 import { MEMBER_LABEL } from './known-apps.ts';
 import { nameOf } from './survey.ts';
 
-/** The least time between two questions, ms. For each the API server walks all pods in its cache. */
+/** The minimum interval between two requests. Each one makes the API server scan all pods in its cache. */
 export const ASK_GAP_MS = 30_000;
-/** How long an answer is used, ms. */
+/** How long a result is cached. */
 export const ANSWER_LIFE_MS = 300_000;
 
-/** Returns a function that says, in one escaped line, whose the address is. It asks the API server in the background, and gives undefined until it knows. */
+/**
+ * Returns a function that describes the pod at an address in one escaped line. The function queries the API server in
+ * the background, and returns undefined until it has a result.
+ */
 export function createUnselectedPods(
   api: KubernetesApi,
   { selector, namespaces }: Pick<GatewayFile, 'selector' | 'namespaces'>,
   clock: Clock,
 ): (address: string) => string | undefined {
-  // The gap and the life of answers bound their number.
+  // The size of this cache is limited by the request interval and the expiry time.
   const answers = new Map<string, { name?: string | undefined; readonly askedMs: number }>();
   let nextMs = 0;
   const select =
@@ -34,7 +40,7 @@ export function createUnselectedPods(
         const [pod, ...more] = pods.filter((one) => !one.finished && !one.hostNetwork);
         answer.name = pod === undefined || more.length > 0 ? undefined : escapeText(nameOf(pod));
       },
-      // The watch of the pods reports what is wrong with the API server.
+      // Ignore errors, because the pod watch already reports problems with the API server.
       () => {},
     );
   };

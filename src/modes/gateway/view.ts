@@ -1,4 +1,4 @@
-/** What the admin API shows of a gateway besides its fences: its pods, and the state of its watches. */
+/** The gateway state that the admin API shows in addition to the fences: the pods and the health of the watches. */
 
 import type { GatewayState, LocalPodState } from '../../control/telemetry/gateway-state.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -13,7 +13,7 @@ interface ViewOptions {
   readonly gateway: Pick<Gateway, 'pods' | 'unfencedPorts'>;
   readonly podIndex: Pick<PodIndex, 'isKnown' | 'doubts' | 'peerText' | 'podAt' | 'podsOf'>;
   readonly cluster: GatewayState['cluster'];
-  /** As `createUnselectedPods` returns it. */
+  /** Describes the unselected pod at an address (unselected-pods.ts). */
   readonly unselectedAt?: (address: string) => string | undefined;
   /** All watches of the API server. */
   readonly watches: readonly Pick<Watch<unknown>, 'lastAnswerMs' | 'problem'>[];
@@ -48,7 +48,8 @@ export function createGatewayView({
     },
     cluster,
     doubts: () => new Map([...podIndex.doubts()].map(([cluster, doubt]) => [showCluster(cluster), doubt])),
-    // Rejections say whether their peer is listed, and anybody can cause one. So only the members that block a step are looked up.
+    // Anyone can cause a rejection, so rejections must not trigger requests to the API server. They always set
+    // `unlisted`, which leaves only members that block a stage change to be looked up.
     peerText: (about) =>
       podIndex.peerText(about) ?? (about.unlisted === undefined ? unselectedAt?.(about.peer.address) : undefined),
     podAt: podIndex.podAt,
@@ -56,7 +57,7 @@ export function createGatewayView({
   };
 }
 
-/** How much is shown of a reason. */
+/** The maximum length of a name or reason in the status. */
 const WORDS_BYTES = 500;
 
 function showCluster(cluster: string): string {
@@ -66,7 +67,7 @@ function showCluster(cluster: string): string {
 function podState({ pod, plan, waits, isPortTaken, why }: LocalPod): LocalPodState {
   const expectsFence = plan.fences.length > 0 && !isPortTaken;
   const state = why === undefined ? 'fenced' : expectsFence ? 'waiting' : 'alone';
-  // A pod that has a fence keeps it when its settings become wrong.
+  // A fenced pod keeps its fence when its settings become invalid, so the error is reported as a fault.
   const mistake = state === 'fenced' && plan.alone !== undefined ? [plan.alone.why] : [];
   return {
     name: escapeText(nameOf(pod), WORDS_BYTES),

@@ -1,4 +1,4 @@
-/** What a stage in a gateway's settings or in an annotation means for one fence. No I/O. */
+/** Translates a stage from the gateway's settings or from an annotation into the settings of one fence. No I/O. */
 
 import type { Stage } from '../../core/policy/stage.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
@@ -8,7 +8,7 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { PodAnnotations } from './annotations.ts';
 import type { Membership } from './membership.ts';
 
-/** In the order of their rank. */
+/** The sources of a configured stage, highest precedence first. */
 export const STAGE_SOURCES = ['pod annotation', 'namespace annotation', 'gateway.rings', 'gateway.stage'] as const;
 
 export interface WrittenStage {
@@ -16,14 +16,15 @@ export interface WrittenStage {
   readonly source: (typeof STAGE_SOURCES)[number];
 }
 
-/** The place closest to the pod wins. */
+/** Returns the stage configured for the pod. The most specific source wins. */
 export function writtenStageOf(
   pod: Pod,
   { values, faults }: PodAnnotations,
   { entries }: Membership,
   gateway: GatewayFile,
 ): WrittenStage | undefined {
-  // Without a stage the fence takes that of its ring, which is safe whichever stage the faulty annotation meant.
+  // If the annotation is invalid, configure no stage. The fence then adopts its ring's stage, which is safe whatever
+  // the annotation was meant to say.
   if (faults.has('stage')) return undefined;
   if (values.stage !== undefined)
     return { stage: values.stage, source: 'stage' in pod.annotations ? 'pod annotation' : 'namespace annotation' };
@@ -35,8 +36,12 @@ export function writtenStageOf(
 type StageSettings = Pick<FenceConfig, 'stage' | 'goal' | 'ownStage' | 'birthStage'>;
 
 /**
- * Settings reach the nodes at different times, so a stage that is written for a whole ring is only its goal. A pod's annotation is that fence's own stage, and so
- * is every stage of a gateway outside of the chart, which no elected gateway coordinates. An unasked ring (unasked-rings.ts) never starts above `observe`.
+ * Converts a configured stage into fence settings.
+ *
+ * Settings reach the nodes at different times, so a stage that is configured for a whole ring is only a target stage. A
+ * pod's annotation sets that fence's own stage. So does every stage on a gateway that the chart did not install,
+ * because no leader coordinates it. A ring that was only discovered automatically (unasked-rings.ts) never starts above
+ * `observe`.
  */
 export function stageSettings(
   { stage, source }: WrittenStage,
@@ -53,7 +58,10 @@ interface Member {
   readonly plan: { readonly fences: readonly FenceConfig[] };
 }
 
-/** Whether a ring was born behind fences: this gateway has seen it before any of its pods ran, and none that runs is skipped, or in a mesh that may take its port. */
+/**
+ * Whether a ring has been fenced from its very start. That requires that this gateway saw the ring before any of its
+ * pods ran, and that no running pod is skipped or is in a service mesh that may intercept its port.
+ */
 export function isBornFenced(members: readonly Member[], wasBefore: boolean): boolean {
   return members.every(
     ({ pod, plan }) => !pod.running || (wasBefore && plan.fences.length > 0 && meshOf(pod.mesh) === undefined),

@@ -1,4 +1,7 @@
-/** Removes the previous gateway's rules from pods that are no longer selected. Left there, the rules would keep blocking gossip. */
+/**
+ * Removes the previous gateway's rules from pods that are no longer selected. Left there, the rules would keep blocking
+ * gossip.
+ */
 
 import { oneLine } from '../../../base/process/exit.ts';
 import type { Log } from '../../../control/telemetry/log/log.ts';
@@ -7,13 +10,16 @@ import { nameOf } from '../survey.ts';
 import type { Namespaces } from './namespaces.ts';
 
 export interface FormerPods {
-  /** The pods of this node that the last gateway knew. */
+  /** The local pods that the previous gateway stored in the pod file. */
   readonly pods: readonly Pod[];
-  /** Whether the network namespace that `file` stands for had rules of a gateway. */
+  /** Removes a gateway's rules from the network namespace at the path `file`. Resolves with whether there were any. */
   removeRules(file: string): Promise<boolean>;
 }
 
-/** Starts to remove them, except in the namespaces of `guarded`. Returns the namespaces that are not done yet, where no rules may be installed. */
+/**
+ * Starts removing the leftover rules in the background, except from the namespaces in `guarded`. Returns a live set of
+ * the namespaces that are still pending. No new rules may be installed in those.
+ */
 export function removeLeftovers(
   { pods, removeRules }: FormerPods,
   guarded: readonly (string | undefined)[],

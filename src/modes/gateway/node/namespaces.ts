@@ -1,22 +1,31 @@
 /**
- * Finds the network namespace of a pod of this node. Container runtimes keep a file for each namespace in one directory (/run/netns). The addresses in a
- * namespace tell which pod it belongs to.
+ * Finds the network namespaces of this node's pods. Container runtimes keep a file for each namespace in one directory
+ * (/run/netns). The IP addresses in a namespace identify the pod that it belongs to.
  */
 import { type FSWatcher, readdirSync, statSync, watch } from 'node:fs';
 import { join } from 'node:path';
 import type { Clock } from '../../../base/process/clock.ts';
 
-/** How often all namespaces are looked at, ms: a pod may get a further address late, and the directory may report no change. */
+/**
+ * The interval between full scans of the namespaces. They are needed because a pod can get an additional address later,
+ * and the directory watch can miss changes.
+ */
 const LOOK_INTERVAL_MS = 5_000;
-/** How often a new namespace is looked at until it has an address, ms. The pod's containers start right after that. */
+/**
+ * The interval at which a new namespace is polled until it has an address. It is short because the pod's containers
+ * start right after that.
+ */
 const NEW_INTERVAL_MS = 20;
-/** How long that goes on, ms. */
+/** How long a new namespace is polled at that interval. */
 const NEW_FOR_MS = 30_000;
 
 export interface Namespaces {
-  /** The file of the namespace that has one of these addresses; the latest, if an old one has not gone yet. */
+  /**
+   * Returns the path of the namespace that has one of these addresses. If an old namespace with the same address still
+   * exists, the newest one wins.
+   */
   find(addresses: readonly string[]): string | undefined;
-  /** Whether the file that `find` gave is still there. */
+  /** Whether a path that `find` returned still exists. */
   has(file: string): boolean;
   start(): void;
   stop(): void;
@@ -25,19 +34,22 @@ export interface Namespaces {
 export interface NamespaceListener {
   /** Called when the result of `find` may have changed. */
   onChange(): void;
-  /** Why no namespaces are found, in one line; undefined once they are. */
+  /** Called with a one-line reason when namespaces cannot be found, and with undefined once they can. */
   onProblem(why: string | undefined): void;
 }
 
 interface NamespacesOptions extends NamespaceListener {
   readonly directory: string;
   readonly clock: Clock;
-  /** The addresses of the interfaces in a namespace, as formatAddress writes them. Throws when `file` stands for none, or not yet. */
+  /**
+   * Returns the interface addresses in a namespace, formatted by formatAddress. Throws if `file` is not a namespace, or
+   * not yet.
+   */
   addressesIn(file: string): readonly string[];
 }
 
 interface Found {
-  /** Tells a namespace from a later one whose file has the same name. */
+  /** Distinguishes a namespace from a later one with the same file name. */
   readonly id: string;
   readonly sinceMs: number;
   addresses: readonly string[];
@@ -57,12 +69,12 @@ export function createNamespaces(options: NamespacesOptions): Namespaces {
   };
   const isNew = ({ addresses, sinceMs }: Found) => addresses.length === 0 && clock.now() - sinceMs < NEW_FOR_MS;
 
-  /** Reads the directory, and the addresses of all namespaces or only of new ones. */
+  /** Reads the directory, and then the addresses of either all namespaces or only the new ones. */
   const look = (all: boolean) => {
     const before = JSON.stringify([...found]);
     const ids = identify(directory);
     setProblem(ids === undefined ? `${directory} cannot be read: no pod of this node can be fenced` : undefined);
-    // The namespaces that were found stay known meanwhile, because their pods keep running.
+    // Keep the known namespaces while the directory is unreadable, because their pods are still running.
     if (ids === undefined) return;
     for (const [file, { id }] of found) if (ids.get(file) !== id) found.delete(file);
     for (const [file, id] of ids) {
@@ -90,10 +102,10 @@ export function createNamespaces(options: NamespacesOptions): Namespaces {
       lookOn(true);
       try {
         watcher = watch(directory, () => lookOn(false));
-        // The directory went away: `look` reports it.
+        // The directory has disappeared. The next scan reports that.
         watcher.on('error', () => watcher?.close());
       } catch {
-        // Without a watch, polling has to do.
+        // If the directory cannot be watched, rely on polling alone.
       }
     },
     stop() {
@@ -104,15 +116,15 @@ export function createNamespaces(options: NamespacesOptions): Namespaces {
 }
 
 /**
- * Whether the directory has the namespace of this process. A gateway runs in a pod, so without it the container runtime keeps the namespaces of pods
- * elsewhere.
+ * Whether the directory contains the network namespace of this process. A gateway runs in a pod, so if its namespace is
+ * missing, the container runtime keeps pod namespaces somewhere else.
  */
 export function hasOwnNamespace(directory: string): boolean {
   const own = idOf('/proc/self/ns/net');
   return [...(identify(directory)?.values() ?? [])].some((id) => id === own);
 }
 
-/** The files of a directory with what tells each namespace from others; undefined when it cannot be read. */
+/** Maps each file in the directory to the ID of its namespace. Undefined if the directory cannot be read. */
 function identify(directory: string): ReadonlyMap<string, string> | undefined {
   let names: readonly string[];
   try {
@@ -134,7 +146,10 @@ function idOf(file: string): string | undefined {
   return stats && `${stats.dev}:${stats.ino}`;
 }
 
-/** Empty also when the file does not stand for a namespace yet: it is made a moment before that. */
+/**
+ * Returns the addresses in a namespace. The list is empty if the file is not a namespace yet, because the runtime
+ * creates the file shortly before it mounts the namespace.
+ */
 function readAddresses({ addressesIn }: NamespacesOptions, file: string): readonly string[] {
   try {
     return addressesIn(file);

@@ -1,6 +1,7 @@
 /**
- * The addresses of this node's pods before the API server has them, which can take seconds. The container runtime keeps what its network plugin (CNI) gave to
- * each pod. Only root may read those files, so `grep` reads them, with a capability of its own.
+ * Finds the addresses of this node's pods before the API server reports them, which can take seconds. The container
+ * runtime caches the result of the CNI plugin for each pod. Only root can read those files, so they are read by a
+ * `grep` process that gets the necessary capability.
  */
 import { execFile } from 'node:child_process';
 import { Backoff } from '../../../base/process/backoff.ts';
@@ -9,30 +10,36 @@ import { formatAddress, parseAddress } from '../../../core/protocol/address.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { withCapability } from './capabilities.ts';
 
-/** The delay before the files are read again for a pod that has no address yet, ms. It doubles each time. */
+/** The delay before the files are read again while a pod has no address yet. It doubles with each attempt. */
 const AGAIN_MS = 30;
 const AGAIN_MAX_MS = 2_000;
 const READ_TIMEOUT_MS = 2_000;
-/** A pod's file has some KiB, and a node has a few hundred pods. */
+/** Each pod's file is a few KiB, and a node has at most a few hundred pods. */
 const OUTPUT_MAX_BYTES = 16 * 1024 * 1024;
 
 export interface NodeAddresses {
-  /** Those of the pod with this uid, as formatAddress writes them; empty while they are not known. */
+  /** Returns the addresses of the pod with this UID, formatted by formatAddress. Empty while they are unknown. */
   of(uid: string): readonly string[];
-  /** Looks for these pods until they have addresses, or others are asked for. */
+  /** Polls for the addresses of these pods until all are found, or until the next call replaces the list. */
   find(uids: readonly string[]): void;
-  /** The uids of the pods that were given one of this pod's addresses, read anew. Empty where that cannot be read. Never rejects. */
+  /**
+   * Rereads the CNI results and returns the UIDs of all pods that were assigned one of this pod's addresses. Empty if
+   * the results cannot be read. Never rejects.
+   */
   ownersOf(pod: Pick<Pod, 'uid' | 'namespace' | 'name' | 'addresses'>): Promise<readonly string[]>;
   stop(): void;
 }
 
 interface NodeAddressesOptions {
   readonly clock: Clock;
-  /** Resolves with the text of all files, a line each; rejects when they cannot be read. */
+  /** Resolves with the contents of all result files, one line per file. Rejects if they cannot be read. */
   read(): Promise<string>;
   /** Called when an address was found. */
   onChange(): void;
-  /** Why no addresses are found, in one line, whenever that changes. */
+  /**
+   * Called with a one-line reason when the results cannot be read or the reason changes, and with undefined on
+   * recovery.
+   */
   onProblem(why: string | undefined): void;
 }
 
@@ -82,8 +89,9 @@ export function createNodeAddresses({ clock, read, onChange, onProblem }: NodeAd
 }
 
 /**
- * Reads libcni's cache (libcni/api.go `cachedInfo`): a JSON object a line. Lines of anything else are passed over. A result with the name of
- * `pod` counts under its uid, because the node knows a static pod by another uid than the API server does.
+ * Parses libcni's cache (libcni/api.go `cachedInfo`), which has one JSON object per line. Other lines are ignored. A
+ * result with the namespace and name of `pod` is stored under the UID of `pod`, because the node and the API server use
+ * different UIDs for a static pod.
  */
 export function parseResults(
   text: string,
@@ -96,13 +104,13 @@ export function parseResults(
     const isPod =
       pod !== undefined && argument('K8S_POD_NAMESPACE') === pod.namespace && argument('K8S_POD_NAME') === pod.name;
     const uid = isPod ? pod.uid : argument('K8S_POD_UID');
-    // containerd keeps a result for the loopback interface too, and writes it before the pod has its address.
+    // containerd also caches a result for the loopback interface, and writes it before the pod has its address.
     if (uid === undefined || ifName === 'lo') continue;
     const addresses = (result?.ips ?? []).flatMap(({ address = '' }) => {
       const bytes = parseAddress(address.replace(/\/\d+$/, ''));
       return bytes === undefined ? [] : [formatAddress(bytes)];
     });
-    // A pod with several networks has a file for each.
+    // A pod with several networks has one file per network.
     if (addresses.length > 0) found.set(uid, [...(found.get(uid) ?? []), ...addresses]);
   }
   return found;
@@ -118,7 +126,7 @@ function parseLine(line: string): CachedInfo {
   try {
     return line.startsWith('{') ? (JSON.parse(line) as CachedInfo) : {};
   } catch {
-    // A file that is being written.
+    // The file is still being written.
     return {};
   }
 }
@@ -128,7 +136,7 @@ export function readResults(directory: string): Promise<string> {
   const [command = '', ...args] = [...withCapability('dac_read_search'), 'grep', '-rhs', '^{', directory];
   return new Promise((resolve, reject) => {
     execFile(command, args, { timeout: READ_TIMEOUT_MS, maxBuffer: OUTPUT_MAX_BYTES }, (error, stdout, stderr) => {
-      // 1: no line matched.
+      // grep exits with 1 if no line matched.
       if (error === null || error.code === 1) resolve(stdout);
       else reject(new Error(stderr.trim().split('\n')[0] || error.message));
     });

@@ -1,4 +1,4 @@
-/** What a gateway does in the network namespace of one pod: it opens sockets and changes kernel rules there. */
+/** The operations that a gateway performs in one pod's network namespace: opening sockets and changing kernel rules. */
 
 import type { Network } from '../../../proxy/network.ts';
 import {
@@ -17,7 +17,7 @@ import type { ProcessState } from '../../../report/admin/state.ts';
 import { withCapability } from './capabilities.ts';
 import { openToolShell } from './tool-shell.ts';
 
-/** Tells whether another program, such as a service mesh, takes the connections of the gossip ports. */
+/** Detects whether another program, such as a service mesh, intercepts connections on the gossip ports. */
 export type TakenPorts = Pick<PortWatch, 'isTaken' | 'close'>;
 
 /** The methods that change rules reject with a StartError. */
@@ -25,12 +25,12 @@ export interface PodKernel {
   readonly network: Network;
   watchPorts(ports: readonly number[]): TakenPorts;
   installRules(options: InterceptOptions): Promise<InterceptResult>;
-  /** Replaces the rules with those that `watchPorts` needs, which redirect no gossip. */
+  /** Replaces the rules with only those that `watchPorts` needs, which do not redirect gossip. */
   leaveOnlyWatch(fences: readonly FencePorts[]): Promise<void>;
   removeRules(owner: Pick<FencePorts, 'fence'>, options?: { readonly needsTable: boolean }): Promise<InterceptResult>;
   /** Serves the admin API at the pod's addresses. */
   startAdmin(state: ProcessState, options: AdminOptions): Promise<AdminServer>;
-  /** Releases the namespace. Its sockets must be closed already. */
+  /** Releases the namespace. All sockets in it must already be closed. */
   close(): void;
 }
 
@@ -38,7 +38,7 @@ export interface PodKernel {
 export function openPodKernel(calls: Syscalls, file: string): PodKernel {
   const network = openPodNetwork(calls, file);
   const { inside } = network;
-  /** Gives `change` a shell with NET_ADMIN in the pod's namespace, for as long as it takes. */
+  /** Runs `change` with a shell that has NET_ADMIN in the pod's namespace, and closes the shell afterwards. */
   const changeRules = async <T>(change: (place: RulesPlace) => Promise<T>): Promise<T> => {
     const { run, close } = inside(() => openToolShell(withCapability('net_admin')));
     return change({ inside, run }).finally(close);

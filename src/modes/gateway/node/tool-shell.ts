@@ -1,6 +1,7 @@
 /**
- * Runs all tools for one pod from one small shell. A pod's rules take up to eight commands, and each child of the gateway itself begins as a copy of
- * its page tables. That takes longer than the command, and holds up the engine's thread.
+ * Runs all command-line tools for one pod from a single small shell. Installing a pod's rules takes up to eight
+ * commands, and each direct child of the gateway starts by copying the gateway's page tables. That copy takes longer
+ * than the command itself, and stalls the engine thread.
  */
 import { spawn } from 'node:child_process';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
@@ -12,20 +13,26 @@ import {
   toolEnv,
 } from '../../../proxy/transparent/kernel/tools.ts';
 
-/** The shell answers each command with its stdout, exit status and stderr. Each ends with a NUL, which no tool prints. */
+/**
+ * The shell returns three fields for each command: stdout, exit status and stderr. Each field ends with a NUL byte,
+ * which none of the tools prints.
+ */
 const FIELDS = 3;
 /** Exit statuses of `timeout`. */
 const TIMED_OUT = '124';
 const NOT_FOUND = '127';
 
 export interface ToolShell {
-  /** Commands run one at a time, in the order of the calls. Once the shell has failed, so does every command. */
+  /** Runs a command. Commands run one at a time, in call order. Once the shell has failed, every command fails. */
   readonly run: RunTool;
-  /** Lets the shell end after the commands that it was given. */
+  /** Lets the shell exit once it has run the pending commands. */
   close(): void;
 }
 
-/** Starts the shell in the network namespace of the calling thread. `launcher` is a command that runs the rest of the command line with more capabilities. */
+/**
+ * Starts the shell in the network namespace of the calling thread. `launcher` is a command prefix that grants the shell
+ * additional capabilities.
+ */
 export function openToolShell(launcher: readonly string[], timeoutMs = TOOL_TIMEOUT_MS): ToolShell {
   const [file = '', ...args] = [...launcher, '/bin/sh'];
   const child = spawn(file, args, { env: toolEnv() });
@@ -43,7 +50,7 @@ export function openToolShell(launcher: readonly string[], timeoutMs = TOOL_TIME
     bytes += Buffer.byteLength(text);
     if (bytes > TOOL_OUTPUT_MAX_BYTES) {
       fail(`printed more than ${TOOL_OUTPUT_MAX_BYTES} bytes`);
-      // The broken pipe ends the tool, and then the shell.
+      // The broken pipe terminates the tool, and then the shell.
       child.stdout.destroy();
       return;
     }
@@ -57,7 +64,7 @@ export function openToolShell(launcher: readonly string[], timeoutMs = TOOL_TIME
 
   child.on('error', (error) => fail(error.message));
   child.on('close', (status, signal) => fail(complaint || `its shell ended with ${signal ?? `status ${status}`}`));
-  // A process that is out of descriptors gets a child without pipes, and then the error.
+  // If this process has run out of file descriptors, the child has no pipes, and an 'error' event follows.
   child.stdout?.setEncoding('utf8').on('data', read);
   child.stderr?.setEncoding('utf8').on('data', (text: string) => {
     complaint += text;
@@ -66,7 +73,8 @@ export function openToolShell(launcher: readonly string[], timeoutMs = TOOL_TIME
   return {
     run(command, toolArgs, input) {
       if (failure !== undefined) return Promise.resolve(failure);
-      // A timer here could only kill the shell too. That leaves orphans, which nobody reaps where node is a container's first process.
+      // The `timeout` tool enforces the time limit, because a timer here could only kill the whole shell. That would
+      // leave orphans, which are never reaped if Node.js is PID 1 in the container.
       child.stdin?.write(scriptOf(['timeout', `${timeoutMs / 1_000}`, command, ...toolArgs], input));
       return new Promise((resolve) => waiting.push(resolve));
     },
@@ -74,7 +82,10 @@ export function openToolShell(launcher: readonly string[], timeoutMs = TOOL_TIME
   };
 }
 
-/** The braces make the shell read all of it first, so that it runs no half of a command when the gateway dies while writing. */
+/**
+ * Returns the shell script for one command. The braces make the shell read the whole script before running it, so it
+ * never runs half a command if the gateway dies while writing.
+ */
 function scriptOf(words: readonly string[], input: string): string {
   const tool = `printf %s ${shellWord(input)} | ${words.map(shellWord).join(' ')}`;
   return `{ said=$(${tool} 2>&1 >&3); printf '\\0%s\\0%s\\0' "$?" "$said"; } 3>&1\n`;
@@ -83,7 +94,7 @@ function scriptOf(words: readonly string[], input: string): string {
 function resultOf([stdout = '', status, stderr = '']: readonly string[], timeoutMs: number): ToolResult {
   if (status === '0') return { outcome: 'done', stdout };
   if (status === TIMED_OUT) return { outcome: 'failed', why: `took longer than ${timeoutMs} ms` };
-  // A tool that lacks a library ends with the same status.
+  // A tool that lacks a shared library also exits with 127, so check that the message comes from `timeout`.
   if (status === NOT_FOUND && stderr.startsWith('timeout:')) return { outcome: 'missing' };
   return { outcome: 'failed', why: stderr || `ended with status ${status}` };
 }
