@@ -1,4 +1,7 @@
-/** A gateway's part in the cluster as a whole: it watches the rings' objects, follows the leader, and leads while it holds the Lease. */
+/**
+ * Coordinates a gateway with the rest of the cluster. It watches the GossipRings, follows the leader, and acts as the
+ * leader while it holds the Lease.
+ */
 
 import { type Clock, every, timeoutSignal } from '../../base/process/clock.ts';
 import type { FenceState } from '../../control/fence/state.ts';
@@ -24,18 +27,24 @@ import { SILENT_AFTER_MS } from './gather.ts';
 import { Leader } from './leader.ts';
 import { digestOf, type RingStatus, readStatus } from './status.ts';
 
-/** How often it is checked who leads, and steps are offered to fences that were busy or are new, ms. */
+/**
+ * How often the gateway checks who the leader is, and retries pending stage changes on fences that were busy or are
+ * new.
+ */
 const LOOK_MS = 1_000;
-/** How long a gateway that ends tries to free the Lease, ms. */
+/** How long a stopping gateway tries to release the Lease. */
 const RESIGN_WITHIN_MS = 2_000;
-/** Until then the specs that the last gateway knew count, ms. */
+/**
+ * If the CRD is still missing this long after startup, treat it as not installed and drop the specs cached in the pod
+ * file.
+ */
 const WITHOUT_CRD_MS = 120_000;
 const WHY_MAX_BYTES = 700;
 
-/** Where the chart has put a gateway. */
+/** Identifies a gateway that the Helm chart installed. */
 export interface Installation {
   readonly namespace: string;
-  /** The name of the Helm release, and of its Lease. */
+  /** The name of the Helm release, which is also the name of the Lease. */
   readonly release: string;
   /** The name of this gateway's pod. */
   readonly pod: string;
@@ -46,7 +55,7 @@ export interface CoordinationOptions extends Omit<FollowerOptions, 'statusOf' | 
   readonly clock: Clock;
   readonly log: Pick<Log, 'info' | 'warn'>;
   settings(): GatewayFile;
-  /** Why the gateway's file is not in force. */
+  /** Why the gateway's latest configuration file has not been applied. */
   settingsProblem(): string | undefined;
   readonly installation: Installation;
   readonly token: WriteToken;
@@ -61,20 +70,25 @@ export class Coordination implements RingObjects {
   readonly #options: CoordinationOptions;
   readonly #objects: Watch<RingObject>;
   readonly #election: Election;
-  /** Each object's status is checked once, and not at every change of another object. */
+  /**
+   * Caches the parsed status of each GossipRing, so that it is not parsed again whenever another GossipRing changes.
+   */
   readonly #read = new WeakMap<RingObject, RingStatus | undefined>();
-  /** By the name of the object, for those that stand for a ring. */
+  /** The statuses of the GossipRings that currently represent a ring, keyed by GossipRing name. */
   #statuses: ReadonlyMap<string, RingStatus> = new Map();
-  /** The same for rings that have no pods now, and keep their stage for the next ones. */
+  /**
+   * The statuses of rings that currently have no pods, keyed by GossipRing name. They preserve the stage for future
+   * pods.
+   */
   #resting: ReadonlyMap<string, RingStatus> = new Map();
-  /** The object that each status was read from. */
+  /** The GossipRing that each status was read from. */
   readonly #origins = new WeakMap<RingStatus, ClusterRing['object']>();
   #settings: { readonly digest: string; readonly byName: Readonly<Record<string, unknown>> } | undefined;
   #keptApps: readonly KeptApp[] = [];
-  /** The Lease's uid that `#keptApps` were chosen by. */
+  /** The UID of the Lease that was used to filter `#keptApps`. */
   #keptUid: string | undefined;
   #term: { readonly leader: Leader; readonly gateways: PodWatch; readonly installation: string } | undefined;
-  /** Whether the CRD has been missing since the start, for longer than an API server needs to start. */
+  /** Whether the CRD has been missing since startup, for longer than an API server takes to start. */
   #isWithoutCrd = false;
   #isChanged = false;
   #isStopped = false;
@@ -104,7 +118,10 @@ export class Coordination implements RingObjects {
     });
   }
 
-  /** Answers the leader's question. A gateway that has retired guards nothing, and must not make its node look well. */
+  /**
+   * Handles the leader's request for a report. A stopped gateway fences nothing, so it returns an error instead of
+   * making its node look healthy.
+   */
   readonly answer = async (question: string, token: string): Promise<AdminResponse> =>
     this.#isStopped ? failure(503, 'it has retired, or is ending') : this.follower.answer(question, token);
 
@@ -125,7 +142,7 @@ export class Coordination implements RingObjects {
     return this.#keptApps;
   }
 
-  /** The whole cluster, as the leader has written it. */
+  /** Returns the state of all rings in the cluster, as the leader has written it to the GossipRings. */
   cluster(): ClusterState {
     const leader = this.#leader();
     if ('why' in leader) return { why: escapeText(leader.why, WHY_MAX_BYTES) };
@@ -151,7 +168,7 @@ export class Coordination implements RingObjects {
     this.#cancel = every(clock, LOOK_MS, () => this.#look());
   }
 
-  /** Hands the Lease over. Never rejects. */
+  /** Stops coordinating and releases the Lease. Never rejects. */
   async stop(): Promise<void> {
     if (this.#isStopped) return;
     this.#isStopped = true;
@@ -170,7 +187,10 @@ export class Coordination implements RingObjects {
     return problem === undefined ? this.#election.leader() : { why: problem };
   }
 
-  /** A status that an earlier installation has left must move no fence. */
+  /**
+   * Returns the status only if this installation wrote it. A status left by an earlier installation must not change any
+   * fence's stage.
+   */
   #own(status: RingStatus | undefined): RingStatus | undefined {
     return status?.installation === this.#election.uid() ? status : undefined;
   }
@@ -178,7 +198,7 @@ export class Coordination implements RingObjects {
   #changed(): void {
     if (this.#isChanged) return;
     this.#isChanged = true;
-    // Changes come in bursts.
+    // Changes arrive in bursts, so they are handled together.
     queueMicrotask(() => {
       this.#isChanged = false;
       if (this.#objects.synced()) this.#takeObjects();
@@ -202,7 +222,8 @@ export class Coordination implements RingObjects {
       const settings = { ...status?.settings, ...readRingLabels(status ?? {}) };
       if (Object.keys(settings).length > 0 && !byName.has(object.name)) byName.set(object.name, settings);
     }
-    // If somebody deletes the object of a running ring, its fences keep their labels, and the leader writes them anew.
+    // If someone deletes the GossipRing of a running ring, its fences keep their cluster labels, and the leader writes
+    // them back.
     for (const { name, fences } of this.#options.rings()) {
       const [key, newest] = [objectNameOf(name), fences.at(-1)];
       const labels = newest === undefined ? {} : ringLabelsOf(newest.config);
@@ -212,7 +233,8 @@ export class Coordination implements RingObjects {
     this.#resting = resting;
     const settings = Object.fromEntries(byName);
     const { release } = this.#options.installation;
-    // An uninstalled installation may have had the same release name. After a deletion of the Lease, the gateways' own memory keeps the rings' names.
+    // Also compare the Lease's UID, because a previous installation may have had the same release name. If the Lease is
+    // deleted, each gateway's own records preserve the ring names.
     this.#keptUid = this.#election.uid();
     const isOurs = (status: RingStatus) =>
       status.release === release && (this.#keptUid === undefined || status.installation === this.#keptUid);
@@ -293,7 +315,10 @@ export class Coordination implements RingObjects {
   }
 }
 
-/** Whether one of the fences has just entered a stage that the status does not list. If that lasts, the status reports the node as silent. */
+/**
+ * Whether one of the fences has just entered a stage that the status does not list yet. If the status lags for longer
+ * than SILENT_AFTER_MS, it reports the node as unresponsive instead.
+ */
 function predatesStep({ stages = [] }: RingStatus, fences: readonly FenceState[], nowMs: number): boolean {
   return fences.some(({ adoption: { machine } }) => {
     const isRecent = nowMs - machine.sinceMs() < SILENT_AFTER_MS;

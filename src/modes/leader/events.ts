@@ -1,4 +1,4 @@
-/** The Events that a change of a ring's status is worth. Pure. */
+/** Derives Kubernetes Events from a change in a GossipRing's status. Pure. */
 import { rowOf } from '../../report/findings/finding.ts';
 import type { RingStatus } from './status.ts';
 
@@ -8,7 +8,10 @@ export interface RingEvent {
   readonly message: string;
 }
 
-/** Members that are cut off, merges, splits and their ends, steps, whatever stalls the ring, and new findings whose row names a reason. */
+/**
+ * Returns the Events for a status change. They cover the start and end of cut-offs, merges and splits, changes of stage
+ * or cluster label, anything that stalls the ring, and new findings that have an Event reason in the findings table.
+ */
 export function eventsOf(before: RingStatus | undefined, after: RingStatus): readonly RingEvent[] {
   const conditionOf = (status: RingStatus | undefined, wanted: string) =>
     status?.conditions.find(({ type }) => type === wanted);
@@ -23,7 +26,7 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
     else if (type === 'Isolated' && was?.status === bad)
       events.push({ type: 'Normal', reason: is.reason, message: is.message });
   }
-  // Where the ring has merged besides, the condition Isolated tells of that.
+  // If the ring has also merged, the Isolated condition reports the merge, so the cut-off needs its own Event.
   if (after.verdict === 'CutOff' && before?.verdict !== 'CutOff' && !events.some(({ reason }) => reason === 'CutOff'))
     events.unshift({ type: 'Warning', reason: 'CutOff', message: conditionOf(after, 'Ready')?.message ?? '' });
   const { step, label, allFindings = [] } = after;
@@ -31,9 +34,11 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
     const message = `The ring takes ${label === undefined ? 'its name as its label' : `the label of its apps, "${label}"`}.`;
     events.push({ type: 'Normal', reason: 'Label', message });
   }
-  // Earlier releases keep these findings too, and each of their sentences is an Event. Any other finding is one Event, whichever pods have it.
+  // Earlier releases also store the findings in these two fields, and each distinct message in them gets an Event. Any
+  // other finding gets one Event per code, whichever pods it affects.
   const keptIn = (status?: RingStatus) => [status?.labelProblem, ...(status?.gatewayProblems ?? [])];
-  // Under an earlier release or CRD it is not known which of the others are new.
+  // A status from an earlier release or CRD lacks `allFindings`. It is then unknown which findings are new, so none is
+  // treated as new.
   const known = before?.allFindings ?? (before?.ring === undefined ? [] : allFindings);
   for (const { code, text } of allFindings) {
     const { reason, effect, hasEvent } = rowOf({ code }).object ?? {};

@@ -1,7 +1,7 @@
 /**
- * Brings the last `ringfence stage --fleet` command to the fences that missed it. Each gateway reports the command that
- * its fences have recorded. The leader passes it on in the GossipRing, and a gateway that hears nothing from the leader
- * asks other members' gateways itself.
+ * Delivers the last `ringfence stage --fleet` command to fences that missed it. Each gateway reports the command that
+ * its fences have recorded, and the leader publishes it in the GossipRing. A gateway that has no contact with the
+ * leader queries the gateways of other members directly.
  */
 import { randomInt } from 'node:crypto';
 import { type FleetStep, isAfter, lastFleetStep, orderAfter } from '../../control/adoption/manual-step.ts';
@@ -12,21 +12,25 @@ import type { AskGateway } from './gather.ts';
 import type { NodeReport } from './messages.ts';
 import type { RingStatus } from './status.ts';
 
-/** Members whose gateways are asked at a time. */
+/** The number of members whose gateways are queried at a time. */
 const ASKED_MAX = 2;
 
-/** A command as a status or a report has it. Releases up to adc8b49 know only `fleetStep`, which is a step down. */
+/**
+ * A command as it appears in a status or a report. Releases up to adc8b49 know only `fleetStep`, which always lowers
+ * the stage.
+ */
 export type PassedStep = Pick<RingStatus, 'manualStep' | 'fleetStep'>;
 
-/** The form in which `step` is passed on. */
+/** Converts a command into the fields that a status or a report carries. */
 export function passOn(step: FleetStep | undefined): PassedStep {
   return { manualStep: step, fleetStep: step?.kind === 'down' ? { stage: step.stage, atMs: step.atMs } : undefined };
 }
 
-/** The command that counts among those that were passed on. */
+/** Returns the command that takes precedence among those in `passed`. */
 export function lastPassedStep(passed: readonly (PassedStep | undefined)[]): FleetStep | undefined {
   const counted = lastFleetStep(passed.map((one) => one?.manualStep));
-  // Earlier releases have no counter. Their newest step counts, unless a known command is later.
+  // Commands from earlier releases have no sequence number. The newest of them applies, unless a numbered command is
+  // more recent.
   const uncounted = passed.flatMap((one) => (one?.manualStep === undefined ? (one?.fleetStep ?? []) : []));
   const atMs = Math.max(counted?.atMs ?? 0, ...uncounted.map((step) => step.atMs));
   const newest = uncounted
@@ -35,7 +39,7 @@ export function lastPassedStep(passed: readonly (PassedStep | undefined)[]): Fle
   return lastFleetStep([counted, ...newest]);
 }
 
-/** The commands of a gateway's rings, for its report. */
+/** Returns the last command of each of a gateway's rings, for its report to the leader. */
 export function reportSteps(rings: readonly Ring[]): Pick<NodeReport, 'manualSteps' | 'fleetSteps'> {
   const passed = rings.map((ring) => ({ ring: ring.name, ...passOn(ring.recordedFleetStep()) }));
   return {
@@ -54,13 +58,13 @@ export function reportedStep(report: NodeReport | undefined, ring: string): Pass
 export interface FleetStepFacts {
   readonly before: PassedStep | undefined;
   readonly reported: readonly PassedStep[];
-  /** The lowest stage of the ring's fences. Undefined unless all nodes have just reported theirs. */
+  /** The lowest stage among the ring's fences. Undefined unless all nodes have just reported their stages. */
   readonly lowest: Stage | undefined;
 }
 
 /**
- * The leader's record of the last command. A step down also ends without a `--fleet` command, once each fence has been
- * advanced on its own.
+ * Returns the last command, for the leader to store in the status. A command that lowered the stage also ends without
+ * another `--fleet` command, once every fence has been advanced individually.
  */
 export function ringFleetStep({ before, reported, lowest }: FleetStepFacts): FleetStep | undefined {
   const step = lastPassedStep([before, ...reported]);
@@ -70,31 +74,31 @@ export function ringFleetStep({ before, reported, lowest }: FleetStepFacts): Fle
 }
 
 /**
- * The status has this record while only single gateways were given commands. Without a record the next command would
- * look like an old one that a leader of an earlier release has left out.
+ * The placeholder that the status has while commands were only given to individual gateways. Without a record, the next
+ * `--fleet` command would look like an old one that a leader of an earlier release had omitted.
  */
 export const NO_FLEET_STEP: FleetStep = { kind: 'ended', stage: 'observe', sequence: 0, atMs: 0 };
 
-/** `last`, if it is known to be later than what the status `before` had. */
+/** Returns `last` if it is known to be newer than the command in the previous status, `before`. */
 export function newSince(before: PassedStep | undefined, last: FleetStep | undefined): FleetStep | undefined {
   const known = lastPassedStep([before]);
   return known !== undefined && last !== undefined && last.atMs > known.atMs ? last : undefined;
 }
 
-/** Whether a step down that `passed` has is withdrawn by the ring's last command. */
+/** Whether `passed` has a command that lowered the stage, and the ring's last command has withdrawn it. */
 export function isWithdrawn(passed: PassedStep | undefined, last: FleetStep | undefined): boolean {
   return passed?.fleetStep !== undefined && last !== undefined && last.kind !== 'down';
 }
 
-/** Tells `fences` of the ring's last command. `heard` is what another gateway has reported. */
+/** Passes the ring's last command to `fences`. `heard` is the command that the leader or another gateway reported. */
 export function followFleetStep(ring: Ring, fences: readonly FenceState[], heard: PassedStep | undefined): void {
   const machines = fences.map(({ adoption }) => adoption.machine);
-  // A fence that has just started is not among the ring's fences yet.
+  // Read the fences' own records too, because a fence that has just started is not yet registered with the ring.
   const own = machines.map((machine) => machine.manualStep()).filter((step) => step?.isFleet);
   const known = lastFleetStep([ring.lastFleetStep(), ...own]);
   const step = lastPassedStep([passOn(known), heard]);
   if (step === undefined) return;
-  // A step up at this gateway also applies to the pods that start here after it.
+  // If the stage was raised manually at this gateway, that also applies to pods that start here afterwards.
   const isWithdrawnHere = ring.manualSteps().some((one) => !one.isFleet && one.kind === 'up' && isAfter(one, step));
   for (const machine of machines) {
     if (machine.manualStep() !== undefined || !isWithdrawnHere) void machine.hear(step);
@@ -102,8 +106,11 @@ export function followFleetStep(ring: Ring, fences: readonly FenceState[], heard
 }
 
 /**
- * Asks at the addresses of a few members of other nodes, which are known also without the API server. Only a signed
- * answer counts. A fence at its lowest stage can have missed nothing but the withdrawal of a step down.
+ * Queries the gateways of other nodes for the last command. It contacts them at the addresses of a few members, which
+ * are known even without the API server. Only signed responses are accepted.
+ *
+ * The query is skipped if all fences are at their lowest stage, unless a `--fleet` command put them there. The only
+ * relevant command that such fences can have missed is the withdrawal of that one.
  */
 export function askForFleetStep(ring: Ring, local: ReadonlySet<string>, ask: AskGateway): void {
   const isHeldByFleet = ring.recordedFleetStep()?.kind === 'down';

@@ -1,4 +1,7 @@
-/** What every gateway does for the leader, the leader's own included: it reports its fences, keeps the rosters, and takes the steps that were decided. */
+/**
+ * The follower side of the coordination, which runs in every gateway including the leader. It reports the local fences,
+ * stores the rosters (rosters.ts), and applies the stage changes that the leader has decided.
+ */
 
 import type { Clock } from '../../base/process/clock.ts';
 import { groupBy } from '../../base/process/group-by.ts';
@@ -43,10 +46,15 @@ import { digestOf, type RingStatus } from './status.ts';
 import { mustTake } from './step.ts';
 import { BACK_STAGE, pinnedStage } from './way-back.ts';
 
-/** A roster that the leader has not confirmed for this long is not used, ms. The fences ask each other again then. */
+/**
+ * A roster expires if the leader has not confirmed it for this long. The fences then query each other directly again.
+ */
 export const ROSTER_LIFE_MS = 20_000;
 
-/** When the leader has not asked about a ring for this long, the gateway asks other members' gateways for a step that it may have missed, at this interval, ms. */
+/**
+ * If the leader has not requested a report on a ring for `after` milliseconds, the gateway queries other gateways for a
+ * `--fleet` command that it may have missed. It repeats the query every `askEvery` milliseconds.
+ */
 const UNLED_MS = { after: 10_000, askEvery: 3_000 } as const;
 
 const WAITING_MAX_BYTES = 500;
@@ -59,11 +67,11 @@ export interface FollowerOptions extends Omit<FenceSurroundings, 'gateway'> {
   gateway(): GatewayState;
   localPods(): readonly LocalPod[];
   isPlacedHere(pod: NonNullable<Question['pod']>): Promise<boolean>;
-  /** The status of the ring's object, if a leader of this installation wrote it. */
+  /** Returns the status of the ring's GossipRing, if a leader of this installation wrote it. */
   statusOf(ring: string): RingStatus | undefined;
-  /** As in RingLeader. */
+  /** Whether no leader has ever seen a fence of the ring, as is the case right after installation. */
   isNew(ring: string): boolean;
-  /** Whether there is a leader that can do its work. */
+  /** Whether there is a working leader. */
   isLed(): boolean;
 }
 
@@ -72,7 +80,10 @@ interface KeptRoster {
   readonly fences: ReadonlyMap<string, readonly RosterFence[]>;
   readonly gateways: readonly GatewayAddress[];
   readonly confirmedMs: number;
-  /** The leader sends what it collected in its previous round, so this is the time of the question before. */
+  /**
+   * When the leader collected this roster. It sends the data from its previous round, so this is the time of its
+   * previous request.
+   */
   readonly gatheredMs: number;
 }
 
@@ -92,7 +103,7 @@ export class Follower {
       decides(ownStage) {
         const status = statusOf(ring);
         if (status === undefined) return false;
-        // What an operator has set stands also while nobody leads.
+        // A manual stage change stays in effect even while there is no leader.
         if (status.heldAt !== undefined || (status.raisedTo !== undefined && ownStage === undefined)) return true;
         return isLed() && (ownStage === undefined || ownStage === status.goal);
       },
@@ -121,7 +132,10 @@ export class Follower {
     };
   }
 
-  /** Moves the fences that have yet to take their ring's step. A fence that is busy takes it at the next call. */
+  /**
+   * Applies each ring's pending stage change to the fences that have not made it yet. A busy fence is retried on the
+   * next call.
+   */
   takeSteps(): void {
     for (const ring of this.#options.rings()) {
       this.takeStep(ring, ring.fences);
@@ -129,7 +143,10 @@ export class Follower {
     }
   }
 
-  /** The same for some fences of one ring. They need not have been added to it yet. */
+  /**
+   * Applies the pending stage change to the given fences of one ring. They do not have to be registered with the ring
+   * yet.
+   */
   takeStep(ring: Ring, fences: readonly FenceState[]): void {
     const status = this.#options.statusOf(ring.name);
     followFleetStep(ring, fences, status);
@@ -152,14 +169,20 @@ export class Follower {
     askForFleetStep(ring, new Set(localPods().flatMap(({ pod }) => pod.addresses)), ask);
   }
 
-  /** Answers another gateway at a member's address. It names no node, so that a leader that dials a recycled address cannot take it for a node's report. */
+  /**
+   * Handles a request that another gateway sent to a member's address. The response has no node name, so that a leader
+   * that dials a reused address cannot mistake it for a node's report.
+   */
   readonly answerInPod = async (body: string, token: string): Promise<AdminResponse> => {
     const question = readQuestion(body);
     if (question === undefined) return failure(400, 'the body is not a question of a gateway');
     return this.#signed({ node: '', rings: [], waiting: [] }, question, token);
   };
 
-  /** Answers the leader's question, which was signed with `token`. The leader may know no other token, so the answer is signed with the same. */
+  /**
+   * Handles the leader's request, which was signed with `token`. The response is signed with the same token, because
+   * the leader may not know any other.
+   */
   async answer(body: string, token: string): Promise<AdminResponse> {
     const question = readQuestion(body);
     if (question === undefined) return failure(400, 'the body is not a question of the elected gateway');
@@ -173,7 +196,8 @@ export class Follower {
       localPods().flatMap(({ pod, plan }) => plan.fences.map(({ name }) => [name, pod.addresses])),
     );
     for (const ring of rings()) {
-      // Read first, so that settings which change meanwhile are not taken for those that the fences judged by.
+      // Read the digest before building the report. If the settings change in between, the report must not claim to be
+      // based on the new ones.
       const settings = digestOf(this.#options.statusOf(ring.name)?.settings);
       const report = await ring.report();
       if (report !== undefined)
@@ -210,7 +234,10 @@ export class Follower {
     return { status: 200, contentType: JSON_TYPE, body: text, headers };
   }
 
-  /** A new leader has no rosters in its first round, so those of rings that are still here stay until they expire. */
+  /**
+   * Stores the rosters from a request. A new leader sends none in its first round, so the existing rosters of local
+   * rings are kept until they expire.
+   */
   #keep(sent: Question['rosters']): void {
     const confirmedMs = this.#options.clock.now();
     const gatheredMs = this.#lastQuestionMs;
@@ -228,7 +255,7 @@ export class Follower {
   }
 }
 
-/** The rings in which no pod of this node listens on the gossip port, with or without a fence. */
+/** Returns the rings in which no local pod, fenced or not, listens on the gossip port. */
 function ringsWithoutGossip(pods: readonly LocalPod[], reported: readonly ReportedRing[]): string[] {
   const byRing = groupBy(pods, ({ plan }) => (plan.rings ?? []).map(({ cluster }) => cluster));
   return [...byRing].flatMap(([ring, members]) => {
@@ -261,7 +288,8 @@ function wayBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfen
     .flatMap(({ cutOffs }) => cutOffs)
     .filter(({ cause }) => cause.code === 'unfenced' && cause.endsAt === BACK_STAGE);
   const names = new Set(unfenced.flatMap(({ isProven, name = '' }) => (isProven ? escapeText(name) : [])));
-  // Where the admin port refuses connections no fence runs, and the kernel's hold gets along with every stage.
+  // Whether a member is compatible with lowering the ring's stage. If its admin port refuses connections, no fence is
+  // running there, and the kernel fallback is compatible with every stage.
   const follows = ({ address, listed, fence }: Evidence) =>
     listed &&
     (ring.leader.fencesAt(address) !== undefined ||
@@ -275,7 +303,10 @@ function wayBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfen
   return { unfencedMembers: [...names].slice(0, LISTED_MAX.against), canGoBack };
 }
 
-/** Reports leave out the signs that have another explanation, but a step down depends on all of them. */
+/**
+ * Whether there is any sign of a merge. Reports omit signs that have another explanation, but lowering the stage must
+ * take all of them into account.
+ */
 function hasSignsOfMerge(gossip: GossipView, nowMs: number): boolean {
   if (gossip.alarms(nowMs).length > 0) return true;
   // A negative grace period also lists the warnings that are still pending.
@@ -285,7 +316,7 @@ function hasSignsOfMerge(gossip: GossipView, nowMs: number): boolean {
 
 function listingFacts({ name, fences }: Ring, { isNew, statusOf }: FollowerOptions): ListingStatus {
   if (fences.some(({ config }) => config.needsListing)) return { needsListing: true };
-  // A ring that is born behind fences has no members from before.
+  // A ring that has been fenced from its very start cannot have pre-existing outside members.
   const isBorn = isNew(name) && fences.every(({ env }) => env.foundRunning === false);
   return { outsideMembers: isBorn ? [] : findOutsideMembers(fences, statusOf(name)?.outsideMembers) };
 }
@@ -362,7 +393,8 @@ function reportOf(
           auto,
           isHeld,
           floor: config.floor,
-          // A leader of an earlier release would advance a ring in which no pod gossips.
+          // An idle fence reports the step as not safe. Otherwise a leader of an earlier release would advance a ring
+          // in which no pod gossips.
           isSafe: step?.readiness === 'safe' && !needsFreshAnswers && !isIdle,
           settleMs,
         },

@@ -1,4 +1,7 @@
-/** The leader's questions to the gateways of all nodes that have members. They go from pod to pod, so they cost the API server nothing. */
+/**
+ * Collects reports for the leader from the gateways of all nodes that have members. The requests go directly from pod
+ * to pod, so they put no load on the API server.
+ */
 
 import { randomUUID } from 'node:crypto';
 import { request } from 'node:http';
@@ -12,23 +15,29 @@ import { QUESTION_MAX_BYTES, REPORT_PATH } from '../../report/admin/http.ts';
 import { readBody } from '../../report/admin/server.ts';
 import { isSigned, type NodeReport, type Question, type Roster, reportSchema, SIGNATURE_HEADER } from './messages.ts';
 
-/** From dialling a gateway to the end of its report, ms. */
+/** The timeout of a request, from dialling the gateway to the end of its report. */
 const ASK_WITHIN_MS = 3_000;
-/** A report has some 300 bytes for each fence. */
+/** A report needs about 300 bytes per fence. */
 const REPORT_MAX_BYTES = 4 * 1024 * 1024;
-/** Gateways that are asked at a time. With a tenth of 500 nodes hanging, a round takes two timeouts. */
+/** The number of nodes that are queried concurrently. If a tenth of 500 nodes hang, a round takes two timeouts. */
 const ASKED_AT_ONCE = 32;
-/** A gateway that misses a question may be busy or being replaced. Its node counts as silent after this time, ms. */
+/**
+ * A node counts as silent (unresponsive) once it has not responded for this long. A gateway that misses a single
+ * request may just be busy or being replaced.
+ */
 export const SILENT_AFTER_MS = 15_000;
 
-/** Resolves with the report of the gateway at `address`, or with why there is none, escaped. Never rejects. */
+/** Resolves with the report of the gateway at `address`, or with an escaped error message. Never rejects. */
 export type AskGateway = (
   address: string,
   rosters: Question['rosters'],
   pod?: Question['pod'],
 ) => Promise<NodeReport | string>;
 
-/** A gateway that does not know the newest token is asked again with each former one that is still valid. */
+/**
+ * If a gateway does not know the newest write token, the request is retried with each previous token that is still
+ * valid.
+ */
 export function createGatewayAsker(port: number, writeToken: WriteToken, clock: Clock): AskGateway {
   return (host, rosters, pod) =>
     askWith(
@@ -86,14 +95,14 @@ function readRefusal(body: string): ReturnType<typeof fieldsOf> {
   }
 }
 
-/** What one node has answered. */
+/** The result of querying one node. */
 export interface NodeAnswer {
-  /** Its last report, and the gateway that gave it. Undefined once the node is silent. */
+  /** The node's last report, and the address of the gateway that sent it. Undefined once the node is silent. */
   readonly last: { readonly report: NodeReport; readonly address: string } | undefined;
   readonly isFresh: boolean;
-  /** Why it is silent. */
+  /** The reason, if the node is silent. */
   readonly silence: string | undefined;
-  /** When it last answered, or was first asked. */
+  /** When the node last responded, or when it was first queried if it never has. */
   readonly sinceMs: number;
 }
 
@@ -113,7 +122,7 @@ export interface Round {
   readonly before: ReadonlyMap<string, NodeAnswer>;
 }
 
-/** Asks every node once. */
+/** Queries every node once. */
 export async function gather(round: Round): Promise<ReadonlyMap<string, NodeAnswer>> {
   const answers = new Map<string, NodeAnswer>();
   await inLanes(round.nodes.keys(), ASKED_AT_ONCE, async (node) => answers.set(node, await askNode(node, round)));
@@ -129,7 +138,9 @@ async function askNode(node: string, round: Round): Promise<NodeAnswer> {
     report: await ask(address, rosters),
   }));
   const all = await Promise.all(asked);
-  // After a power cut the listed address may be that of another node's gateway. During an update a node has two gateways, and one is still opening or closing its fences.
+  // Check the node name, because after a power cut the listed address may belong to another node's gateway. During an
+  // upgrade a node has two gateways, one of which is still opening or closing its fences, so use the report with more
+  // fences.
   const [last] = all
     .flatMap(({ address, report }) => (typeof report !== 'string' && report.node === node ? { address, report } : []))
     .sort((a, b) => fencesIn(b.report) - fencesIn(a.report));
@@ -142,7 +153,10 @@ async function askNode(node: string, round: Round): Promise<NodeAnswer> {
   return { last: undefined, isFresh: false, silence, sinceMs };
 }
 
-/** Rosters that the node has already are only confirmed. Those that do not fit into one question follow with the next. */
+/**
+ * Returns the rosters to send to a node. For a roster that the node already has, only the digest is sent. Rosters that
+ * do not fit into this request are sent with the next one.
+ */
 function rostersFor(
   rings: readonly string[],
   all: Round['rosters'],

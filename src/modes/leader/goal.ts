@@ -1,4 +1,6 @@
-/** Which stage a ring should have, and which source says so. Pure. docs/reference/stage-sources.md has the table of the sources. */
+/**
+ * Determines a ring's target stage and where it comes from. Pure. docs/reference/stage-sources.md lists the sources.
+ */
 import type { FleetStep } from '../../control/adoption/manual-step.ts';
 import { stageAbove } from '../../control/adoption/stage-guard.ts';
 import { highestOf, isBelow, lowestOf, type Stage } from '../../core/policy/stage.ts';
@@ -9,11 +11,11 @@ import type { RingStatus } from './status.ts';
 export interface GoalFacts {
   /** The stage in the accepted spec. */
   readonly specified: Stage | 'auto' | undefined;
-  /** What the values or annotations name for each pod that should have a fence. */
+  /** The stage that the chart's values or the annotations configure for each pod that should have a fence. */
   readonly ofPods: readonly (WrittenStage | undefined)[];
   readonly fences: readonly Pick<ReportedFence, 'stage' | 'ownStage' | 'isRaised'>[];
   readonly heldAt: Stage | undefined;
-  /** The `--fleet` command that was given since the last status. */
+  /** The `--fleet` command that was issued since the last status, if any. */
   readonly newCommand?: Pick<FleetStep, 'kind' | 'stage'> | undefined;
   readonly before: Pick<RingStatus, 'stages' | 'raisedTo' | 'configured'> | undefined;
 }
@@ -21,21 +23,28 @@ export interface GoalFacts {
 export interface Goal {
   readonly stage: Stage;
   readonly source: string;
-  /** Fences are raised to `atLeast` and lowered to `atMost`. The two differ after a step by hand, which may be meant for one gateway alone. */
+  /**
+   * Fences are raised to `atLeast` and lowered to `atMost`. The two differ after a manual stage change, which may be
+   * intended for only one gateway.
+   */
   readonly atLeast: Stage;
   readonly atMost: Stage;
-  /** What people have written for the ring, also where something else outranks it. */
+  /** The stage that is configured for the ring, even if something else overrides it. */
   readonly configured: RingStatus['configured'];
   readonly raisedTo?: RingStatus['raisedTo'];
 }
 
-/** Undefined where nobody has named a stage, so that the ring stays where it is. */
+/**
+ * Returns the ring's target stage. Undefined if no stage was configured or set manually, in which case the ring stays
+ * where it is.
+ */
 export function goalOf(facts: GoalFacts): Goal | undefined {
   const { fences, heldAt } = facts;
   const configured = configuredStage(facts);
   const written = configured && endOf(configured.stage);
-  // A pod keeps the stage of its own annotation, and fences that are two stages above it would cut it off. A fence that
-  // has started above its annotation comes down with the ring, unless a command has raised it.
+  // A pod stays at its annotated stage, and fences two stages above it would cut it off, so the annotation limits the
+  // whole ring. A fence that started above its annotation is lowered together with the ring, unless it was raised
+  // manually.
   const ofPod = lowestOf(
     fences.map(({ stage, ownStage, isRaised }) => (isRaised ? ownStage && highestOf([stage, ownStage]) : ownStage)),
   );
@@ -58,15 +67,18 @@ export function goalOf(facts: GoalFacts): Goal | undefined {
   return { stage, source, atLeast: stage, atMost: stage, configured };
 }
 
-/** The stage that a written one leads to. */
+/** Returns the final stage that a configured value leads to. */
 export function endOf(stage: Stage | 'auto'): Stage {
   return stage === 'auto' ? 'enforce' : stage;
 }
 
-/** Where the pods differ, the lowest stage of the best source counts. The annotations of single pods speak for the ring only if every pod has one. */
+/**
+ * Returns the stage that is configured for the ring. If the pods differ, the lowest stage from the source with the
+ * highest precedence wins. Pod annotations set the ring's stage only if every pod has one.
+ */
 function configuredStage({ specified, ofPods, before }: GoalFacts): Goal['configured'] {
   if (specified !== undefined) return { stage: specified, source: 'spec' };
-  // Pods get their settings with their addresses.
+  // Pods are planned only once they have addresses, so keep the previous value until then.
   if (ofPods.length === 0) return before?.configured;
   const general = ofPods.filter((written) => written?.source !== 'pod annotation');
   const all = (general.length > 0 ? general : ofPods).filter((written) => written !== undefined);
@@ -76,7 +88,10 @@ function configuredStage({ specified, ofPods, before }: GoalFacts): Goal['config
   return counted.find(({ stage }) => endOf(stage) === lowest);
 }
 
-/** `raisedTo` of the status. A step up by hand stands until another stage is written, and never against a spec. */
+/**
+ * Returns the value of `status.raisedTo`. A manually raised stage lasts until the configured stage changes. It never
+ * overrides the GossipRing's spec.
+ */
 function raisedStage(
   { fences, heldAt, newCommand, before }: GoalFacts,
   configured: Goal['configured'],
@@ -86,10 +101,11 @@ function raisedStage(
   const written = endOf(configured?.stage ?? 'observe');
   const stages = fences.map(({ stage }) => stage);
   const raised = fences.flatMap(({ stage, isRaised }) => (isRaised ? stage : []));
-  // A node that has yet to get new values still reports a step from before them, so only a new step counts.
+  // A node that has not received the new values yet still reports a manual change from before them. So only a fence
+  // that was newly raised counts.
   const former = highestOf(before?.stages ?? []) ?? written;
   if (before?.raisedTo === undefined && !raised.some((stage) => isBelow(former, stage))) return undefined;
-  // A fence that missed a --fleet step up catches up by checked steps.
+  // A fence that missed a `--fleet` command to raise the stage catches up one stage at a time, with safety checks.
   const ofFleet = newCommand?.kind === 'up' ? newCommand.stage : undefined;
   const ofAll = raised.find((stage) => stage === lowestOf(stages) || stage === ofFleet);
   const raisedTo = lowestOf([highestOf([written, before?.raisedTo, ofAll]), heldAt]) as Stage;

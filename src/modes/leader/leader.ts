@@ -1,4 +1,7 @@
-/** The work of the elected gateway: it asks all nodes, and writes what follows into the rings' objects. It is the only writer. */
+/**
+ * The leader's main loop. It collects reports from all nodes and writes the results to the GossipRings. No other
+ * gateway writes their status.
+ */
 
 import type { Clock } from '../../base/process/clock.ts';
 import { groupBy } from '../../base/process/group-by.ts';
@@ -44,23 +47,31 @@ import { differs, idleStatusOf, ringStatusOf } from './ring-status.ts';
 import { rostersOf } from './rosters.ts';
 import { digestOf, type RingStatus, readStatus } from './status.ts';
 
-/** The pause between two rounds of questions, ms: at rest, while a step is near or under way, and after a change of a spec. */
+/**
+ * The pause between two rounds: normally (`rest`), while a stage change is imminent or in progress (`step`), and after
+ * a spec has changed (`due`).
+ */
 const PAUSE_MS = { rest: 5_000, step: 1_000, due: 250 } as const;
-/** In a large cluster the pause is this much for each node, ms, so that the leader's own fences keep their CPU. */
+/** The minimum pause per node. In a large cluster, it leaves CPU time for the leader's own fences. */
 const PAUSE_PER_NODE_MS = 10;
-/** A status in which only figures have changed is written this often, ms. */
+/** If only the numbers in a status's messages have changed, the status is written at most this often. */
 const FIGURES_EVERY_MS = 300_000;
-/** An object without a spec is deleted once its ring has had no pods for this long, ms. */
+/** A GossipRing with an empty spec is deleted once its ring has had no pods for this long. */
 export const DELETE_AFTER_MS = 600_000;
-/** The same for a ring above `observe`, whose object keeps its stage while it is scaled to zero. */
+/**
+ * The corresponding delay for a ring above `observe`. Its GossipRing preserves the stage while the ring is scaled to
+ * zero.
+ */
 const DELETE_ADVANCED_AFTER_MS = 30 * 24 * 3_600_000;
-/** Problems of gateways that one ring's status names. Those of the ring's own nodes come first. */
+/** The maximum number of gateway problems in one ring's status. Problems on the ring's own nodes come first. */
 const GATEWAY_PROBLEMS_MAX = 3;
-/** Objects that are written at a time. */
+/** The number of GossipRings that are written concurrently. */
 const WRITTEN_AT_ONCE = 4;
-/** The time that the objects of one namespace get in a round, ms. Those that miss their turn come first in the next. */
+/**
+ * The time budget per round for the GossipRings of one namespace. Those that are skipped go first in the next round.
+ */
 const NAMESPACE_MAX_MS = 2_000;
-/** The pause after the API server has refused to write an object, ms. */
+/** The backoff for a GossipRing after a failed write. */
 const REFUSED_PAUSE_MS = 30_000;
 
 export interface LeaderOptions {
@@ -76,45 +87,45 @@ export interface LeaderOptions {
   readonly ask: AskGateway;
   /** Whether this gateway still holds the Lease. */
   isLeader(): boolean;
-  /** Undefined while the list may be out of date. */
+  /** All selected pods. Undefined while the list may be out of date. */
   pods(): readonly KnownMember[] | undefined;
   objects(): readonly RingObject[];
   gateways(): readonly GatewayAddress[];
-  /** What is wrong with the gateways themselves. The `subject` of such a finding is its node. */
+  /** Returns findings about the gateways themselves. The `subject` of each finding is the affected node. */
   gatewayProblems(): readonly Finding[];
 }
 
-/** What one round finds out once for all rings. */
+/** Facts that each round computes once for all rings. */
 interface ClusterFacts {
   readonly selected: ReadonlySet<string>;
   readonly usersOf: ReturnType<typeof labelUsers>;
   readonly gatewayProblems: readonly Finding[];
 }
 
-/** What the leader remembers of an object between rounds. */
+/** The state that the leader keeps for each GossipRing between rounds. */
 interface Memory {
   settling?: Settling | undefined;
-  /** When the object last had its turn. The one that has waited longest comes first in its namespace. */
+  /** When the GossipRing was last reconciled. Within a namespace, the one that has waited longest goes first. */
   tendedMs?: number;
   writtenMs?: number;
-  /** Of the status that was last written, as `ringStatusOf` gives it. */
+  /** The `gist` that `ringStatusOf` returned for the last status that was written. */
   gist?: string;
   notBeforeMs?: number;
-  /** Set if the gateways lacked the right to the last write of its status. */
+  /** The error message, if the last status write failed for lack of RBAC permissions. */
   forbidden?: string | undefined;
 }
 
 type Tend = (memory: Memory) => Promise<void>;
 
-/** One term of office. A new leader needs nothing of the last one but the objects. */
+/** Runs for one leadership term. A new leader needs no state from the previous one except the GossipRings. */
 export class Leader {
   readonly #options: LeaderOptions;
   readonly #stopped = new AbortController();
   #answers: ReadonlyMap<string, NodeAnswer> = new Map();
   #rosters: ReadonlyMap<string, DigestedRoster> = new Map();
-  /** By `namespace/name`. */
+  /** Keyed by `namespace/name`. */
   #memories = new Map<string, Memory>();
-  /** The namespaces in which an object is being written. */
+  /** The namespaces in which a GossipRing is currently being written. */
   readonly #writing = new Set<string>();
   #isStepping = false;
   #isWorking = false;
@@ -126,13 +137,13 @@ export class Leader {
     this.#options = options;
   }
 
-  /** Why the last write of any status was forbidden. */
+  /** Returns the error message if the most recent status write failed for lack of RBAC permissions. */
   problem(): string | undefined {
     const [last] = [...this.#memories.values()].sort((a, b) => (b.writtenMs ?? 0) - (a.writtenMs ?? 0));
     return last?.forbidden;
   }
 
-  /** Starts a round soon, because a spec has changed. */
+  /** Schedules a round soon, for example because a spec has changed. */
   wake(): void {
     this.#isDue = true;
     if (!this.#isWorking) this.#plan();
@@ -184,7 +195,7 @@ export class Leader {
     });
     this.#rosters = rostersOf(this.#answers);
 
-    // Pods and specs are read anew, because they may have changed while the nodes were asked.
+    // Read the pods and specs again, because they may have changed while the nodes were queried.
     const [members, all] = [pods(), objects()];
     if (members === undefined) return;
     const rings = listRings(members, all);
@@ -202,13 +213,17 @@ export class Leader {
     }
     for (const [name, ring] of used) work.set(keyOf({ ...ring, name }), (memory) => this.#tend(ring, cluster, memory));
     this.#memories = new Map([...work.keys()].map((key) => [key, this.#memories.get(key) ?? {}]));
-    // Until the nodes have the new rosters, they judge the next step by the other fences' former stages.
+    // If a roster has changed, run the next round soon. Until the nodes receive it, they evaluate the next stage change
+    // against the other fences' previous stages.
     this.#isStepping = [...this.#rosters].some(([ring, { digest }]) => rosters.get(ring)?.digest !== digest);
     const byNamespace = groupBy([...work], ([key]) => key.slice(0, key.indexOf('/')));
     await inLanes(byNamespace, WRITTEN_AT_ONCE, (ofOne) => this.#tendNamespace(...ofOne));
   }
 
-  /** Ends within NAMESPACE_MAX_MS. A write that hangs goes on, and only its own namespace waits for it. */
+  /**
+   * Reconciles the GossipRings of one namespace, and returns within NAMESPACE_MAX_MS. A hanging write continues in the
+   * background and blocks only its own namespace.
+   */
   async #tendNamespace(namespace: string, work: readonly (readonly [string, Tend])[]): Promise<void> {
     const { clock } = this.#options;
     const untilMs = clock.now() + NAMESPACE_MAX_MS;
@@ -227,7 +242,7 @@ export class Leader {
     }
   }
 
-  /** One object that cannot be written must not hold up the others. */
+  /** Reconciles one GossipRing and handles its errors, so that one failed write does not block the others. */
   async #guarded(key: string, tend: Tend): Promise<void> {
     const { clock, log, isLeader } = this.#options;
     const memory = this.#memories.get(key) as Memory;
@@ -236,7 +251,8 @@ export class Leader {
     try {
       await tend(memory);
     } catch (error) {
-      // Somebody has written meanwhile. The watch brings that, and the next round judges anew.
+      // A conflict means that someone else has changed the GossipRing. The watch will deliver the change, and the next
+      // round uses it.
       if (error instanceof ApiError && error.status === 409) this.#isDue = true;
       else if (!this.#stopped.signal.aborted) {
         memory.notBeforeMs = clock.now() + REFUSED_PAUSE_MS;
@@ -289,7 +305,7 @@ export class Leader {
     memory.settling = settling;
     const hasNewSettings = digestOf(status.settings) !== digestOf(object.status['settings']);
     const isNear = settling !== undefined || (status.step !== undefined && status.silentNodes?.length === 0);
-    // After auto has stepped back, the member is expected to rejoin within seconds.
+    // After `auto` has lowered the stage for a member that was cut off, that member should rejoin within seconds.
     const isRecovering = status.wentBack !== undefined && status.findings?.kind === 'cut_off';
     this.#isStepping ||= isNear || hasNewSettings || isRelabelling || isRecovering;
     const namings = namingsOf(ring, settings, nodes, status);
@@ -302,7 +318,10 @@ export class Leader {
     await this.#write(object, { ...status, ...ofPods }, memory, gist);
   }
 
-  /** An object that stands for no ring. `used` is the ring of its name, whose object is another one. */
+  /**
+   * Reconciles a GossipRing that represents no ring. `used` is the ring with the same name, if another GossipRing
+   * represents it.
+   */
   async #tendIdle(
     object: RingObject,
     used: ListedRing | undefined,
@@ -310,7 +329,8 @@ export class Leader {
     memory: Memory,
   ): Promise<void> {
     const frame = this.#frameOf(object);
-    // It may stand for a ring of another release of the chart.
+    // Leave a status from another installation alone, because it may belong to a ring of another Helm release of the
+    // chart.
     if (used === undefined && frame.before === undefined && readStatus(object.status) !== undefined) return;
     const isDuplicate = used?.pods.some(({ pod }) => pod.namespace === object.namespace) === true;
     const idle = isDuplicate
@@ -323,7 +343,8 @@ export class Leader {
             : 'No selected pod in this namespace is a member of a ring of this name.',
           used === undefined,
         );
-    // The members of a suspended ring gossip without fences, so it must start at `observe` when it gets them back.
+    // The members of a suspended ring gossip without fences, so the ring must start at `observe` when its fences
+    // return.
     const status: RingStatus = isSuspended ? { ...idle, stages: undefined, raisedTo: undefined } : idle;
     const sinceMs = Date.parse(
       frame.before?.verdict === status.verdict ? (status.conditions[0]?.lastTransitionTime ?? '') : '',
@@ -331,7 +352,7 @@ export class Leader {
     const keptMs = status.stages?.some((stage) => stage !== 'observe') ? DELETE_ADVANCED_AFTER_MS : DELETE_AFTER_MS;
     const isOver = Math.min(frame.wallMs - sinceMs, frame.nowMs - (memory.writtenMs ?? 0)) > keptMs;
     if (!isOver || Object.keys(object.spec).length > 0) return this.#write(object, status, memory);
-    // The version makes this fail if somebody has just written a spec.
+    // The precondition on the version makes the deletion fail if someone has just added a spec.
     const preconditions = { uid: object.uid, resourceVersion: object.version };
     await this.#options.api.send('DELETE', pathOf(object), { preconditions }, this.#stopped.signal);
   }
@@ -350,7 +371,8 @@ export class Leader {
 
   #nodeFacts(node: string, { ring, namespaces }: ListedRing): NodeFacts {
     const { last, isFresh = false, silence } = this.#answers.get(node) ?? {};
-    // A Pending pod of another namespace may have a fence already. Both texts begin with the pod's namespace.
+    // Ignore pods outside the ring's namespaces: a Pending pod there may already have a fence. Both a fence's name and
+    // a `waiting` message begin with the pod's namespace.
     const counts = (text: string): boolean => isAtHome(namespaces, text.slice(0, text.indexOf('/')));
     const waiting = last?.report.waiting.filter(({ rings, text }) => rings.includes(ring) && counts(text)) ?? [];
     const report = last?.report.rings.find((one) => one.ring === ring);
@@ -386,7 +408,8 @@ export class Leader {
       memory.forbidden = undefined;
       memory.gist = gist;
     } catch (error) {
-      // An admission policy answers 403 too, and may concern one namespace alone. Only the words tell it from a missing right.
+      // An admission policy also returns 403, and may affect only one namespace. Only the message distinguishes it from
+      // a missing RBAC permission.
       const lacksRight =
         error instanceof ApiError && error.status === 403 && error.message.includes('cannot update resource');
       memory.forbidden = lacksRight ? error.message : undefined;

@@ -1,4 +1,7 @@
-/** What the leader and the other gateways tell each other. Both are signed with the write token, and still checked: releases may differ. */
+/**
+ * The messages between the leader and the other gateways. Requests and reports are both signed with the write token.
+ * They are still validated, because the gateways may run different releases.
+ */
 
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import * as z from 'zod';
@@ -12,34 +15,42 @@ import {
   verdictSchema,
 } from './status.ts';
 
-/** Entries in a list of objections, of foreigners, of addresses outside of the ring, or of the labels of refused joins. */
+/**
+ * The maximum lengths of lists: reasons that block a stage change, foreign members, addresses outside the ring, and
+ * cluster labels of rejected joins.
+ */
 export const LISTED_MAX = { against: 5, foreigners: 1_000, outsiders: 256, refusedLabels: 4 } as const;
 
 const stage = z.enum(STAGES);
 
-/** A fence as other fences know it. `label` is in hex, and `member` is the name of its app in gossip. */
+/**
+ * What other fences learn about a fence. `label` is its cluster label in hex, and `member` is its app's name in gossip.
+ */
 const rosterFence = z.object({
   addresses: z.array(z.string()),
-  /** The name of its ring, escaped. */
+  /** The name of the fence's ring, escaped. */
   cluster: z.string().optional(),
   label: z.string(),
   member: z.string().nullable(),
-  /** The address and port that its app advertises, unless that is its own, listed address. */
+  /** The address and port that the app advertises. Omitted if that is the fence's own, listed address. */
   advertises: z.string().optional(),
-  /** The label that its app was found to have, in hex. Empty: none. */
+  /** The cluster label that the app was found to use, in hex. Empty if the app uses none. */
   appLabel: z.string().max(510).optional(),
-  /** The labels of joins that it has refused from the ring's pods, in hex. Such a pod's app may send nothing more that would show its fence the label. */
+  /**
+   * The cluster labels, in hex, of joins from the ring's own pods that this fence has rejected. The app in such a pod
+   * may send nothing further, so its own fence may have no other way to learn its label.
+   */
   refusedLabels: z.array(z.string().max(510)).max(LISTED_MAX.refusedLabels).optional(),
   stage,
   starting: z.boolean(),
-  /** Its app hears none of the listed members. */
+  /** Set if the app receives no gossip from any of the listed members. */
   isAppAlone: z.boolean().optional(),
-  /** Its app has never opened the gossip port. */
+  /** Set if the app has never opened the gossip port. */
   isUnused: z.boolean().optional(),
 });
 export type RosterFence = z.output<typeof rosterFence>;
 
-/** The fences of a ring and at its members' addresses, and the gateways that run the ring's fences. */
+/** A ring's fences, any other fences at its members' addresses, and the gateways that run the ring's fences. */
 const roster = z.object({
   fences: z.array(rosterFence),
   gateways: z.array(z.object({ node: z.string(), address: z.string() })),
@@ -47,35 +58,44 @@ const roster = z.object({
 export type Roster = z.output<typeof roster>;
 
 export const questionSchema = z.object({
-  /** Random, so that an old report cannot be replayed. */
+  /** A random value, so that an old report cannot be replayed. */
   nonce: z.string().max(64),
-  /** For each ring of the node. The roster itself is left out where the node has reported that it has this digest. */
+  /**
+   * One entry for each ring on the node. `roster` is omitted if the node has reported that it already has this digest.
+   */
   rosters: z.array(z.object({ ring: z.string(), digest: z.string(), roster: roster.optional() })),
-  /** Asks only whether the node has this pod at this address. The report answers in `hasPod`. */
+  /**
+   * If set, the request only checks whether the node has this pod at this address. The result is in the report's
+   * `hasPod`.
+   */
   pod: z.object({ namespace: z.string(), name: z.string(), address: z.string() }).optional(),
 });
 export type Question = z.output<typeof questionSchema>;
 
 const reportedFence = rosterFence.extend({
   name: z.string(),
-  /** As in the ring's status, in hex. */
+  /** The second cluster label that the fence accepts during a label change, in hex. */
   secondLabel: z.string().optional(),
   isLabelShared: z.boolean().optional(),
-  /** Whether it has gossip keys. */
+  /** Whether the fence has gossip encryption keys. */
   hasKeys: z.boolean().optional(),
   auto: z.boolean(),
-  /** As in FenceConfig. */
+  /** The stage configured for this fence alone. Ring-wide stage changes do not move the fence past it. */
   ownStage: stage.optional(),
-  /** An operator has advanced it to its stage. */
+  /** Whether a manual stage change raised the fence to its current stage. */
   isRaised: z.boolean().optional(),
-  /** An operator took it down, or forced it open. */
+  /** Whether a manual stage change lowered the fence or turned off its filtering. */
   isHeld: z.boolean(),
   floor: stage,
-  /** Whether the step to its next stage is safe. */
+  /** Whether it is safe for the fence to advance to its next stage. */
   isSafe: z.boolean(),
-  /** The step is safe only by old answers. `isSafe` is false then, because a leader of an earlier release reads only that. The fence asks again once the ring has a goal above its stage. */
+  /**
+   * Set if advancing looks safe, but only on the basis of stale responses from peers. `isSafe` is then false, because a
+   * leader of an earlier release reads only that field. The fence queries its peers again once the ring's target stage
+   * is above its own.
+   */
   needsFreshAnswers: z.boolean().optional(),
-  /** How long that must last before the step is taken, ms. */
+  /** How long advancing must stay safe before the leader does it. */
   settleMs: z.number(),
 });
 export type ReportedFence = z.output<typeof reportedFence>;
@@ -83,47 +103,62 @@ export type ReportedFence = z.output<typeof reportedFence>;
 const reportedRing = z.object({
   ring: z.string(),
   fences: z.array(reportedFence),
-  /** The digest of the settings from the ring's object that the fences judged by. */
+  /** The digest of the GossipRing settings that were in effect when this report was built. */
   settings: z.string(),
-  /** The digest of the roster that the gateway has. */
+  /** The digest of the roster that the gateway currently has. */
   roster: z.string().optional(),
   verdict: verdictSchema,
-  /** One of each code, without standing notes. Earlier releases leave them out. */
+  /** One finding per code, without purely informational notes. Earlier releases omit this field. */
   findings: z.array(findingSchema).optional(),
   knocks: answerSchema,
-  /** Whether a merge alarm stands, which the verdict's text mentions. */
+  /** Whether there is a confirmed merge, which the verdict's text mentions. */
   hasAlarms: z.boolean().optional(),
-  /** The escaped names of the foreigners that are alive in the ring. */
+  /** The escaped names of the foreign members that are alive in the ring. */
   foreigners: z.array(z.string()),
-  /** As `foreignAddressesIn` gives them, so also of members that quarantine would strip. Earlier releases leave it out. */
+  /**
+   * The addresses of alive foreign members (`foreignAddressesIn`), including those that quarantine would remove.
+   * Earlier releases omit this field.
+   */
   foreignAddresses: z.array(z.string()).optional(),
-  /** Whether `quarantine: true` is written for all of its fences. Earlier releases leave it out. */
+  /**
+   * Whether `quarantine: true` is configured for all the ring's fences on this node. Earlier releases omit this field.
+   */
   hasQuarantine: z.boolean().optional(),
-  /** Addresses of living members that are not pods of the ring. */
+  /** The addresses of alive members that are not pods of the ring. */
   outsiders: z.array(z.string()),
-  /** Addresses of living members that no admission rule names. Left out while no fence knows the members. */
+  /** The addresses of alive members that are not on the allowlist. Omitted while no fence knows the members. */
   unadmitted: z.array(z.string()).optional(),
-  /** As in the ring's status. `outsideMembers` is left out while they are not known, and with `needsListing`. */
+  /**
+   * These two fields mean the same as in the GossipRing's status. `outsideMembers` is omitted while they are unknown,
+   * and if `needsListing` is set.
+   */
   needsListing: z.boolean().optional(),
   outsideMembers: z.array(z.string().max(64)).optional(),
-  /** The facts of its first finding `cut_off`, escaped. */
+  /** The details of the ring's first `cut_off` finding, escaped. */
   cutOff: z.object({ ring: z.string(), who: z.array(z.string()), why: z.string() }).optional(),
-  /** The escaped names of members that are proven to be ours, and are cut off only because they have no fence above `accept`. */
+  /**
+   * The escaped names of members that are proven to belong to this ring, and are cut off only because they have no
+   * fence while the ring is above `accept`.
+   */
   unfencedMembers: z.array(z.string()).optional(),
-  /** Whether the fences admit only the ring's pods, and no living member may have a running fence that the leader cannot move. */
+  /**
+   * Whether the fences allow only the ring's pods, and the leader controls every running fence of the alive members.
+   */
   canGoBack: z.boolean().optional(),
-  /** The stages of the members' fences that are not in the roster. */
+  /** The stages of members' fences that are not in the roster. */
   otherStages: z.array(stage),
-  /** The step of the fences at the node's lowest stage. */
+  /** The next stage change of the fences that are at the node's lowest stage. */
   next: z
     .object({
       to: stage,
       isUnsafe: z.boolean(),
       against: z.array(z.string()),
-      /** Earlier releases leave them out. */
+      /** Earlier releases omit this field. */
       objections: objectionsSchema,
       againstTotal: z.number(),
-      /** Set if the step only needs more time on this node, ms. Earlier releases leave it out. */
+      /**
+       * The remaining wait, if the stage change only needs more time on this node. Earlier releases omit this field.
+       */
       waitMs: z.number().min(0).optional(),
     })
     .optional(),
@@ -133,21 +168,24 @@ export type ReportedRing = z.output<typeof reportedRing>;
 export const reportSchema = z.object({
   node: z.string(),
   rings: z.array(reportedRing),
-  /** The pods that wait for their fence or for their new settings. `text` is escaped. `isOnlyStage`: only the annotated stage is not in force. */
+  /**
+   * The pods that are waiting for their fence or for new settings. `text` is escaped. `isOnlyStage` means that only the
+   * annotated stage has not been applied.
+   */
   waiting: z.array(
     z.object({
       rings: z.array(z.string()),
       text: z.string(),
       isPortTaken: z.boolean().optional(),
       isOnlyStage: z.boolean().optional(),
-      /** What the node's kernel lacks for the pod's rules, escaped. Earlier releases leave it out. */
+      /** What the node's kernel lacks for the pod's rules, escaped. Earlier releases omit this field. */
       kernelProblem: z.string().optional(),
     }),
   ),
-  /** The rings none of whose pods on this node listens on the gossip port. */
+  /** The rings in which no pod on this node listens on the gossip port. */
   idleRings: z.array(z.string()).optional(),
   hasPod: z.boolean().optional(),
-  /** As `manualStep` and `fleetStep` in each ring's status. Earlier releases leave out the first. */
+  /** The values of `manualStep` and `fleetStep` for each ring's status. Earlier releases omit `manualSteps`. */
   manualSteps: z.array(manualStepSchema.extend({ ring: z.string() })).optional(),
   fleetSteps: z.array(fleetStepSchema.extend({ ring: z.string() })).optional(),
 });
@@ -155,7 +193,10 @@ export type NodeReport = z.output<typeof reportSchema>;
 
 export const SIGNATURE_HEADER = 'ringfence-signature';
 
-/** Proves that a gateway wrote `body` in answer to the question with `nonce`. The API server's address of a gateway proves nothing. */
+/**
+ * Signs `body` as the response to the request with `nonce`. The signature is needed because the address that the API
+ * server lists for a gateway does not prove who responded.
+ */
 export function signReport(token: string, nonce: string, body: string): string {
   return createHmac('sha256', token).update(`report ${nonce}\n${body}`).digest('hex');
 }

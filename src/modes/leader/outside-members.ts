@@ -1,6 +1,9 @@
 /**
- * Decides whether a ring's label admits an address that no rule names. Staging and production often have rings of one name, so it does not, unless people
- * have written that name, or the ring had such members when the gateways first looked. No I/O.
+ * Decides whether a ring's cluster label alone is enough to allow an address that is not on the allowlist. No I/O.
+ *
+ * Staging and production often have rings with the same name, so by default the label is not enough. There are two
+ * exceptions: the ring's name was configured explicitly, or the ring already had outside members when the gateways
+ * first saw it. An outside member is a member that is not on the allowlist.
  */
 import { isForeigner } from '../../control/adoption/readiness/standing.ts';
 import { type FenceState, labelledSenders } from '../../control/fence/state.ts';
@@ -8,19 +11,25 @@ import { isLiving } from '../../core/gossip/members.ts';
 import type { ReportedRing } from './messages.ts';
 import type { RingStatus } from './status.ts';
 
-/** The addresses that a status keeps. Others take their place once a rule names them. */
+/** The maximum number of outside members in a status. As they are added to the allowlist, others replace them. */
 const KEPT_MAX = 32;
-/** How long fences listen before they know who sends to them, ms: two of memberlist's push/pull intervals. */
+/**
+ * How long fences must observe traffic before they know all senders. It equals two of memberlist's push/pull intervals.
+ */
 const LISTEN_MS = 60_000;
 
 export type ListingStatus = Pick<RingStatus, 'needsListing' | 'outsideMembers'>;
 
-/** The addresses that only the label admits at the fences of one node, with those of `kept` that no rule names yet. Undefined while they are not known. */
+/**
+ * Returns the addresses that the fences of one node allow only because of the cluster label, plus those in `kept` that
+ * are still not allowlisted. Undefined while the addresses are unknown.
+ */
 export function findOutsideMembers(fences: readonly FenceState[], kept: readonly string[] = []): string[] | undefined {
   const isUnnamed = (address: string): boolean =>
     fences.every(({ adoption }) => !adoption.own.has(address) && adoption.admission.namedBy(address) === undefined);
   const found = new Set(fences.flatMap(memberAddressesOf).filter(isUnnamed));
-  // A pod that has ended or moved is remembered for a while. If its address goes on sending, it may have gone to an outside member.
+  // The previous address of a pod that has stopped or moved is remembered for a while, and is not counted. But if it
+  // keeps sending, it may now belong to an outside member.
   const former = (fences[0]?.env.pods?.at(found) ?? []).filter(
     ({ pod, isPrevious }) => isPrevious || pod.listing !== 'placed',
   );
@@ -36,11 +45,14 @@ function memberAddressesOf(fence: FenceState): readonly string[] {
   const isActive = stage !== 'observe';
   const members = evidence.filter((row) => isLiving(row) && !isForeigner(row) && (row.showsLabel || isActive));
   const joins = fence.inspection.gossip?.indirectJoins.all().filter(({ hasLabel }) => hasLabel || isActive) ?? [];
-  // A member may be down just now, or send from behind NAT.
+  // Include recent senders, because a member may be down at the moment, or may send from behind NAT.
   return [...members, ...joins].map(({ address }) => address).concat(labelledSenders(fence, windowMs));
 }
 
-/** At `observe` a member that is found later loses nothing, and stands against the next step. */
+/**
+ * Whether the fence has observed enough traffic to know the members. At `observe` one full member table is enough: a
+ * member that appears later is not rejected, and blocks the next stage change.
+ */
 function hasListened({ adoption: { machine, evidence }, context }: FenceState): boolean {
   const { tableMs, watchedSinceMs } = evidence.situation();
   const isObserving = !machine.starting() && machine.stage() === 'observe';
@@ -51,9 +63,9 @@ export interface ListingFacts {
   readonly isWritten: boolean;
   readonly before: ListingStatus | undefined;
   readonly reports: readonly Pick<ReportedRing, 'needsListing' | 'outsideMembers'>[];
-  /** Whether every node has answered just now. */
+  /** Whether every node responded in this round. */
   readonly isComplete: boolean;
-  /** As in RingFacts. */
+  /** The addresses of all pods that were explicitly selected for any ring. */
   readonly selectedAddresses?: ReadonlySet<string> | undefined;
 }
 
@@ -65,7 +77,7 @@ export function decideListing({
   selectedAddresses,
 }: ListingFacts): ListingStatus {
   if (isWritten) return {};
-  // The fences still know it after somebody has deleted the object.
+  // The fences still report `needsListing` after someone has deleted the GossipRing.
   if (before?.needsListing || reports.some(({ needsListing }) => needsListing)) return { needsListing: true };
   const isKnown =
     isComplete && reports.length > 0 && reports.every(({ outsideMembers }) => outsideMembers !== undefined);

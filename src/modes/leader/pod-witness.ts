@@ -1,4 +1,7 @@
-/** Asks the gateway of a pod's node whether the pod has an address. It needs no leader, because the question comes after power cuts. */
+/**
+ * Queries the gateway on a pod's node for whether the pod has a given address. It works without a leader, because it is
+ * needed after power cuts.
+ */
 
 import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
 import type { FenceEnv } from '../../control/fence/parts.ts';
@@ -14,11 +17,11 @@ const LIST_WITHIN_MS = 3_000;
 interface WitnessOptions extends Pick<FollowerOptions, 'node' | 'ask' | 'isPlacedHere'> {
   readonly api: KubernetesApi;
   readonly clock: Clock;
-  /** Outside of the chart only this node's pods can be confirmed. */
+  /** Undefined if the chart did not install the gateway. Only pods on this node can then be confirmed. */
   readonly installation: Installation | undefined;
 }
 
-/** The result rejects with an ApiError. */
+/** The returned function rejects with an ApiError if the gateways cannot be listed. */
 export function createPodWitness({
   node: here,
   api,

@@ -7,55 +7,58 @@ import type { ReportedRing } from './messages.ts';
 import type { LabelFacts } from './ring-label.ts';
 import type { RingStatus } from './status.ts';
 
-/** What is known of one node that has pods of the ring. */
+/** The leader's facts about one node that has pods of the ring. */
 export interface NodeFacts extends PassedStep {
-  /** Escaped. */
+  /** The node's name, escaped. */
   readonly node: string;
-  /** Undefined while the node has no fence in the ring, or is silent. */
+  /** Undefined if the node has no fence in the ring, or is unresponsive. */
   readonly report: ReportedRing | undefined;
-  /** Its pods of the ring that wait for their fence, and why. Nobody has judged the next step for them. */
+  /**
+   * A message for each of the ring's pods on this node that is waiting for its fence. The next stage change has not
+   * been checked for these pods.
+   */
   readonly waiting: readonly string[];
-  /** In how many of those another program takes the gossip port. */
+  /** The number of waiting pods whose gossip port another program intercepts. */
   readonly portsTaken?: number;
-  /** Those of them that have a fence with all its settings, except for their annotated stage. */
+  /** The entries of `waiting` whose pods have a fence with all settings applied except the annotated stage. */
   readonly waitingForStage?: readonly string[];
-  /** What its kernel lacks for the rules of those pods, and the remedy. Escaped. */
+  /** What the node's kernel lacks for the rules of the waiting pods, and how to fix it. Escaped. */
   readonly kernelProblem?: string | undefined;
-  /** Whether none of its pods of the ring listens on the gossip port. */
+  /** Whether none of the ring's pods on this node listens on the gossip port. */
   readonly isIdle?: boolean | undefined;
-  /** Whether its gateway answered the last question. Otherwise `report` is an older one. */
+  /** Whether the node's gateway responded in this round. If not, `report` is from an earlier round. */
   readonly isFresh: boolean;
-  /** Why it has not answered for a while, escaped. */
+  /** The reason, escaped, if the node has been unresponsive for SILENT_AFTER_MS or has never responded. */
   readonly silence: string | undefined;
 }
 
 export interface RingFacts {
   readonly nowMs: number;
-  /** The same time by the wall clock, for the times in the object. */
+  /** The current wall-clock time, for the timestamps in the GossipRing. */
   readonly wallMs: number;
   readonly installation: string;
   readonly generation: number;
   /** The ring's name, escaped. */
   readonly ring: string;
   readonly labelFacts: Pick<LabelFacts, 'ring' | 'isWritten' | 'configuredStages' | 'before' | 'othersWith'>;
-  /** The addresses of the pods that people have put into a ring, whichever that is. */
+  /** The addresses of all pods that were explicitly selected for any ring. */
   readonly selectedAddresses?: ReadonlySet<string>;
   readonly app: string;
   readonly pods: number;
   readonly nodes: readonly NodeFacts[];
   readonly ofPods: GoalFacts['ofPods'];
-  /** What is wrong with the gateways themselves. */
+  /** Findings about the gateways themselves. */
   readonly gatewayProblems?: readonly Finding[];
-  /** Whether none of its pods wants a gateway's fence. */
+  /** Whether all the ring's pods have opted out of a gateway's fence. */
   readonly hasOptedOut?: boolean;
-  /** As in Origin, with the pod's name, escaped. */
+  /** Why one of the ring's pods may already belong to another ring, starting with the pod's name. Escaped. */
   readonly doubt?: string | undefined;
-  /** The accepted spec, as it was written and as it was read. */
+  /** The accepted spec in its raw form (`written`) and in its parsed form (`spec`). */
   readonly written: RingStatus['settings'];
   readonly spec: RingSpec;
-  /** Why the present spec is refused, escaped. */
+  /** Why the current spec was rejected, escaped. */
   readonly refusal: string | undefined;
-  /** The status that this installation wrote last. */
+  /** The last status that this installation wrote. */
   readonly before: RingStatus | undefined;
   readonly settling: Settling | undefined;
 }

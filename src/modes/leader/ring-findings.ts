@@ -1,4 +1,4 @@
-/** The findings of a ring over all nodes: what the gateways report, and what only the elected one can see. Pure. */
+/** Combines a ring's findings from all nodes with those that only the leader can detect. Pure. */
 
 import { groups } from '../../base/process/group-by.ts';
 import { stageAbove } from '../../control/adoption/stage-guard.ts';
@@ -14,7 +14,7 @@ import type { RingStatus } from './status.ts';
 import type { StepDecision } from './step.ts';
 
 export interface Judged {
-  /** The worst first. */
+  /** Sorted by severity, worst first. */
   readonly findings: readonly Finding[];
   readonly verdict: NonNullable<RingStatus['findings']>;
 }
@@ -30,7 +30,8 @@ export function judgeRing(
   const cutOff = cutOffOverNodes(reports);
   const verdicts = [
     ...cutOff.map((one) => headlineOf([one])),
-    // Of equal verdicts the first counts, and a ring is no better protected than at its lowest fence.
+    // The first of several equally bad verdicts wins. Sort by stage, because a ring is only as well protected as its
+    // lowest fence.
     ...informed(reports)
       .toSorted((a, b) => lowestIndex(a) - lowestIndex(b))
       .map(({ verdict }) => verdict),
@@ -67,14 +68,18 @@ export function judgeRing(
       ),
     ...gatewayProblems,
   ]);
-  // The worst verdict may be that of an earlier release, which reports no findings.
+  // Drop the `isolated` finding unless the worst verdict agrees. That verdict may come from a gateway of an earlier
+  // release, which reports no findings.
   return {
     verdict: { ...worst, text },
     findings: findings.filter(({ code }) => code !== 'isolated' || worst.kind === 'own'),
   };
 }
 
-/** A node that has only idle pods of the ring knows nothing about it, so its verdict counts only if there is no other. */
+/**
+ * Drops the reports of nodes that have only idle pods of the ring, unless there are no other reports. Such a node knows
+ * nothing about the ring.
+ */
 function informed(reports: readonly ReportedRing[]): readonly ReportedRing[] {
   const active = reports.filter(({ verdict }) => verdict.code !== 'idle');
   return active.length > 0 ? active : reports;
@@ -84,7 +89,7 @@ function lowestIndex({ fences }: ReportedRing): number {
   return Math.min(...fences.map(({ stage }) => STAGE_INDEX[stage]));
 }
 
-/** Each node may know only of its own pods, so the members that are cut off for one reason are named together. */
+/** Merges the `cut_off` findings that have the same cause, because each node may know only about its own pods. */
 function cutOffOverNodes(reports: readonly ReportedRing[]): Finding[] {
   return groups(
     reports.flatMap(({ cutOff }) => cutOff ?? []),
@@ -92,7 +97,7 @@ function cutOffOverNodes(reports: readonly ReportedRing[]): Finding[] {
   ).map((alike) => found('cut_off', { ...alike[0], who: [...new Set(alike.flatMap(({ who }) => who))].sort() }));
 }
 
-/** Nodes whose kernels lack the same modules are named together. */
+/** Returns one finding for each group of nodes whose kernels lack the same modules. */
 function unsupportedKernels(nodes: readonly NodeFacts[]): Finding[] {
   const affected = nodes.flatMap(({ node, kernelProblem: why }) => (why === undefined ? [] : { node, why }));
   return groups(affected, ({ why }) => why).map((alike) =>
@@ -100,7 +105,10 @@ function unsupportedKernels(nodes: readonly NodeFacts[]): Finding[] {
   );
 }
 
-/** Without the word of every node, a ring is never called isolated. There is always a gap if no node has reported. */
+/**
+ * Returns a finding if the reports do not cover the whole ring, which includes the case that no node has reported. A
+ * ring is called isolated only if every node has confirmed that.
+ */
 function gapIn({ ring, nodes, hasOptedOut }: RingFacts): Finding | undefined {
   const isUnfenced = nodes.every(({ report }) => report === undefined);
   if (isUnfenced && hasOptedOut) return found('opted_out', { ring });
@@ -116,7 +124,7 @@ export function silentAmong(nodes: readonly NodeFacts[]): readonly NodeFacts[] {
   return nodes.filter(({ silence }) => silence !== undefined);
 }
 
-/** Undefined if every node answers. */
+/** Describes the unresponsive nodes. Undefined if every node responds. */
 export function silenceOf(nodes: readonly NodeFacts[]): string | undefined {
   const silent = silentAmong(nodes);
   const [first] = silent;

@@ -1,8 +1,12 @@
 /**
- * Decides which label a ring has on the wire: its name, or the label that its apps set themselves. Pure.
+ * Decides which cluster label a ring uses on the wire: the ring's name, or the label that its apps set themselves.
+ * Pure.
  *
- * At `observe` no fence adds or demands a label, so it changes at once. Above that it takes three steps, each once all fences have taken the one before:
- * they accept the new label too, they send it, and they stop accepting the former one.
+ * At `observe`, fences neither add nor require a label, so the label changes immediately. At higher stages the change
+ * has three phases, and each starts once all fences have completed the previous one:
+ * 1. The fences also accept the new label.
+ * 2. They send the new label. This replaces each fence, at its current stage.
+ * 3. They stop accepting the previous label.
  */
 
 import { groupBy } from '../../base/process/group-by.ts';
@@ -13,7 +17,7 @@ import { nameList } from '../../report/findings/words.ts';
 import type { ReportedFence } from './messages.ts';
 import { type RingStatus, readStatus } from './status.ts';
 
-/** The apps' labels that a status lists. A ring has two during a rolling update. */
+/** The maximum number of app labels in a status. A ring has two during a rolling update. */
 const APP_LABELS_MAX = 4;
 
 type Fence = Pick<
@@ -35,20 +39,23 @@ export type LabelStatus = Pick<RingStatus, 'label' | 'secondLabel' | 'isLabelSha
 export interface LabelFacts {
   /** The ring's name. */
   readonly ring: string;
-  /** Whether people have named the ring, so that its name is its label. */
+  /** Whether the ring's name was configured explicitly, in which case it is also the cluster label. */
   readonly isWritten: boolean;
-  /** The stages that values or annotations name for its fences. */
+  /** The stages that the chart's values or the annotations configure for the ring's fences. */
   readonly configuredStages: readonly Stage[];
   readonly fences: readonly Fence[];
-  /** Whether every node has answered just now, and all members' fences are among `fences`. */
+  /** Whether every node responded in this round, and `fences` includes the fences of all members. */
   readonly isComplete: boolean;
-  /** Whether every member has one of `fences`. */
+  /** Whether every member has a fence in `fences`. */
   readonly isFullyFenced: boolean;
-  /** The addresses of members that nothing but the label admits. Undefined while no fence knows the members. */
+  /**
+   * The addresses of members that are allowed only because they send the cluster label. Undefined while no fence knows
+   * the members.
+   */
   readonly admittedByLabel: readonly string[] | undefined;
-  /** The last status. Undefined where the object is new, as after somebody has deleted it. */
+  /** The previous status. Undefined if the GossipRing is new, for example after someone has deleted it. */
   readonly before: LabelStatus | undefined;
-  /** The other rings whose fences or apps have the label, escaped. */
+  /** Returns the escaped names of the other rings whose fences or apps use this cluster label. */
   othersWith(label: string): readonly string[];
 }
 
@@ -57,14 +64,15 @@ interface WireLabels {
   readonly second?: string | undefined;
 }
 
-/** `isInForce`: all fences go by `status` already. */
+/** Returns the label fields of the status. `isInForce` is true if all fences already use them. */
 export function decideLabel(facts: LabelFacts): { readonly status: LabelStatus; readonly isInForce: boolean } {
   const { ring, fences, admittedByLabel, othersWith } = facts;
   const [first] = fences;
   const before: LabelStatus = facts.before ?? (first === undefined ? {} : labelsOf(first));
   const kept = { label: before.label ?? ring, second: before.secondLabel };
   const { label, second } = nextLabels(facts, kept);
-  // Members that only the label admits would be cut off. At observe they stand against the next step instead.
+  // Marking the label as shared would cut off members that are allowed only by the label. At `observe` that is
+  // harmless, because such members block the next stage change instead.
   const cutsNobody = before.isLabelShared || isObserving(facts) || admittedByLabel?.length === 0;
   const isShared = othersWith(label).length > 0 ? cutsNobody : second !== undefined && before.isLabelShared === true;
   const shown = fences.flatMap(({ appLabel }) => appLabel ?? []);
@@ -85,7 +93,7 @@ function nextLabels(facts: LabelFacts, kept: WireLabels): WireLabels {
   const { fences, isComplete, configuredStages, isFullyFenced, othersWith } = facts;
   const { label, second } = kept;
   const wanted = wantedLabel(facts) ?? label;
-  // A new label replaces the fences, and must not move them to another stage.
+  // A new label replaces the fences, which must not change their stage as a side effect.
   const keepsStages = fences.every((fence) => keepsStage(fence, configuredStages));
   if (keepsStages && isObserving(facts)) return { label: wanted };
   if (!isComplete || !fences.every((fence) => goesBy(fence, kept))) return kept;
@@ -94,12 +102,16 @@ function nextLabels(facts: LabelFacts, kept: WireLabels): WireLabels {
   return second === wanted ? { label: wanted, second: label } : { label, second: wanted };
 }
 
-/** A replaced fence keeps its stage, unless its pod's annotation is lower. A gateway that reports no `isRaised` reports no annotations either. */
+/**
+ * Whether the fence would keep its stage if it were replaced. It does, unless its pod's annotation specifies a lower
+ * stage. A gateway that does not report `isRaised` does not report annotations either, so the configured stages are
+ * compared instead.
+ */
 function keepsStage({ stage, ownStage = stage, isRaised }: Fence, configuredStages: readonly Stage[]): boolean {
   return isRaised === undefined ? configuredStages.every((one) => one === stage) : !isBelow(ownStage, stage);
 }
 
-/** Undefined while the apps do not agree on one. */
+/** Returns the label that the ring should have. Undefined while the apps do not agree on one. */
 function wantedLabel({ ring, isWritten, fences }: LabelFacts): string | undefined {
   const [agreed, ...others] = new Set(fences.flatMap(({ appLabel }) => appLabel ?? []));
   if (isWritten) return ring;
@@ -107,7 +119,10 @@ function wantedLabel({ ring, isWritten, fences }: LabelFacts): string | undefine
   return agreed === '' ? ring : textOf(agreed);
 }
 
-/** Encrypted frames are bound to their label, and a fence decrypts those of peers only under the ring's. */
+/**
+ * Whether this fence can change its label above `observe`. A fence with keys cannot: encrypted frames are bound to
+ * their label, and it decrypts peers' frames only with the ring's label.
+ */
 function mayChangeLabel({ starting, isUnused, appLabel, hasKeys }: Fence): boolean {
   return isUnused === true || (!starting && appLabel !== undefined && !hasKeys);
 }
@@ -128,7 +143,7 @@ function goesBy(fence: Fence, { label, second }: WireLabels): boolean {
   return labels.label === label && labels.secondLabel === second;
 }
 
-/** Undefined for a label that an object cannot hold as text. */
+/** Decodes a hex label. Undefined if the label is not printable text, which a GossipRing cannot store. */
 function textOf(hex: string): string | undefined {
   const text = Buffer.from(hex, 'hex').toString();
   return /[\p{C}\uFFFD]/u.test(text) ? undefined : text;
@@ -152,8 +167,8 @@ function problemOf(
 }
 
 /**
- * Finds the rings that have a label, except for `ring`. It reads the objects and not the nodes' reports, because addresses change hands when nodes reboot,
- * and then the reports are missing.
+ * Returns a function that finds the rings other than `ring` that use a label. It reads the GossipRings instead of the
+ * nodes' reports, because addresses are reused when nodes reboot, which is exactly when reports are missing.
  */
 export function labelUsers(objects: readonly RingObject[]): (ring: string, label: string) => readonly string[] {
   const rows = objects.map(({ name, status }) => {

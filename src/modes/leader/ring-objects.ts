@@ -1,4 +1,4 @@
-/** Which object stands for which ring, and whether its spec is accepted. Pure. */
+/** Decides which GossipRing represents which ring, and whether its spec is accepted. Pure. */
 
 import { groupBy, groups } from '../../base/process/group-by.ts';
 import { STAGES } from '../../core/policy/stage.ts';
@@ -18,28 +18,34 @@ import type { LabelFacts } from './ring-label.ts';
 import { digestOf, type RingStatus, readStatus } from './status.ts';
 
 const APP_MAX_BYTES = 63;
-/** Every gateway watches every object. A ring with more apps has a written name, which needs no memory. */
+/**
+ * The maximum number of entries in `status.namings`, which must stay small because every gateway watches every
+ * GossipRing. A ring with more apps has an explicit name, which does not need to be recorded.
+ */
 const NAMINGS_MAX = 20;
 const REFUSAL_MAX_BYTES = 500;
 
-/** A ring of the cluster, by its pods. */
+/** A ring, as derived from the list of pods. */
 export interface ListedRing {
   readonly ring: string;
-  /** Without the siblings. */
+  /** The ring's pods, excluding siblings. */
   readonly pods: readonly KnownMember[];
-  /** The pods that are members if they listen, which only their own gateways see. */
+  /** The pods that are members if they listen on the gossip port. Only the gateways on their nodes can check that. */
   readonly siblings: readonly KnownMember[];
-  /** The nodes whose gateways should have fences in it. */
+  /** The nodes whose gateways should run fences for the ring. */
   readonly nodes: readonly string[];
-  /** Where its object is, or is to be made. */
+  /** The namespace in which the GossipRing exists or will be created. */
   readonly namespace: string;
   readonly object: RingObject | undefined;
-  /** As in its status. */
+  /** The namespaces in which the ring's members run, or last ran. */
   readonly namespaces: readonly string[];
   readonly handovers: number;
 }
 
-/** Anybody may make an object of any name in their own namespace, or a pod that names any ring. So only those in the ring's own namespaces count. */
+/**
+ * Lists the rings. In their own namespace, anyone can create a GossipRing with any name, or a pod that claims any ring.
+ * So only GossipRings and pods in the ring's own namespaces are considered.
+ */
 export function listRings(pods: readonly KnownMember[], objects: readonly RingObject[]): readonly ListedRing[] {
   const byName = groupBy(objects.toSorted(rulingFirst), ({ name }) => name);
   const rings = groupBy(pods, ({ rings = [] }) => rings.map(({ cluster }) => cluster));
@@ -54,7 +60,7 @@ export function listRings(pods: readonly KnownMember[], objects: readonly RingOb
     const homes = all.map(({ pod }) => pod.namespace);
     const object = objectOf(named, last, homes);
     const handovers = last === undefined ? 0 : handoversOf(last) + Number(object !== last);
-    // A pod with a mistake in its settings keeps the fence that it has.
+    // A misconfigured pod keeps its existing fence.
     const guarded = members.filter(({ plan }) => plan.fences.length > 0 || plan.alone?.isMistake === true);
     const nodes = [...new Set(guarded.flatMap(({ pod }) => pod.node ?? []))].sort();
     return {
@@ -70,9 +76,12 @@ export function listRings(pods: readonly KnownMember[], objects: readonly RingOb
   });
 }
 
-/** Where the ring's members run, or last ran. A name that nobody wrote has its namespace in it, so such a pod need not run yet. */
+/**
+ * Returns the namespaces in which the ring's members run, or last ran. An automatically derived ring name contains the
+ * namespace, so a pod in such a ring counts even before it is running.
+ */
 function namespacesOf(ring: string, pods: readonly KnownMember[], last: RingObject | undefined): readonly string[] {
-  // A status of an earlier release names no namespaces. If its ring has run, it ran in the object's.
+  // A status from an earlier release lists no namespaces. If its ring has ever run, assume the GossipRing's namespace.
   const presumed = listOf(last?.status['stages']).length > 0 ? [last?.namespace] : [];
   const before = listOf(last?.status['namespaces'] ?? presumed).map(textOf);
   const counts = ({ pod, rings = [] }: KnownMember): boolean =>
@@ -83,14 +92,18 @@ function namespacesOf(ring: string, pods: readonly KnownMember[], last: RingObje
   return now.size > 0 ? [...now].sort() : before;
 }
 
-/** Whether `namespace` is among a ring's `namespaces`. A ring that has never run has none, and any namespace may claim it. */
+/**
+ * Whether `namespace` is among a ring's `namespaces`. A ring that has never run has none, and any namespace may claim
+ * it.
+ */
 export function isAtHome(namespaces: readonly string[], namespace: string): boolean {
   return namespaces.length === 0 || namespaces.includes(namespace);
 }
 
 /**
- * A ring that spans namespaces keeps its object while that namespace has no pod, because its members may depend on the settings. It takes no new spec
- * meanwhile (`acceptSpec`), and a spec that is then written in one of `homes` replaces it.
+ * Chooses the GossipRing that represents a ring. A ring that spans namespaces keeps its GossipRing even while that
+ * namespace has no pod, because the members may depend on its settings. In that state the GossipRing accepts no new
+ * spec (`acceptSpec`), and it is replaced if a spec is written in one of the namespaces in `homes`.
  */
 function objectOf(
   named: readonly RingObject[],
@@ -99,7 +112,7 @@ function objectOf(
 ): RingObject | undefined {
   const own = named.filter(({ namespace }) => homes.includes(namespace));
   if (last === undefined || own.includes(last)) return last ?? own[0];
-  // An earlier release has not written the namespaces.
+  // A status from an earlier release lists no namespaces.
   const hasSpanned = listOf(last.status['namespaces'] ?? homes).some((one) => homes.includes(textOf(one)));
   if (!hasSpanned) return own[0];
   return (
@@ -109,14 +122,17 @@ function objectOf(
   );
 }
 
-/** The objects of the rings that have no fences while an older gateway runs. A pod speaks only for its own namespace. */
+/**
+ * Returns the GossipRings of the rings that have no fences while an older gateway is running. A pod can only suspend a
+ * GossipRing in its own namespace.
+ */
 export function suspendedObjects(pods: readonly KnownMember[]): readonly Pick<RingObject, 'namespace' | 'name'>[] {
   return pods.flatMap(({ pod: { namespace }, plan: { suspendedRings = [] } }) =>
     suspendedRings.map(({ cluster }) => ({ namespace, name: objectNameOf(cluster) })),
   );
 }
 
-/** The nodes that have only siblings of the ring, and so may have no fence in it. */
+/** Returns the nodes that have only siblings of the ring, and therefore may have no fence in it. */
 export function siblingNodesOf({ siblings, nodes }: ListedRing): readonly string[] {
   const all = new Set(siblings.flatMap(({ pod }) => pod.node ?? []));
   return [...all].filter((node) => !nodes.includes(node)).sort();
@@ -124,19 +140,22 @@ export function siblingNodesOf({ siblings, nodes }: ListedRing): readonly string
 
 /** The number of the ring's pods. A sibling counts once its gateway reports a fence for it. */
 export function countMembers({ pods, siblings }: ListedRing, fences: readonly { readonly name: string }[]): number {
-  // A fence is named as its pod, with a port after a colon where the pod has several.
+  // A fence is named after its pod, with a `:port` suffix if the pod has several fences.
   const fenced = new Set(fences.map(({ name }) => name.split(':')[0]));
   return pods.length + siblings.filter(({ pod }) => fenced.has(nameOf(pod))).length;
 }
 
-/** As `GoalFacts.ofPods`. */
+/** Returns the stage that the chart's values or the annotations configure for each pod that should have a fence. */
 export function writtenStagesOf({ ring, pods, siblings }: ListedRing): RingFacts['ofPods'] {
   return (pods.length > 0 ? pods : siblings).flatMap(({ plan }) =>
     plan.fences.flatMap(({ cluster }, i) => (cluster === ring ? [plan.written?.[i]] : [])),
   );
 }
 
-/** The addresses of the pods that people have put into a ring, unlike those that only the table of known apps has found. */
+/**
+ * Returns the addresses of the explicitly selected pods, excluding those that were discovered only through the table of
+ * known apps.
+ */
 export function selectedAddresses(pods: readonly KnownMember[]): ReadonlySet<string> {
   return new Set(
     pods.flatMap(({ pod, origin, rings }) => (origin?.app === undefined && rings?.length ? pod.addresses : [])),
@@ -144,9 +163,11 @@ export function selectedAddresses(pods: readonly KnownMember[]): ReadonlySet<str
 }
 
 /**
- * How the ring got its name, for each of its apps (gateway/kept-apps.ts). Apps of an umbrella release that an earlier release has put into one ring are set
- * apart here, once all fences are known to be at `observe`, where a new name cuts nobody. A ring with a hold or with settings of its own stays whole,
- * because they would not apply to the new rings.
+ * Returns how the ring was named, for each of its apps (gateway/kept-apps.ts).
+ *
+ * An earlier release may have put several apps of an umbrella chart into one ring. They get separate rings here once
+ * all fences are known to be at `observe`, where renaming cuts nobody off. A ring is not separated if its stage was
+ * lowered manually or it has its own settings, because those would not carry over to the new rings.
  */
 export function namingsOf(
   { pods, siblings }: ListedRing,
@@ -154,7 +175,8 @@ export function namingsOf(
   nodes: readonly NodeFacts[],
   { stages = [], step, heldAt, settings = {} }: Pick<RingStatus, 'stages' | 'step' | 'heldAt' | 'settings'>,
 ): RingStatus['namings'] {
-  // Only its addresses show whether a new known app is in another ring already, and a kept naming would give it a ring for good.
+  // Do not record a known app before its ring has had fences. Only its addresses show whether it already belongs to
+  // another ring, and a recorded naming would give it its own ring permanently.
   const apps = [...membersByApp([...pods, ...siblings])].filter(
     ([, members]) => stages.length > 0 || namingOf(members) !== 'table',
   );
@@ -195,7 +217,7 @@ function commonest(texts: readonly string[]): string {
   return groups(texts.toSorted(), (text) => text).sort((a, b) => b.length - a.length)[0]?.[0] ?? '';
 }
 
-/** The spec that the ring goes by. Where the present one is wrong, that is the last one that was accepted. */
+/** Returns the spec that applies to the ring. If the current spec is invalid, this is the last accepted one. */
 export function acceptSpec(
   { spec, status, namespace }: RingObject,
   { pods, namespaces }: ListedRing,
@@ -212,11 +234,14 @@ export function acceptSpec(
   return { written, spec: 'settings' in kept ? kept.settings : {}, refusal: escapeText(why ?? '', REFUSAL_MAX_BYTES) };
 }
 
-/** Tries the spec on one pod of each kind, because it must fit their annotations and the gateway's own settings. */
+/**
+ * Returns why the spec conflicts with the pods' annotations or the gateway's settings. It tests one pod for each
+ * distinct combination of namespace and annotations.
+ */
 function conflictOf(spec: RingSpec, pods: readonly KnownMember[], gateway: GatewayFile): string | undefined {
   if (Object.keys(spec).length === 0) return undefined;
   for (const [known] of groups(pods, ({ pod }) => JSON.stringify([pod.namespace, pod.annotations]))) {
-    // A pod without an address would not be planned.
+    // Use a placeholder address, because a pod without an address gets no fences.
     const pod = { ...known.pod, addresses: ['192.0.2.1'] };
     const { specConflict } = planPod({ ...known, pod }, gateway, () => spec);
     if (specConflict !== undefined) return `it does not fit ${nameOf(pod)}: ${specConflict}`;

@@ -1,4 +1,4 @@
-/** Joins what all nodes report of one ring into the status of its object. Pure. */
+/** Combines the reports of all nodes about one ring into the status of its GossipRing. Pure. */
 
 import { groups } from '../../base/process/group-by.ts';
 import type { FleetStep } from '../../control/adoption/manual-step.ts';
@@ -22,7 +22,7 @@ import { type Condition, clipped, digestOf, type RingStatus } from './status.ts'
 import { decideStep, type StepDecision } from './step.ts';
 import { BACK_STAGE, pinnedStage, wayBack } from './way-back.ts';
 
-/** Silent nodes and findings that are listed. */
+/** The maximum numbers of unresponsive nodes and of findings in a status. */
 const SILENT_MAX = 20;
 const FINDINGS_MAX = 16;
 
@@ -30,7 +30,7 @@ const MINUTE_MS = 60_000;
 
 type Stated = Pick<Condition, 'type' | 'status' | 'reason' | 'message'>;
 
-/** The column VERDICT, and the status of the condition Isolated, for each kind of verdict. */
+/** The value of the VERDICT column and the status of the Isolated condition, for each kind of verdict. */
 const VERDICTS: Readonly<Record<string, readonly [reason: string, status: Condition['status']]>> = {
   own: ['Isolated', 'True'],
   no_merge_seen: ['NoMergeSeen', 'Unknown'],
@@ -43,9 +43,9 @@ const UNSURE = ['Unsure', 'Unknown'] as const;
 export function ringStatusOf(facts: RingFacts): {
   readonly status: RingStatus;
   readonly settling: Settling | undefined;
-  /** Whether fences have yet to take the labels of the status. */
+  /** Whether some fences do not use the cluster labels in the status yet. */
   readonly isRelabelling: boolean;
-  /** Stands for what the status's sentences say, apart from their counts and spans of time. */
+  /** A digest of the meaning of the status's messages, which ignores the counts and durations in them. */
   readonly gist: string;
 } {
   const { nowMs, nodes, before, written } = facts;
@@ -53,7 +53,8 @@ export function ringStatusOf(facts: RingFacts): {
   const manualStep = manualStepOf(facts);
   const fences = nodes.flatMap((node) => fencesOf(node, manualStep));
   const settings = digestOf(written);
-  // An annotated stage may become safe only after the ring's next step, or with its next label.
+  // A pod that only waits for its annotated stage does not block the ring. That stage may become safe only after the
+  // ring's next change of stage or label.
   const blocking = nodes.flatMap((node) => node.waiting.filter((text) => !node.waitingForStage?.includes(text)));
   const waiting = [...blocking, ...unreportedAnnotations(facts, fences)];
   const isComplete =
@@ -80,15 +81,16 @@ export function ringStatusOf(facts: RingFacts): {
     fences: wentBack ? fences.map((fence) => ({ ...fence, ownStage: pinnedStage(fence) })) : fences,
     otherStages,
     silentStage: silentStageOf(facts, fences),
-    // What the fences found safe under other labels does not count.
+    // Safety checks that the fences made under different cluster labels are not valid.
     isComplete: isComplete && labels.isInForce && labels.status.secondLabel === undefined && undecided.length === 0,
     before,
     newCommand: newSince(before, manualStep),
     settling: facts.settling,
   });
-  // While no fence knows its stage, as after a power cut of all nodes, the ring is where it was.
+  // While no fence knows its stage, for example after a power cut of all nodes, the status keeps the previous stages.
   const isKnown = fences.some(({ starting }) => !starting);
-  // But a ring that a mesh has taken as a whole gossips without fences, and a new fence at the former stage would be cut off.
+  // The exception is a ring in which a service mesh intercepts every pod's port. It gossips without fences, so a new
+  // fence at the previous stage would be cut off.
   const portsTaken = nodes.reduce((sum, node) => sum + (node.portsTaken ?? 0), 0);
   const isUnfenced = portsTaken > 0 && portsTaken >= facts.pods;
   const stages = isKnown || isUnfenced ? [...decision.stages] : (before?.stages ?? []);
@@ -151,7 +153,7 @@ export function ringStatusOf(facts: RingFacts): {
 
 function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
   const started = nodes.flatMap(({ report }) => report?.fences ?? []).filter(({ starting }) => !starting);
-  // A gateway that has yet to open its fences may have stored a step down for them.
+  // A gateway that has not opened its fences yet may have a manually lowered stage stored for them.
   const isOpening = ({ report, waiting }: NodeFacts) =>
     waiting.length > 0 && !report?.fences.some(({ starting }) => !starting);
   const isComplete = nodes.every((node) => node.isFresh && !isOpening(node));
@@ -159,7 +161,10 @@ function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
   return ringFleetStep({ before, reported: nodes, lowest });
 }
 
-/** A gateway of this release ends a withdrawn step down as soon as it hears of that, so the step does not hold the ring. */
+/**
+ * Returns the node's fences. If a manual lowering of the stage was withdrawn, `isHeld` is cleared right away, because a
+ * gateway of this release clears it as soon as it learns of the withdrawal.
+ */
 function fencesOf(node: NodeFacts, manualStep: FleetStep | undefined): ReportedRing['fences'] {
   const fences = node.report?.fences ?? [];
   const isReleased = node.manualStep !== undefined && isWithdrawn(node, manualStep);
@@ -173,7 +178,10 @@ function silentStageOf({ nodes, ofPods, spec }: RingFacts, fences: ReportedRing[
   return annotated.length > reported.length ? highestOf(annotated) : undefined;
 }
 
-/** The pod of another ring does not count, because a merge looks the same. */
+/**
+ * Returns the addresses of members that are allowed only by the cluster label. Pods of other rings are excluded,
+ * because they may be the result of a merge.
+ */
 function admittedByLabel(
   { selectedAddresses }: RingFacts,
   reports: readonly ReportedRing[],
@@ -183,12 +191,19 @@ function admittedByLabel(
   return [...addresses].filter((address) => !selectedAddresses?.has(address)).map((address) => escapeText(address));
 }
 
-/** An earlier release reports a foreigner without a fence only as an outsider that `unadmitted` lacks. An admitted outsider looks the same, until the update. */
+/**
+ * Returns the names and addresses of the foreign members in a report. An earlier release reports an unfenced foreign
+ * member only as an address that is in `outsiders` but not in `unadmitted`. An allowlisted outside member looks the
+ * same, until that gateway is upgraded.
+ */
 function foreignersOf({ foreigners, foreignAddresses, outsiders, unadmitted }: ReportedRing): readonly string[] {
   return [...foreigners, ...(foreignAddresses ?? outsiders.filter((address) => !unadmitted?.includes(address)))];
 }
 
-/** Two releases are parted only by a person's decision: a stage in the spec, or a written `quarantine: true`. */
+/**
+ * Returns a blocking reason if the next stage change would separate two Helm releases. That requires a user's decision:
+ * a stage in the spec, or an explicit `quarantine: true`.
+ */
 function undecidedParting({ spec, doubt }: RingFacts, reports: readonly ReportedRing[]): readonly string[] {
   const to = stageAbove(highestOf(reports.flatMap(({ fences }) => fences.map(({ stage }) => stage))) ?? 'observe');
   const hasQuarantine = reports.every((report) => report.hasQuarantine ?? spec.quarantine);
@@ -200,7 +215,10 @@ function undecidedParting({ spec, doubt }: RingFacts, reports: readonly Reported
   ];
 }
 
-/** A gateway of an earlier release reports no `isRaised` and no `ownStage`, and would take an annotated pod along with any step. */
+/**
+ * Returns a blocking reason if a pod has a stage annotation while a gateway of an earlier release is running. That
+ * gateway reports neither `isRaised` nor `ownStage`, and would move the annotated pod along with every stage change.
+ */
 function unreportedAnnotations({ ofPods, spec }: RingFacts, fences: ReportedRing['fences']): readonly string[] {
   const isAnnotated = ofPods.some((written) => written?.source === 'pod annotation' && written.stage !== 'auto');
   if (spec.stage !== undefined || !isAnnotated || fences.every(({ isRaised }) => isRaised !== undefined)) return [];
@@ -215,7 +233,10 @@ const KEPT_WHILE_IDLE: readonly (keyof RingStatus)[] = [
   ...(['manualStep', 'fleetStep', 'heldAt', 'raisedTo', 'stages', 'goal', 'goalSource', 'configured'] as const),
 ];
 
-/** The status of an object that stands for no ring. Its settings and its stage stay for the time when the ring's pods come back. */
+/**
+ * Returns the status of a GossipRing that represents no ring. With `keepsSettings`, its settings and stage are
+ * preserved for when the ring's pods return.
+ */
 export function idleStatusOf(
   facts: Frame,
   reason: 'NoPods' | 'Duplicate',
@@ -237,7 +258,10 @@ function frameOf({ wallMs, installation, generation, before }: Frame, found: rea
   return { observedGeneration: generation, installation, conditions };
 }
 
-/** Frames that were let in matter more than those that were rejected. */
+/**
+ * Returns one node's summary of rejected traffic. Traffic that would be rejected but was allowed is more important than
+ * traffic that was rejected.
+ */
 function knocksOf(reports: readonly ReportedRing[]): RingStatus['knocks'] {
   const [worst] = ['let_in', 'rejected'].flatMap(
     (kind) => reports.find(({ knocks }) => knocks.kind === kind)?.knocks ?? [],
@@ -245,7 +269,7 @@ function knocksOf(reports: readonly ReportedRing[]): RingStatus['knocks'] {
   return worst && { ...worst, head: clipped(worst.head), text: clipped(worst.text) };
 }
 
-/** `missing` names the nodes and pods whose evidence is missing. */
+/** Returns `status.next`. `missing` has a message for each node or pod whose evidence is missing. */
 function nextOf(
   { stages, behindAt = stages[0], isSafe }: StepDecision,
   reports: readonly ReportedRing[],
@@ -274,18 +298,21 @@ function nextOf(
   };
 }
 
-/** How long the next step needs, if it only needs more time on every node. */
+/** Returns the remaining wait for the next stage change, if time is all that it needs on every node. */
 function waitOverNodes(reports: readonly ReportedRing[], next: RingStatus['next']): number | undefined {
   const steps = reports.flatMap((report) => report.next ?? []);
   return longestWait(steps.filter(({ to, againstTotal }) => to === next?.stage && againstTotal > 0));
 }
 
-/** A status is not rewritten as time passes, so it names the end of a wait and not its length: "14:05 UTC", rounded up. */
+/**
+ * Formats the end of a wait, such as "14:05 UTC", rounded up. A duration would become wrong, because a status is not
+ * rewritten as time passes.
+ */
 function timeOfDayText(wallMs: number): string {
   return `${new Date(Math.ceil(wallMs / MINUTE_MS) * MINUTE_MS).toISOString().slice(11, 16)} UTC`;
 }
 
-/** Reconciling and Stalled mean what kstatus takes them for. */
+/** Returns the conditions of the status. Reconciling and Stalled follow the kstatus conventions. */
 function conditionsOf(
   { gatewayProblems = [] }: RingFacts,
   { findings }: Judged,
@@ -300,7 +327,7 @@ function conditionsOf(
   const stalled = effects.find(({ effect }) => effect === 'stalled');
   const reconciling = stalled === undefined ? progress : undefined;
   const isTroubled = isolation.status === 'False' || effects.length > 0 || decision.stages.length === 0;
-  // The condition Isolated has the headline, so Ready gives any other reason first, unless a member is cut off.
+  // The Isolated condition already carries the verdict, so Ready prefers any other reason, unless a member is cut off.
   const cutOff = findings[0]?.code === 'cut_off' ? isolation : undefined;
   const unready =
     cutOff ??
@@ -350,7 +377,10 @@ function whyReconciling(
   return { reason: 'Waiting', message: `The step to ${stageAbove(behindAt)} is ${how}${why}.${wait}` };
 }
 
-/** Whether two statuses differ in more than their sentences, whose figures change all the time. A `gist` tells whether those say something new. */
+/**
+ * Whether two statuses differ in anything but their messages, whose numbers change constantly. Compare the `gist` to
+ * find out whether the messages have changed in meaning.
+ */
 export function differs(a: RingStatus | undefined, b: RingStatus): boolean {
   const essence = (status: RingStatus | undefined) =>
     digestOf(
@@ -358,7 +388,7 @@ export function differs(a: RingStatus | undefined, b: RingStatus): boolean {
         ...status,
         conditions: status.conditions.map((one) => ({ ...one, message: '' })),
         findings: status.findings?.kind,
-        // An earlier CRD prunes these keys, which must not cause a write in every round.
+        // An older CRD prunes these keys. Ignore them, or the status would be rewritten in every round.
         allFindings: [],
         manualStep: undefined,
         knocks: status.knocks?.kind,

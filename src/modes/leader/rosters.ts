@@ -1,10 +1,16 @@
-/** The roster of each ring: which fence is at which address. It answers what fences would otherwise each ask at port 9746 of every member. Pure. */
+/**
+ * Builds the roster of each ring, which lists the fence at each address. Without it, every fence would have to query
+ * port 9746 of every member. Pure.
+ */
 import { groupBy } from '../../base/process/group-by.ts';
 import type { DigestedRoster, NodeAnswer } from './gather.ts';
 import type { Roster, RosterFence } from './messages.ts';
 import { digestOf } from './status.ts';
 
-/** A node that has just missed a question may have lost its power, and its addresses with it. So only fresh reports count. */
+/**
+ * Only fences from fresh reports are listed. A node that has just missed a request may have lost power, and its
+ * addresses may be reused.
+ */
 export function rostersOf(answers: ReadonlyMap<string, NodeAnswer>): ReadonlyMap<string, DigestedRoster> {
   const parts = [...answers]
     .sort(([a], [b]) => (a < b ? -1 : 1))
@@ -22,7 +28,8 @@ export function rostersOf(answers: ReadonlyMap<string, NodeAnswer>): ReadonlyMap
   );
   const rosters = new Map<string, DigestedRoster>();
   for (const [ring, nodes] of groupBy(parts, (part) => part.ring)) {
-    // The fence of a member outside of the ring's pods shows whose that member is.
+    // Include the fences of members that are not among the ring's pods, because they show which ring those members
+    // belong to.
     const outside = [...new Set(nodes.flatMap(({ outsiders }) => outsiders))].sort();
     const fences = [...nodes.flatMap((node) => node.fences), ...outside.flatMap((one) => byAddress.get(one) ?? [])];
     const roster: Roster = { fences: [...new Set(fences)], gateways: nodes.map(({ gateway }) => gateway) };

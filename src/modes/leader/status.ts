@@ -1,4 +1,4 @@
-/** The `status` of a GossipRing object. The CRD's schema is made from this one, and the leader alone writes it. */
+/** The schema of a GossipRing's `status`, which only the leader writes. The CRD's schema is generated from it. */
 import { createHash } from 'node:crypto';
 import * as z from 'zod';
 import { STEP_KINDS } from '../../control/adoption/manual-step.ts';
@@ -17,7 +17,7 @@ const condition = z.object({
 });
 export type Condition = z.output<typeof condition>;
 
-/** An answer of the overview. `kind` is open, because a later release may have more kinds. */
+/** One answer in the web UI's overview. `kind` is any string, because a later release may add kinds. */
 export const answerSchema = z.object({ kind: z.string(), head: z.string(), text: z.string(), short: z.string() });
 
 export const verdictSchema = answerSchema.extend({ code: z.string().optional() });
@@ -167,19 +167,19 @@ export const statusSchema = z.object({
 });
 export type RingStatus = z.output<typeof statusSchema>;
 
-/** Undefined for an object that no leader has written yet. */
+/** Parses a status. Undefined if no leader has written one yet. */
 export function readStatus(status: unknown): RingStatus | undefined {
   return statusSchema.safeParse(status).data;
 }
 
-/** Characters of a message. Every gateway watches every object, so they must stay small. */
+/** The maximum length of a message. Every gateway watches every GossipRing, so they must stay small. */
 const MESSAGE_MAX_CHARS = 1_000;
 
 export function clipped(text: string): string {
   return text.length > MESSAGE_MAX_CHARS ? `${text.slice(0, MESSAGE_MAX_CHARS - 3)}...` : text;
 }
 
-/** Stands for a value in comparisons, whatever the order of its keys: the API server sorts them. */
+/** Returns a digest for comparing values. It ignores the order of keys, because the API server sorts them. */
 export function digestOf(value: unknown): string {
   const sorted = (_key: string, part: unknown) =>
     typeof part === 'object' && part !== null && !Array.isArray(part)

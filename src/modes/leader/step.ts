@@ -1,4 +1,4 @@
-/** Decides the steps of a whole ring, on the evidence of all its nodes. Pure. */
+/** Decides the next step of a whole ring from the reports of all its nodes. A step is one change of stage. Pure. */
 
 import { type Settling, settle } from '../../control/adoption/settling.ts';
 import { stageAbove, stageBelow } from '../../control/adoption/stage-guard.ts';
@@ -25,38 +25,44 @@ type Fence = Pick<
 export interface StepFacts extends Pick<GoalFacts, 'specified' | 'ofPods' | 'newCommand'> {
   readonly nowMs: number;
   readonly fences: readonly Fence[];
-  /** The stages of the members' other fences, which follow no leader: sidecars, and gateways of an earlier release. */
+  /** The stages of the members' fences that do not follow the leader: sidecars, and gateways of an earlier release. */
   readonly otherStages: readonly Stage[];
-  /** The highest annotation that a fence on a silent node may have. That fence comes back at its own stage. */
+  /**
+   * The highest annotated stage that a fence on an unresponsive node may have. That fence will return at its annotated
+   * stage.
+   */
   readonly silentStage?: Stage | undefined;
-  /** Whether every node of the ring has answered just now, and judged by the ring's present settings. */
+  /** Whether every node of the ring responded in this round, with a report based on the ring's current settings. */
   readonly isComplete: boolean;
   readonly before: (Pick<RingStatus, 'step' | 'heldAt'> & GoalFacts['before']) | undefined;
   readonly settling: Settling | undefined;
-  /** The stage that `auto` is taking the ring back to (way-back.ts). */
+  /** The stage to which `auto` is lowering the ring (way-back.ts). */
   readonly backTo?: Stage | undefined;
 }
 
 export interface StepDecision {
-  /** The stages at which the ring has fences, the lowest first. */
+  /** The stages of the ring's fences, lowest first. */
   readonly stages: readonly Stage[];
-  /** The highest stage of the fences that a step down does not move: `otherStages`, and fences with a stage of their own. */
+  /**
+   * The highest stage among the fences that a step down does not move: those in `otherStages`, and those with an
+   * `ownStage`.
+   */
   readonly highestOther: Stage | undefined;
   readonly goal: Goal | undefined;
   /** The lowest stage of the fences that a step up would move. */
   readonly behindAt: Stage | undefined;
-  /** Whether the fences at that stage, or else at the lowest one, could advance now. */
+  /** Whether it is safe to advance the fences at `behindAt`, or at the lowest stage if that is undefined. */
   readonly isSafe: boolean;
   readonly heldAt: Stage | undefined;
   readonly step: Step | undefined;
   readonly settling: Settling | undefined;
-  /** With `settling`: how long the step must stay safe, ms. */
+  /** How long the step must stay safe before it is taken. Set together with `settling`. */
   readonly settleMs?: number;
 }
 
 export function decideStep(facts: StepFacts): StepDecision {
   const { nowMs, isComplete, before } = facts;
-  // A fence whose app has not gossiped yet has no stage of its own, and must not hold the others back.
+  // A fence whose app has not gossiped yet does not know its stage, and must not delay the others.
   const started = facts.fences.filter(({ starting }) => !starting);
   const fences = started.length > 0 ? started : facts.fences;
   const stages = STAGES.filter((stage) => fences.some((fence) => fence.stage === stage));
@@ -66,14 +72,15 @@ export function decideStep(facts: StepFacts): StepDecision {
   const movable = movableAmong(fences);
   const behindAt = lowestOf(movable.map(({ stage }) => stage));
   const behind = (behindAt === undefined ? fences : movable).filter(({ stage }) => stage === (behindAt ?? lowest));
-  // If only fences with an unused port know their stage, the evidence comes from those that are starting, such as a ring of one.
+  // If only the fences of idle pods know their stage, use the evidence of the fences that are still starting. This
+  // happens in a ring with a single member, for example.
   const witnesses = fences.some(isInUse) ? behind.filter(isInUse) : facts.fences.filter(isInUse);
   const isSafe =
     isComplete &&
     behind.length > 0 &&
     facts.fences.some(isInUse) &&
     witnesses.every((fence) => fence.isSafe || fence.needsFreshAnswers);
-  // The way back ends the loss of a member, so it does not wait for a fence that may never return.
+  // When `auto` lowers the stage to reconnect a member, it does not wait for a fence on a node that may never return.
   const silentStage = facts.backTo === undefined ? facts.silentStage : undefined;
   const highestOther = highestOf([
     ...facts.otherStages,
@@ -87,30 +94,39 @@ export function decideStep(facts: StepFacts): StepDecision {
 
   const closing = closeGap({ ...facts, fences }, stages, lowestOf([goal?.atMost, heldAt]));
   if (isDue(closing)) return decided(closing);
-  // Fences that are two stages apart cut each other off, so the ring goes down only as fast as its last fence.
+  // Fences that are two stages apart cut each other off, so the ring is lowered one stage at a time, starting from its
+  // highest fence.
   const highest = highestOf([...stages, highestOther]) ?? 'observe';
   const down = goal && isBelow(goal.atMost, highest) ? { from: highest, to: stageBelow(highest) as Stage } : undefined;
   if (isDue(down)) return decided(down);
   const step = standing(before?.step, goal);
-  // A gateway that was away takes the step when it is back.
+  // Keep the step in the status until all nodes have reported it, so that a gateway that was down takes it when it
+  // returns.
   if (step !== undefined && (!isComplete || isDue(step))) return decided(step);
 
   if (goal === undefined || behindAt === undefined || !isBelow(behindAt, goal.atLeast) || !isSafe) return decided();
   const to = stageAbove(behindAt) as Stage;
   const settling = settle(facts.settling, to, nowMs);
-  // A stage that people named is their decision, like a command.
+  // The step to an explicitly configured stage needs no settling time, because it is the user's decision, like a manual
+  // stage change.
   const waitMs = to === goal.configured?.stage ? 0 : Math.max(0, ...witnesses.map(({ settleMs }) => settleMs));
   const isFresh = !witnesses.some(({ needsFreshAnswers }) => needsFreshAnswers);
   if (isFresh && settling.safeMs >= waitMs) return decided({ from: behindAt, to });
   return { ...decided(undefined, settling), settleMs: waitMs };
 }
 
-/** A fence whose app has never opened the gossip port has no evidence about a step, and takes it with the others. */
+/**
+ * Whether the fence's app has ever opened the gossip port. If not, the fence has no evidence about a step, and simply
+ * follows the others.
+ */
 function isInUse({ isUnused }: Fence): boolean {
   return isUnused !== true;
 }
 
-/** The fences that a step up would move. Those of idle pods follow the others, so they take no step of their own. */
+/**
+ * Returns the fences that a step up would move. The fences of idle pods only follow the others, so they never cause a
+ * step.
+ */
 function movableAmong(fences: readonly Fence[]): readonly Fence[] {
   const free = fences.filter(({ stage, ownStage }) => ownStage === undefined || isBelow(stage, ownStage));
   return free.some(isInUse) || !fences.some(isInUse) ? free : [];
@@ -121,7 +137,7 @@ function limited(goal: Goal | undefined, limit: Stage | undefined): Goal | undef
   return goal && { ...goal, atLeast: within(goal.atLeast), atMost: within(goal.atMost) };
 }
 
-/** Whether the fence has yet to take a step. A fence that translates labels cannot go below its floor. */
+/** Whether the fence still has to take the step. A fence that translates cluster labels cannot go below its `floor`. */
 export function mustTake(
   { from, to, closesGap }: Step,
   { stage, floor, ownStage = to }: Pick<Fence, 'stage' | 'floor' | 'ownStage'>,
@@ -131,8 +147,10 @@ export function mustTake(
 }
 
 /**
- * The step that ends a gap of two stages or more, which is cutting members off. The lower fences catch up if the ring had passed that stage before, or an
- * operator has forced it, and nobody wants them lower (`limit`). Otherwise the higher fences come down, which needs no evidence.
+ * Returns a step that closes a gap of two or more stages between fences, which cuts members off.
+ *
+ * The lower fences catch up if the ring had already reached that stage or a user has forced it, provided that `limit`
+ * allows it. Otherwise the higher fences are lowered, which needs no safety check.
  */
 function closeGap(
   { fences, otherStages, before }: StepFacts,
@@ -154,7 +172,10 @@ function closeGap(
   return { from: highest, to: downTo, closesGap: true };
 }
 
-/** The step that was decided before, unless the goal has overruled it since. A gap is judged anew each time. */
+/**
+ * Returns the previously decided step, unless the target stage now contradicts it. `closesGap` is dropped, because gaps
+ * are evaluated again in every round.
+ */
 function standing(step: Step | undefined, goal: Goal | undefined): Step | undefined {
   if (step === undefined) return undefined;
   const { from, to, closesGap } = step;
@@ -165,13 +186,19 @@ function standing(step: Step | undefined, goal: Goal | undefined): Step | undefi
   return closesGap ? { from, to } : step;
 }
 
-/** A new `--fleet` command replaces all earlier steps down. */
+/**
+ * Returns the stage to which the ring was manually lowered. A new `--fleet` command replaces all earlier manual
+ * changes.
+ */
 function lastHold({ newCommand, before }: StepFacts): Stage | undefined {
   if (newCommand === undefined) return before?.heldAt;
   return newCommand.kind === 'down' ? newCommand.stage : undefined;
 }
 
-/** A manual step down outlives the pods that took it, until it is withdrawn or all fences are above it. */
+/**
+ * Returns the value of `status.heldAt`. A manually lowered stage outlives the pods that it was applied to. It lasts
+ * until it is withdrawn or all fences are above it.
+ */
 function holdOf(
   fences: readonly Fence[],
   lowest: Stage | undefined,

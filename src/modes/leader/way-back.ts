@@ -1,4 +1,4 @@
-/** When `auto` takes a ring back to `accept`, because a member without a fence is cut off. Pure. */
+/** Decides when `auto` lowers a ring to `accept` because a member without a fence is cut off. Pure. */
 import { highestOf, isBelow, type Stage } from '../../core/policy/stage.ts';
 import { rowOf } from '../../report/findings/finding.ts';
 import { nameList } from '../../report/findings/words.ts';
@@ -6,10 +6,13 @@ import type { ReportedFence, ReportedRing } from './messages.ts';
 import type { RingFacts } from './ring-facts.ts';
 import type { RingStatus } from './status.ts';
 
-/** The lowest stage that still keeps foreigners out, by their addresses. */
+/** The lowest stage that still rejects foreign members, which it does by their addresses. */
 export const BACK_STAGE = 'accept' satisfies Stage;
 
-/** `wentBack` of the status. It lasts until the ring is at `enforce` again, or a person has decided on the stage. */
+/**
+ * Returns the value of `status.wentBack`. It stays set until the ring is back at `enforce`, or a user has chosen a
+ * stage.
+ */
 export function wayBack({ nodes, before, spec }: Pick<RingFacts, 'nodes' | 'before' | 'spec'>): RingStatus['wentBack'] {
   const { configured, heldAt, wentBack } = before ?? {};
   if ((spec.stage ?? configured?.stage) !== 'auto' || heldAt !== undefined) return undefined;
@@ -21,16 +24,21 @@ export function wayBack({ nodes, before, spec }: Pick<RingFacts, 'nodes' | 'befo
   if (isAbove && isAllowed && members.length > 0) return { members: nameList(members), isUnderWay: true };
   const isOver = stages.length > 0 && stages.every((stage) => stage === 'enforce');
   if (wentBack === undefined || isOver) return undefined;
-  // A fence that its annotation keeps higher never takes the step, and must not keep the ring from advancing again.
+  // A fence whose annotation pins it to a higher stage is never lowered, so it must not keep the ring from advancing
+  // again.
   const isDue = reports.some(({ fences }) =>
     fences.some((fence) => !fence.starting && isBelow(BACK_STAGE, fence.stage) && !isPinned(fence)),
   );
-  // The step also remains for gateways that are down, whose fences would come back at their former stage.
+  // The step also stays in progress while a gateway is down, because its fences would otherwise return at their
+  // previous stage.
   const isUnderWay = wentBack.isUnderWay && (isDue || nodes.some(({ isFresh }) => !isFresh));
   return { members: wentBack.members, ...(isUnderWay && { isUnderWay }) };
 }
 
-/** A gateway of an earlier release reports no `canGoBack`, and would not make up for the member's join. */
+/**
+ * Whether a node's report allows lowering the stage. A gateway of an earlier release does not report `canGoBack`, and
+ * would not retry the member's join.
+ */
 function allowsWayBack({ canGoBack = false, fences, hasAlarms, findings = [] }: ReportedRing): boolean {
   const mayBeMerged = findings.some(
     (one) =>
@@ -43,7 +51,10 @@ function isPinned(fence: ReportedFence): boolean {
   return isBelow(BACK_STAGE, pinnedStage(fence) ?? BACK_STAGE);
 }
 
-/** The fence's own stage on the way back. A pod's annotation `auto` gives it the stage `enforce` of its own, and yet allows that way. */
+/**
+ * Returns the stage below which `auto` must not lower this fence. The pod annotation `auto` sets `ownStage` to
+ * `enforce`, but does not pin the fence there.
+ */
 export function pinnedStage({ auto, ownStage }: Pick<ReportedFence, 'auto' | 'ownStage'>): Stage | undefined {
   return auto ? undefined : ownStage;
 }

@@ -1,6 +1,6 @@
 /**
- * Installs a host's kernel rules again when another program has removed them or got before them, as `nft flush ruleset` and `wg-quick up` do.
- * That needs CAP_NET_ADMIN. Without it, the log says what is wrong.
+ * Reinstalls a host's kernel rules when another program removes them or inserts its own ahead of them, as `nft flush
+ * ruleset` and `wg-quick up` do. This requires CAP_NET_ADMIN. Without it, the problem is only logged.
  */
 
 import { type Clock, every } from '../../base/process/clock.ts';
@@ -14,14 +14,20 @@ import { watchRoutingRules } from '../../proxy/transparent/kernel/rule-changes.t
 import { loadSyscalls } from '../../proxy/transparent/syscalls.ts';
 import { interceptOptionsOf } from './intercept-options.ts';
 
-/** How often the signs that cost nothing are read, ms: a lease that the rules no longer take, and a changed routing rule. */
+/**
+ * How often two cheap indicators are polled: whether the rules still accept the kernel fallback's lease, and whether a
+ * routing rule has changed.
+ */
 export const LOOK_MS = 100;
-/** How often a self-test looks for other damage, ms. After a failed repair, the next one waits as long. */
+/** How often a self-test checks for other damage. This is also the delay before a failed repair is retried. */
 export const TEST_MS = 2_000;
-/** How often other programs' rules and sysctls are read, ms. A new one of those gives no sign, and the self-test does not pass it. */
+/**
+ * How often other programs' rules and sysctls are checked for conflicts. Neither the cheap indicators nor the self-test
+ * detect such changes.
+ */
 export const CLASH_MS = 60_000;
 
-/** Goes on until the process ends. */
+/** Starts monitoring and repairing the rules, until the process exits. */
 export async function keepHostRules(config: Config, fences: readonly Fence[], log: Log, clock: Clock): Promise<void> {
   const stageOf = ({ name, floor }: FenceConfig) =>
     fences.find((fence) => fence.config.name === name)?.adoption.machine.stage() ?? floor;
@@ -33,7 +39,7 @@ export async function keepHostRules(config: Config, fences: readonly Fence[], lo
 }
 
 export interface KeeperOptions {
-  /** Any transparent fence's, because all share one table. */
+  /** The data path of any transparent fence, since they all share one nftables table. */
   readonly path: Pick<DataPath, 'hasHold' | 'notReady'>;
   hasRoutingChanged(): boolean;
   install(): Promise<InterceptResult>;
@@ -77,7 +83,8 @@ export function keepRules({ path, hasRoutingChanged, install, findClash, log, cl
     void repair();
   });
   every(clock, CLASH_MS, async () => {
-    // The repair reports the clash. Without NET_ADMIN the rules of others cannot be read.
+    // The repair reports the conflict. Errors are ignored, because other programs' rules cannot be read without
+    // NET_ADMIN.
     if ((await findClash().catch(() => undefined)) !== undefined) isDue = true;
   });
   every(clock, TEST_MS, async () => {

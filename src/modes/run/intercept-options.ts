@@ -1,4 +1,4 @@
-/** What the kernel rules need to know of a configuration. */
+/** Extracts the options for the kernel rules from a configuration. */
 
 import type { Stage } from '../../core/policy/stage.ts';
 import type { Config, FenceConfig, TransparentMode } from '../../inputs/config/resolve.ts';
@@ -11,7 +11,10 @@ export function transparentFences({ fences }: Config): readonly TransparentFence
   return fences.filter((fence): fence is TransparentFence => fence.mode.kind === 'transparent');
 }
 
-/** `stageOf` gives the stage that a fence is at, or will start at. Rejects with a StartError. */
+/**
+ * Returns the options for installing the rules. `stageOf` returns a fence's current stage, or the one that it will
+ * start at. Rejects with a StartError.
+ */
 export async function interceptOptionsOf(
   config: Config,
   stageOf: (fence: FenceConfig) => Stage,

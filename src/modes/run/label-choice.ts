@@ -1,4 +1,7 @@
-/** Chooses the label of a sidecar whose ring nobody has named, by what its app and the ring's other fences say. Labels are in hex. Pure. */
+/**
+ * Chooses the cluster label of a sidecar whose ring has no explicit name, based on its app's label and on the ring's
+ * other fences. Labels are in hex. Pure.
+ */
 
 import { groups } from '../../base/process/group-by.ts';
 import type { AnsweredFence } from '../../control/probe/fleet.ts';
@@ -6,19 +9,24 @@ import type { AnsweredFence } from '../../control/probe/fleet.ts';
 export type Voter = Pick<AnsweredFence, 'label' | 'wantedLabel' | 'isLabelConfirmed' | 'stage' | 'starting'>;
 
 export interface Poll {
-  /** The ring's fences among those that were asked. */
+  /** The queried fences that belong to this ring. */
   readonly peers: readonly Voter[];
-  /** Whether the sources have answered, and every address that was asked has answered or refused the connection. */
+  /**
+   * Whether discovery has returned a result, and every queried address has either responded or refused the connection.
+   */
   readonly isComplete: boolean;
 }
 
 /**
- * Fences above `observe` add or demand their label, so it holds for everybody. Until there is one, the ring takes the label on which all apps agree. A fence
- * that takes no label from its app insists on the one that it has.
+ * Returns the label that the fence should use.
+ *
+ * Fences above `observe` add or require their label, so if any peer is above `observe`, its label applies to all.
+ * Otherwise the ring adopts the label on which all apps agree. A fence that does not adopt its app's label votes for
+ * its current one.
  */
 export function chooseLabel(own: Voter, { peers, isComplete }: Poll): string {
   const active = peers.filter(isActive);
-  // A confirmed fence never gives way, and the others may have started with a guess.
+  // Prefer fences with a confirmed label. They never change it, and the others may have started with a guess.
   const confirmed = active.filter(({ isLabelConfirmed }) => isLabelConfirmed);
   if (active.length > 0) return commonestLabel(confirmed.length > 0 ? confirmed : active, own.label);
   const ownWish = isActive(own) ? [] : wishOf(own);
@@ -27,12 +35,15 @@ export function chooseLabel(own: Voter, { peers, isComplete }: Poll): string {
   return ownWish.length > 0 ? own.label : commonestLabel(peers, own.label);
 }
 
-/** Whether the poll shows that the ring has the label. */
+/** Whether the poll proves that the ring uses this label. */
 export function confirms({ peers, isComplete }: Poll, label: string): boolean {
   return isComplete && peers.length > 0 && peers.every((peer) => peer.label === label);
 }
 
-/** Whether a fence whose label was confirmed still has a reason to ask. From `accept` on it has none, so that no peer can talk it into another label. */
+/**
+ * Whether a fence with a confirmed label still needs to poll its peers. At `accept` or higher it does not, so that no
+ * peer can make it change its label.
+ */
 export function mayWantAnother(own: Voter): boolean {
   return !isActive(own) && wishOf(own)[0] !== own.label;
 }
@@ -41,12 +52,12 @@ function isActive({ stage, starting }: Voter): boolean {
   return stage !== 'observe' && !starting;
 }
 
-/** Empty while the app has not shown its label. */
+/** Returns the label that the fence votes for. Empty while its app's label is unknown. */
 function wishOf({ label, wantedLabel = label }: Voter): readonly string[] {
   return wantedLabel === null ? [] : [wantedLabel];
 }
 
-/** `own` wins a tie, and stands where there is no fence. */
+/** Returns the most common label among `fences`. `own` wins a tie, and is the result if there are no fences. */
 function commonestLabel(fences: readonly Voter[], own: string): string {
   const score = (same: readonly Voter[]) => 2 * same.length + Number(same[0]?.label === own);
   return groups(fences, ({ label }) => label).toSorted((a, b) => score(b) - score(a))[0]?.[0].label ?? own;

@@ -26,14 +26,20 @@ export interface RunningFences {
   readonly admin: AdminServer;
   /** Keeps forwarding until each app is gone or its fence's drainGrace has passed. */
   drain(): Promise<void>;
-  /** Closes everything, and logs which connections that cut. */
+  /** Closes everything, and logs how many connections were cut. */
   stop(): Promise<void>;
 }
 
-/** How often a fence's path is checked, ms. A check opens six sockets and wakes both threads, so it is rarer while the fence is ready. */
+/**
+ * How often a fence's data path is checked. A check opens six sockets and wakes both threads, so it runs less often
+ * while the fence is ready.
+ */
 const CHECK_MS = { notReady: 1_000, ready: 5_000 };
 
-/** Starts the admin API, then the fences. When one cannot start, those before it are stopped again, and this rejects with its error. */
+/**
+ * Starts the admin API, then the fences. If a fence fails to start, everything is stopped again, and the promise
+ * rejects with that fence's error.
+ */
 export async function startFences(
   rings: Rings<Fence>,
   adminConfig: Config['admin'],
@@ -81,28 +87,28 @@ export async function startFences(
   };
 }
 
-/** Opens the sockets of a fence. Rejects with a StartError; the caller stops the fence then. */
+/** Opens the sockets of a fence. Rejects with a StartError, in which case the caller must stop the fence. */
 export async function startFence(fence: Fence, log: Pick<Log, 'info'>): Promise<void> {
   await fence.start();
   log.info(describe(fence), 'fence started');
 }
 
-/** The files that the fences of a process share. Undefined: the process has none. */
+/** The state of the files that the fences of a process share. A field is undefined if the process has no such file. */
 export interface ProcessFiles {
-  /** How the last read of the configuration file went, once it is watched. */
+  /** Returns the result of the last reload of the configuration file. */
   readonly config?: () => LastReload;
   /** Why the state file cannot be written. */
   readonly stateFile?: (() => string | undefined) | undefined;
 }
 
-/** How much of a file's problem the status shows. */
+/** The maximum length of a file's error message in the status. */
 const PROBLEM_BYTES = 500;
 
 function fileProblem(code: 'config_refused' | 'state_not_saved', why: string | undefined): Finding[] {
   return why === undefined ? [] : [found(code, escapeText(why, PROBLEM_BYTES))];
 }
 
-/** What the admin API reads. `gateway`: of `ringfence gateway`. */
+/** Returns the state that the admin API reads. Only `ringfence gateway` passes `gateway`. */
 export function processState(
   rings: Rings<Fence>,
   readiness: Pick<ReadyChecks, 'of' | 'notForwarding'>,
@@ -126,7 +132,7 @@ export function processState(
   return { ...state, metrics: async () => ({ contentType: page.contentType, body: await page.render() }) };
 }
 
-/** Undefined if the configuration names no state file. */
+/** Opens the state file. Resolves with undefined if none is configured. */
 export function openState({ stateFile }: Config, log: Log, clock: Clock): Promise<StateFile | undefined> {
   if (stateFile === undefined) return Promise.resolve(undefined);
   return openStateFile({
@@ -139,7 +145,10 @@ export function openState({ stateFile }: Config, log: Log, clock: Clock): Promis
   });
 }
 
-/** Sends what fences report to the log. `ringOf`: as in createMergeLog. */
+/**
+ * Returns a sink that logs what the fences report. `ringOf` maps a fence to its ring, so that a finding is logged only
+ * once per ring.
+ */
 export function logSink(log: Log, clock: Clock, ringOf?: (fence: string) => string): FenceSink {
   return {
     findings: createMergeLog(log, ringOf).look,
@@ -147,7 +156,7 @@ export function logSink(log: Log, clock: Clock, ringOf?: (fence: string) => stri
     say: (fence, level, message, fields = {}) => log[level]({ fence, ...fields }, message),
     rejection: (fence, rejection) => log.rejection(fence, rejection),
     fault(fence, fault) {
-      // The checks of the data paths log these already.
+      // The readiness checks already log these faults.
       if (REACHABILITY_FAULTS.has(fault.code)) log.debug({ fence, code: fault.code }, fault.message);
       else log.fault(fence, fault);
     },
@@ -156,10 +165,13 @@ export function logSink(log: Log, clock: Clock, ringOf?: (fence: string) => stri
 
 const REACHABILITY_FAULTS: ReadonlySet<string> = new Set(['app_unreachable', 'app_reachable']);
 
-/** A data path that hangs must not keep the process from ending. Normally it stops within milliseconds. */
+/**
+ * The timeout for stopping a data path, so that a hung one cannot keep the process from exiting. It normally stops
+ * within milliseconds.
+ */
 const STOP_TIMEOUT_MS = 5_000;
 
-/** The fields of the log line about a fence that has started. */
+/** Returns the log fields for a fence that has started. */
 function describe({ config, path, engineReason, context, adoption, labelModes }: Fence): object {
   const { name, mode } = config;
   const { sends, takes, wire } = labelModes;

@@ -1,38 +1,56 @@
-/** Asks every data path now and then whether it is ready, keeps the answers for /readyz and /startupz, and logs each change once. */
+/**
+ * Periodically checks whether each data path is ready, caches the results for /readyz and /startupz, and logs each
+ * change once.
+ */
 
 import { type Clock, every, within } from '../../base/process/clock.ts';
 import type { Fence } from '../../control/fence/fence.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 
-/** Time is counted in ticks, and not by a clock: while the process gets no CPU, none passes. */
+/** Time is counted in ticks instead of by a clock, so that no time passes while the process is starved of CPU. */
 const TICK_MS = 1_000;
 
-/** A fence that was ready stays so until this many checks in a row have failed. A probe takes its member out of service, so one miss must not count. */
+/**
+ * A ready fence stays ready until this many consecutive checks have failed. A failed readiness probe takes the member
+ * out of service, so a single failure must not count.
+ */
 export const MISSES_MAX = 3;
 
-/** A data path that leaves a check unanswered for this many ticks hangs. One that waits for the CPU gets it sooner. */
+/**
+ * A data path counts as hung if it leaves a check unanswered for this many ticks. One that is only short of CPU
+ * responds sooner.
+ */
 export const SILENT_TICKS_MAX = 30;
 
-/** How long `check` waits for answers, ms. Later ones count as well. */
+/** How long `check` waits for results. Results that arrive later are still recorded. */
 const CHECK_WAIT_MS = 3_000;
 
 export interface ReadyChecks {
-  /** Why the fence of that name is not ready, as last checked; empty when it is, and for one that a gateway opened since. */
+  /**
+   * Returns why the named fence was not ready at its last check. Empty if it was ready, or if a gateway has opened it
+   * since the last check.
+   */
   of(fence: string): readonly string[];
-  /** The same without what concerns the app. It outlasts `end`, because a fence that drains still forwards. */
+  /**
+   * Like `of`, but without the reasons that concern the app. `end` does not affect it, because a draining fence still
+   * forwards traffic.
+   */
   notForwarding(fence: string): readonly string[];
-  /** Resolves when every path has answered, or after CHECK_WAIT_MS. */
+  /** Checks all data paths now. Resolves when all have responded, or after CHECK_WAIT_MS. */
   check(clock: Clock): Promise<void>;
-  /** Checks at the interval from now on. */
+  /** Starts the periodic checks. */
   start(clock: Clock): void;
-  /** Ends the checks; from then on no fence is ready, because of `why`. */
+  /** Stops the checks. From then on, every fence is reported as not ready, with `why` as the reason. */
   end(why: string): void;
 }
 
 type CheckedFence = Pick<Fence, 'config' | 'path'>;
 type Levels = Pick<Log, 'info' | 'warn'>;
 
-/** `fences` may change: those of a gateway come and go with their pods. `readyIntervalMs` replaces the interval for a fence that is ready. */
+/**
+ * `fences` may change over time, because a gateway's fences come and go with their pods. A ready fence is checked every
+ * `readyIntervalMs`, and any other every `intervalMs`.
+ */
 export function createReadyChecks(
   fences: readonly CheckedFence[],
   log: Levels,
@@ -86,7 +104,7 @@ export function createReadyChecks(
   };
 }
 
-/** The checks of one data path. One runs at a time, so that they do not pile up behind a path that hangs. */
+/** The checks of one data path. Only one runs at a time, so that they do not pile up if the path hangs. */
 class PathCheck {
   readonly path: CheckedFence['path'];
   readonly ready: Condition;
@@ -99,7 +117,7 @@ class PathCheck {
     this.ready = new Condition(onChange);
   }
 
-  /** After a miss the path is asked again, whether that `isDue` or not. */
+  /** Starts a check if one is due, or if the previous check failed. */
   tick(isDue: boolean): void {
     if (this.#asking === undefined) {
       if (isDue || this.ready.misses > 0) void this.ask();
@@ -125,9 +143,11 @@ class PathCheck {
   }
 }
 
-/** Something that is checked again and again. Once it holds, it takes MISSES_MAX checks in a row to end that. */
+/**
+ * A condition that is checked repeatedly. Once it is true, it becomes false only after MISSES_MAX consecutive failures.
+ */
 class Condition {
-  /** Why it does not hold; undefined before the first check. */
+  /** Why the condition is false. Empty if it is true, and undefined before the first check. */
   reasons: readonly string[] | undefined;
   misses = 0;
   readonly #onChange: (reasons: readonly string[]) => void;

@@ -1,4 +1,4 @@
-/** Reads the configuration file again while the fences run: on SIGHUP, and when its content changes. */
+/** Reloads the configuration file while the fences run, on SIGHUP and whenever its content changes. */
 
 import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { oneLine } from '../../base/process/exit.ts';
@@ -13,22 +13,22 @@ import { withLabelOf } from './ring-label.ts';
 
 export interface ConfigWatch {
   last: Reload['last'];
-  /** From now on handles SIGHUP and watches the file. */
+  /** Starts handling SIGHUP and watching the file. */
   start(): void;
   stop(): void;
 }
 
 export interface ConfigWatchOptions {
   readonly file: string;
-  /** The configuration in force, and the text that it came from. */
+  /** The active configuration, and the text that it was parsed from. */
   readonly config: Config;
   readonly text: string;
-  /** Puts a new configuration in force, or says why it has to wait. */
+  /** Applies a new configuration. Resolves with the reason if it cannot be applied yet. */
   take(next: Config): Promise<string | undefined>;
   readonly log: Log;
 }
 
-/** Nothing is read before `start`. */
+/** Creates the watch. The file is not read until `start` is called. */
 export async function watchConfig(options: ConfigWatchOptions): Promise<ConfigWatch> {
   const { file, log } = options;
   const reload = createReload({
@@ -72,7 +72,8 @@ interface Text {
 }
 
 async function watchText({ file, text }: ConfigWatchOptions, reload: Reload): Promise<WatchedFiles<Text>> {
-  // The first look gets the text that is in force, not the file. If the file has changed since the process read it, the second look sees that.
+  // The first load returns the active text instead of reading the file. The second load then detects any change since
+  // the process read the file.
   let first: Text | undefined = { text };
   let last = text;
   return openWatchedFiles<Text>({
@@ -96,7 +97,7 @@ async function watchText({ file, text }: ConfigWatchOptions, reload: Reload): Pr
   });
 }
 
-/** The file's text, or why there is none. */
+/** Returns the file's text, or an error message. */
 function readText(file: string): Text | string {
   try {
     return { text: readConfigText(file) };
@@ -120,7 +121,7 @@ function logResult(result: ReloadResult, log: Log): void {
   }
 }
 
-/** Puts `next` in force in all fences, or returns why it has to wait. */
+/** Applies `next` to all fences. Resolves with the reason if it cannot be applied yet. */
 export function reconfigureFences(next: Config, fences: readonly Fence[]): Promise<string | undefined> {
   const pairs = fences.flatMap((fence) => {
     const to = next.fences.find(({ name }) => name === fence.config.name);

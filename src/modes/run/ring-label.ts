@@ -1,6 +1,8 @@
 /**
- * Gives the fences of an injected sidecar their ring's label, where nobody has named the ring. Sidecars have no leader, so each asks the fences that its
- * sources list (label-choice.ts): before it starts, and again until they confirm its label. A fence keeps its label for life, so a new label replaces it.
+ * Finds the cluster label for the fences of an injected sidecar whose ring has no explicit name. Sidecars have no
+ * leader, so each one polls the fences at the addresses from its DNS or pod sources (label-choice.ts). It polls before
+ * it starts, and again until the other fences confirm its label. A running fence cannot change its label, so a new
+ * label replaces the fence.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -18,13 +20,19 @@ import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
 import { chooseLabel, confirms, mayWantAnother, type Poll, type Voter } from './label-choice.ts';
 import { startFence } from './process.ts';
 
-/** How long a start waits for the sources, ms. */
+/** How long startup waits for DNS or the API server to list the peers. */
 const LOOKUP_WAIT_MS = 3_000;
 
-/** The fences are asked again after one to two times this, ms. It is random, so that two fences do not swap their labels for ever. */
+/**
+ * The delay between polls is random, between one and two times this value. The jitter keeps two fences from swapping
+ * their labels forever.
+ */
 const ASK_AGAIN_MS = 2_000;
 
-/** How long a replacement waits for open streams to end, and how often it checks, ms. One of them may be the app's only join. */
+/**
+ * How long to wait for open streams to finish before a fence is replaced, and how often to check. One of the streams
+ * may be the app's only join attempt.
+ */
 const IDLE_WAIT_MS = 5_000;
 const IDLE_CHECK_MS = 20;
 
@@ -42,7 +50,10 @@ export class SidecarLabels {
     this.#log = log;
   }
 
-  /** The configuration with which a fence starts. After a restart it has the label from the state file, because the app may be waiting. */
+  /**
+   * Returns the configuration with which a fence starts. After a restart it uses the label from the state file without
+   * polling, because the app may be waiting.
+   */
   async first(config: FenceConfig): Promise<FenceConfig> {
     const kept = this.#env.stateFile?.labelOf(config.name);
     if (kept !== undefined) return withLabel(config, kept);
@@ -51,7 +62,10 @@ export class SidecarLabels {
     return withLabel(config, Buffer.from(chooseLabel(own, poll), 'hex'));
   }
 
-  /** A fence that cannot be replaced ends the process, by a rejection that nobody handles. */
+  /**
+   * Starts polling. If a fence cannot be replaced, the resulting unhandled rejection deliberately terminates the
+   * process.
+   */
   start(): void {
     this.#cancel = this.#env.clock.after(ASK_AGAIN_MS * (1 + Math.random()), async () => {
       this.#looking = Promise.all(this.#rings.fences.map((fence) => this.#look(fence)));
@@ -60,7 +74,7 @@ export class SidecarLabels {
     });
   }
 
-  /** Resolves once no fence is being replaced. */
+  /** Stops polling, and resolves once no fence is being replaced. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#cancel();
@@ -78,16 +92,16 @@ export class SidecarLabels {
     if (choose() === label) return;
     for (let ms = 0; ms < IDLE_WAIT_MS && hasOpenStreams(fence) && !this.#isStopped; ms += IDLE_CHECK_MS)
       await new Promise<void>((resolve) => this.#env.clock.after(IDLE_CHECK_MS, resolve));
-    // The stage or the app's label may have changed meanwhile.
+    // The stage or the app's label may have changed during the wait.
     if (choose() !== label && !this.#isStopped) await this.#replace(fence, Buffer.from(choose(), 'hex'));
   }
 
-  /** The addresses that the sources list; undefined if none of them answers in time. */
+  /** Returns the addresses that the fence's sources list. Undefined if no source responds in time. */
   async #lookUp(config: FenceConfig): Promise<readonly string[] | undefined> {
     const listener = { clock: this.#env.clock, onChange() {}, onFault() {} };
     const subscription = this.#rings.of(config).discovery.subscribe(config.pods, listener);
     const ending = new AbortController();
-    // No socket is open yet at the start, so this timer must keep the process alive. The timers of a Clock do not.
+    // No socket is open yet at startup, so this timer must keep the process alive. A Clock's timers would not.
     const late = sleep(LOOKUP_WAIT_MS, undefined, { signal: ending.signal });
     late.catch(() => {});
     const answers = await Promise.all(
@@ -101,7 +115,10 @@ export class SidecarLabels {
     return answers.flatMap((answer) => answer?.addresses ?? []).flatMap((address) => canonicalAddress(address) ?? []);
   }
 
-  /** Asks a random sample of the listed addresses. A fence counts by its ring's name, because another ring may have the same label. */
+  /**
+   * Polls a random sample of the listed addresses. Fences are matched by ring name, because another ring may use the
+   * same cluster label.
+   */
   async #poll(config: FenceConfig, listed: readonly string[] | undefined): Promise<Poll> {
     const { network, adminPort: port, clock } = this.#env;
     const own = createOwnAddresses(config.mode, network, clock.now);
@@ -113,7 +130,7 @@ export class SidecarLabels {
     const ask = createAdminAsker({ network, port, clock });
     const answers = await Promise.all(sample.map(({ address }) => ask(address)));
     return {
-      // An address has one vote, however many fences it tells of.
+      // Each address gets one vote, however many fences it reports.
       peers: answers.flatMap((answer) =>
         answer.outcome === 'fences' ? (answer.fences.find(({ cluster }) => cluster === ringIdOf(config)) ?? []) : [],
       ),
@@ -121,12 +138,15 @@ export class SidecarLabels {
     };
   }
 
-  /** The new fence goes on at the stage of the old one. Where that was only the default, it asks its peers' fences, as the old one would have. */
+  /**
+   * Replaces a fence with one that uses `label`. The new fence continues at the old one's stage. If that stage was only
+   * the default, the new fence queries its peers' fences, as the old one would have done.
+   */
   async #replace(old: Fence, label: Uint8Array): Promise<void> {
     const { config, adoption, app } = old;
     const next = { ...withLabel(config, label), learned: app.learned };
     const replaced = predecessorOf(adoption.machine, config);
-    // The fence of an app that has not listened yet has only followed its peers.
+    // If the app has not listened yet, its fence has merely copied its peers' stage.
     const isProvisional = replaced?.origin === 'default' || adoption.unusedPort.state() !== 'used';
     const predecessor = replaced && { ...replaced, isProvisional };
     const openJoins = old.inspection.gossip?.openJoins.all(old.context.now());
@@ -138,18 +158,21 @@ export class SidecarLabels {
     await startFence(fence, this.#log);
     this.#rings.remove(old);
     this.#rings.add(fence);
-    // A reload may have reached the old fence meanwhile.
+    // The configuration may have been reloaded while the fence was being replaced.
     if (old.config !== config) await fence.reconfigure(withLabelOf(old.config, fence.config));
   }
 }
 
-/** A sidecar cannot know whether its app's label is a copy of another ring's. So any label but the ring's name counts as shared. */
+/**
+ * Returns `config` with the given label. A sidecar cannot know whether its app's label was copied from another ring, so
+ * any label other than the ring's name is treated as shared.
+ */
 function withLabel(config: FenceConfig, label: Uint8Array): FenceConfig {
   const isLabelShared = !Buffer.from(config.cluster).equals(label);
   return { ...config, label, isLabelShared, takesAppLabel: true, isLabelConfirmed: false };
 }
 
-/** `next` with the label that the running fence has, which a file does not say. */
+/** Returns `next` with the label of the running fence, which the configuration file does not contain. */
 export function withLabelOf(next: FenceConfig, running: FenceConfig): FenceConfig {
   return running.takesAppLabel
     ? { ...withLabel(next, running.label), isLabelConfirmed: running.isLabelConfirmed }

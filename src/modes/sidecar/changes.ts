@@ -1,10 +1,16 @@
-/** The difference between two JSON values: as changes that a text editor can make all at once, and as a JSON Patch (RFC 6902). */
+/**
+ * Computes the difference between two JSON values, either as changes that can be applied to a text all at once, or as a
+ * JSON Patch (RFC 6902).
+ */
 import { isDeepStrictEqual } from 'node:util';
 import type { Path } from '../../inputs/config/problem.ts';
 
 export type Fields = Readonly<Record<string, unknown>>;
 
-/** `path` leads to the value that is replaced, or to the collection that gains or loses entries. Such a collection is never empty. */
+/**
+ * One change. `path` points to the value that is replaced, or to the collection that gains or loses entries. That
+ * collection is never empty.
+ */
 export type Change = { readonly path: Path } & (
   | { readonly kind: 'replace'; readonly value: unknown }
   | { readonly kind: 'extend'; readonly value: Fields }
@@ -26,7 +32,7 @@ export function isEmpty(value: unknown): boolean {
   return typeof value === 'object' && Object.keys(value ?? {}).length === 0;
 }
 
-/** A copy of `root` with `value` at `path`; undefined removes the key. */
+/** Returns a copy of `root` with `value` at `path`. A value of undefined removes the key. */
 export function withValue(root: unknown, [key, ...rest]: Path, value: unknown): unknown {
   if (key === undefined) return value;
   if (Array.isArray(root) && typeof key === 'number') return root.with(key, withValue(root[key], rest, value));
@@ -53,7 +59,10 @@ function fieldChanges(before: Fields, after: Fields, path: Path): Change[] {
   return changes;
 }
 
-/** Undefined unless items were changed in place, or inserted in one place, or removed. */
+/**
+ * Returns the changes between two lists. Undefined unless items were only modified in place, only inserted at one
+ * position, or only removed.
+ */
 function listChanges(before: readonly unknown[], after: readonly unknown[], path: Path): Change[] | undefined {
   const growth = after.length - before.length;
   if (growth === 0) return before.flatMap((item, i) => findChanges(item, after[i], [...path, i]));

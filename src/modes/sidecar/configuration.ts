@@ -1,4 +1,4 @@
-/** The configuration file of a sidecar, from the pod's annotations. It is checked as `ringfence run` will check it. */
+/** Generates a sidecar's configuration file from the pod's annotations, and validates it as `ringfence run` will. */
 import { stringify } from 'yaml';
 import { valueAt } from '../../inputs/config/file/fields.ts';
 import { suspectLabel } from '../../inputs/config/file/suspicious-label.ts';
@@ -22,14 +22,17 @@ import {
   withoutFixedStage,
 } from './target.ts';
 
-/** The pod fills in its own namespace: manifests often name none, or get another one later. */
+/**
+ * A variable that the fence expands to its pod's namespace. Manifests often specify no namespace, or are later applied
+ * to a different one.
+ */
 const OWN_NAMESPACE = `\${NAMESPACE}`;
 const FIRST_PROXY_PORT = 17946;
-/** The fence ends this long before the kubelet would kill it. */
+/** The fence exits this long before the kubelet would kill it. */
 const DRAIN_MARGIN_SECONDS = 2;
 const DRAIN_MAX_SECONDS = 3_600;
 
-/** Annotations whose only effect is on the generated file. */
+/** The annotations that affect only the generated file. */
 const FILE_ANNOTATIONS = [
   'cluster',
   'extra-ports',
@@ -56,9 +59,9 @@ export interface Admit {
 export interface FencedRing {
   readonly port: number;
   readonly cluster: string;
-  /** As in Membership. */
+  /** Set for a ring that the annotation `extra-ports` adds. */
   readonly isExtra?: true;
-  /** Undefined without a rule. */
+  /** The ring's allowlist. Undefined if it has none. */
   readonly admit: Admit | undefined;
 }
 
@@ -66,7 +69,7 @@ export interface Configuration {
   /** Undefined if the configuration comes from a ConfigMap; `rings` is then empty. */
   readonly text: string | undefined;
   readonly rings: readonly FencedRing[];
-  /** Whether the fence asks the API server, and so needs a token and a Role. */
+  /** Whether the fence queries the API server, and therefore needs a token and a Role. */
   readonly readsPods: boolean;
   readonly warnings: readonly string[];
 }
@@ -90,12 +93,12 @@ function byConfigMap({ values }: Target): Configuration {
   return { text: undefined, rings: [], readsPods: Boolean(values['admit-pods']), warnings };
 }
 
-/** Without the cluster's domain, which the pod's search list supplies. */
+/** Returns a Service's DNS name without the cluster domain, which the pod's DNS search list supplies. */
 export function serviceDnsName(service: string, namespace: string = OWN_NAMESPACE): string {
   return `${service}.${namespace}.svc`;
 }
 
-/** The pod's rings, with `namespace` written wherever its namespace belongs. */
+/** Returns the pod's rings, with `namespace` substituted for the pod's namespace. */
 function planRings(target: Target, options: SidecarOptions, namespace: string): readonly FencedRing[] | Unknown {
   const moved = { ...target, pod: { ...target.pod, namespace } };
   const [real, written] = [ringsOf(target), ringsOf(moved)];
@@ -110,7 +113,10 @@ function planRings(target: Target, options: SidecarOptions, namespace: string): 
   return rings;
 }
 
-/** The admission rule: from annotations if there are any, otherwise the ring's Service, otherwise its pods. */
+/**
+ * Returns the ring's allowlist. It comes from the annotations if there are any, otherwise from the ring's Service, and
+ * otherwise from its pods.
+ */
 function admissionOf(target: Target, ring: Membership, options: SidecarOptions): Admit | Unknown | undefined {
   const { pod, around } = target;
   const values = ring.isExtra ? valuesOfExtraRing(target) : target.values;
@@ -160,15 +166,19 @@ function fileOf(target: Target, rings: readonly FencedRing[]): Fields {
 }
 
 /**
- * An extra ring starts at `observe`. The annotations that describe the app's transport and label are about its first ring. So are a DNS name and a
- * selector: they list pods that never join the extra ring, and would block its steps.
+ * Returns the annotation values for an extra ring, which starts at `observe`. The annotations for the app's transport
+ * and label mode apply only to the first ring. The same goes for a DNS name or a selector: they list pods that never
+ * join the extra ring, and those pods would block its stage changes.
  */
 function valuesOfExtraRing({ values }: Target): AnnotationValues {
   const { wire, sends, takes, transport, 'admit-dns': names, 'admit-pods': byPods, ...shared } = values;
   return withoutFixedStage(byPods === undefined ? shared : { ...shared, 'admit-pods': byPods !== false });
 }
 
-/** The pod's address in brackets, which the configuration accepts for IPv4 and IPv6. */
+/**
+ * Returns the pod's endpoint with the address in brackets, a form that the configuration accepts for both IPv4 and
+ * IPv6.
+ */
 function podEndpoint(port: number | undefined): string {
   return `[\${POD_IP}]:${port}`;
 }
@@ -182,7 +192,7 @@ function drainSeconds({ spec: { terminationGracePeriodSeconds: grace } }: Target
   return Math.min(Math.max(seconds, 0), DRAIN_MAX_SECONDS);
 }
 
-/** One proxy port for each ring. */
+/** Returns one free proxy port for each ring. */
 function freePorts(target: Target, rings: readonly FencedRing[]): number[] {
   const listed = [...target.pod.containers.flatMap(({ ports }) => ports), ...rings].map(({ port }) => port);
   const taken = new Set([...listed, adminPortOf(target)]);
@@ -259,7 +269,7 @@ function hostPortWarnings({ containers }: Target, rings: readonly FencedRing[]):
     );
 }
 
-/** Settings that were written as labels, or under another domain. */
+/** Warns about settings that were mistakenly set as Kubernetes labels, or as annotations with the wrong prefix. */
 function strayKeyWarnings({ object, pod }: Target): string[] {
   const isLikeOurs = (key: string) => /^ringfence(\.\w+)?\//.test(key);
   const annotations = Object.keys(fieldsOf(valueAt(object, ['metadata', 'annotations'])));

@@ -1,4 +1,4 @@
-/** The containers and volumes that a pod gets. */
+/** The containers and volumes that the injector adds to a pod. */
 import { TAKE_APP_LABEL_VARIABLE } from '../../inputs/config/resolve.ts';
 import { ACCOUNT_FOLDER } from '../../inputs/kubernetes/api.ts';
 import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
@@ -26,7 +26,7 @@ const CONFIG_FILE = `${MOUNTS.config.mountPath}/${CONFIG_KEY}`;
 const STARTUP_MAX_SECONDS = 120;
 
 export interface SidecarParts {
-  /** Undefined in listen mode. */
+  /** The init container that installs the nftables rules. Undefined in listen mode. */
   readonly rules: Fields | undefined;
   readonly fence: Fields;
   readonly volumes: readonly Fields[];
@@ -49,7 +49,7 @@ function container(name: string, command: string, target: Target, { image }: Sid
     args: [command, '-c', CONFIG_FILE],
     env: environmentOf(target),
     resources: resourcesOf(target),
-    // `kubectl describe` then shows why it ended.
+    // This makes `kubectl describe` show why the container exited.
     terminationMessagePolicy: 'FallbackToLogsOnError',
   };
 }
@@ -62,7 +62,10 @@ function rulesContainer(target: Target, options: SidecarOptions): Fields {
   };
 }
 
-/** No probe uses /readyz: it asks the app, and would take a pod out of service whose app serves without gossip. */
+/**
+ * None of the probes uses /readyz. That endpoint checks the app's gossip port, so it would take a pod out of service
+ * whose app works without gossip.
+ */
 function fenceContainer(target: Target, options: SidecarOptions): Fields {
   const port = adminPortOf(target);
   const probe = (path: string, periodSeconds: number, failureThreshold: number) => ({
@@ -90,7 +93,10 @@ function fenceCapabilities(target: Target, { netAdmin }: SidecarOptions): readon
   return netAdmin ? ['NET_ADMIN', 'NET_RAW'] : ['NET_RAW'];
 }
 
-/** The kubelet starts the next container when this hook has ended. An httpGet hook would try only once. */
+/**
+ * Returns a postStart hook that waits for the fence. The kubelet starts the next container only after the hook has
+ * finished. An httpGet hook would try only once.
+ */
 function awaitStartup(port: number): Fields {
   return { exec: { command: ['ringfence', 'await', '--admin', `http://127.0.0.1:${port}`] } };
 }
@@ -101,7 +107,7 @@ function securityContext(uid: number, add: readonly string[]): Fields {
     runAsUser: uid,
     runAsGroup: uid,
     runAsNonRoot: uid !== 0,
-    // A user other than root gets its capability from the image's file capability, which counts as an escalation.
+    // A non-root user gets its capabilities from the image's file capabilities, which counts as privilege escalation.
     allowPrivilegeEscalation: uid !== 0 && add.length > 0,
     readOnlyRootFilesystem: true,
     capabilities: { drop: ['ALL'], ...(add.length > 0 && { add }) },
@@ -109,7 +115,10 @@ function securityContext(uid: number, add: readonly string[]): Fields {
   };
 }
 
-/** References only: Kubernetes would expand `$(NAME)` in a literal value. */
+/**
+ * Returns the container's environment. It uses only references, because Kubernetes would expand `$(NAME)` in a literal
+ * value.
+ */
 function environmentOf(target: Target): Fields[] {
   const { 'config-map': configMap, 'token-secret': secret } = target.values;
   const field = (name: string, fieldPath: string) => ({ name, valueFrom: { fieldRef: { fieldPath } } });
@@ -117,7 +126,7 @@ function environmentOf(target: Target): Fields[] {
   if (isListenMode(target) || configMap !== undefined) env.push(field('POD_IP', 'status.podIP'));
   if (configMap !== undefined) env.push(field('RELEASE', `metadata.labels['${RELEASE_LABEL}']`));
   if (secret !== undefined) {
-    // A missing Secret must not keep the member from starting.
+    // The reference is optional, because a missing Secret must not keep the member from starting.
     env.push({ name: 'RINGFENCE_TOKEN', valueFrom: { secretKeyRef: { name: secret, key: 'token', optional: true } } });
   }
   return env;
@@ -125,7 +134,10 @@ function environmentOf(target: Target): Fields[] {
 
 type Amounts = { readonly cpu?: string; readonly memory?: string };
 
-/** A pod with resources for all its containers gets no defaults, which could exceed them. */
+/**
+ * Returns the sidecar's resources. A pod with pod-level resources gets no defaults, because the defaults could exceed
+ * them.
+ */
 export function resourcesOf({ values, spec }: Target): { readonly requests: Amounts; readonly limits: Amounts } {
   const usual = (amount: string) => (spec['resources'] ? undefined : amount);
   const amounts = (cpu?: string, memory?: string) => ({ ...(cpu && { cpu }), ...(memory && { memory }) });
@@ -142,14 +154,17 @@ function volumesOf({ values: { 'config-map': configMap, secret } }: Target, read
       : { configMap: { name: configMap } };
   return [
     { name: MOUNTS.config.name, ...config },
-    // In memory, because the cluster autoscaler does not move a pod with an emptyDir on disk.
+    // The volume is in memory, because the cluster autoscaler does not evict a pod with an emptyDir on disk.
     { name: MOUNTS.state.name, emptyDir: { medium: 'Memory', sizeLimit: '16Mi' } },
     ...(secret === undefined ? [] : [{ name: MOUNTS.secret.name, secret: { secretName: secret } }]),
     ...(readsPods ? [accountVolume()] : []),
   ];
 }
 
-/** The token for the fence alone, whatever automountServiceAccountToken says on the pod or on its account. */
+/**
+ * Returns a volume that gives only the fence a service account token, regardless of automountServiceAccountToken on the
+ * pod or its account.
+ */
 function accountVolume(): Fields {
   const sources = [
     { serviceAccountToken: { path: 'token' } },

@@ -1,4 +1,7 @@
-/** Decides whether a pod or pod template gets a sidecar, and which. `ringfence inject` and the webhook both ask here. No I/O. */
+/**
+ * Decides whether a pod or pod template gets a sidecar, and builds it. Both `ringfence inject` and the webhook use this
+ * module. No I/O.
+ */
 import { jsonPatch, type PatchOperation } from './changes.ts';
 import { type Configuration, configure } from './configuration.ts';
 import { sidecarParts } from './containers.ts';
@@ -17,12 +20,12 @@ export interface Patched extends Omit<Configuration, 'text'> {
 export type Injection =
   | Patched
   | { readonly kind: 'already-injected' }
-  /** `unfit`: a member that cannot have a sidecar, which the caller denies or skips. */
+  /** `unfit` is a member that cannot have a sidecar. The caller denies or skips it. */
   | { readonly kind: 'opted-out' | 'no-member' | 'unfit'; readonly why: string };
 
 export function injectPod(object: unknown, options: SidecarOptions, around: Surroundings = {}): Injection {
   if (isInjected(object)) return { kind: 'already-injected' };
-  // A copy of an injected pod may have kept some parts.
+  // A copy of an injected pod may still contain parts of the sidecar, so remove them first.
   const target = readTarget(withoutSidecar(object), around);
   const annotation = optOut(target);
   if (annotation !== undefined) return { kind: 'opted-out', why: `has opted out (${annotation})` };
@@ -37,7 +40,7 @@ export function injectPod(object: unknown, options: SidecarOptions, around: Surr
   return { kind: 'patched', patch: jsonPatch(object, pod), pod, ...facts };
 }
 
-/** The pod without its injected sidecar; the patch is empty where it has none. */
+/** Returns the pod without its injected sidecar. The patch is empty if the pod has none. */
 export function uninjectPod(object: unknown): Pick<Patched, 'patch' | 'pod'> {
   const pod = withoutSidecar(object);
   return { patch: jsonPatch(object, pod), pod };

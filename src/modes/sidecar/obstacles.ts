@@ -1,4 +1,7 @@
-/** Why a member cannot have a sidecar. Each check returns undefined, or text that follows the pod's name and ends with the fix. */
+/**
+ * Checks whether anything prevents a member from having a sidecar. Each check returns undefined, or a message that
+ * follows the pod's name and ends with the fix.
+ */
 
 import { valueAt } from '../../inputs/config/file/fields.ts';
 import { whyMeshTakes } from '../../inputs/kubernetes/mesh.ts';
@@ -53,7 +56,10 @@ export function meshObstacle(target: Target): string | undefined {
   return whyMeshTakes(ports, pod.mesh, { ...around.namespaceLabels, ...around.namespaceMesh });
 }
 
-/** A wrong annotation is an obstacle and not guessed at, because a sidecar keeps its settings for the life of the pod. */
+/**
+ * Any invalid annotation prevents injection. Its value is not guessed, because a sidecar keeps its settings for the
+ * life of the pod.
+ */
 function annotations({ faults }: Target): string | undefined {
   return [...faults.values()][0];
 }

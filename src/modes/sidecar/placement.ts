@@ -1,4 +1,4 @@
-/** Puts a sidecar's parts into a pod, and takes them out again. */
+/** Adds a sidecar's containers, volumes and annotations to a pod, and removes them again. */
 import * as z from 'zod';
 import { valueAt } from '../../inputs/config/file/fields.ts';
 import { ANNOTATION_PREFIX, fieldsOf, listOf, textOf } from '../../inputs/kubernetes/pod.ts';
@@ -8,10 +8,10 @@ import { CONFIG_ANNOTATION, CONTAINER_NAMES, type SidecarParts, VOLUME_NAMES } f
 import type { SidecarOptions, Target } from './target.ts';
 
 export const RECORD_ANNOTATION = `${ANNOTATION_PREFIX}injected`;
-/** Without it, `kubectl logs` and `kubectl exec` take the first container. */
+/** Without this annotation, `kubectl logs` and `kubectl exec` use the first container. */
 const DEFAULT_CONTAINER = 'kubectl.kubernetes.io/default-container';
 
-/** The fields that injection fills. Each comes before its parent. */
+/** The fields that injection modifies. Each is listed before its parent. */
 const FIELDS = {
   annotations: ['metadata', 'annotations'],
   metadata: ['metadata'],
@@ -21,11 +21,11 @@ const FIELDS = {
 } as const;
 
 const recordSchema = z.object({
-  /** Those of FIELDS that were there, but empty. */
+  /** The entries of FIELDS that were present but empty before injection. */
   empty: z.record(z.string(), z.unknown().refine(isEmpty)).optional(),
   /** Whether the injection added the DEFAULT_CONTAINER annotation. */
   defaultContainer: z.boolean().optional(),
-  /** `Surroundings.settings`. */
+  /** The annotations that were passed on the command line (`Surroundings.settings`). */
   settings: z.record(z.string(), z.string()).optional(),
 });
 type InjectionRecord = z.output<typeof recordSchema>;
@@ -34,7 +34,10 @@ export function annotationOf(pod: unknown, key: string): unknown {
   return valueAt(pod, [...FIELDS.annotations, key]);
 }
 
-/** A damaged record is ignored. The sidecar's parts can still be found by their names. */
+/**
+ * Reads the record of an earlier injection. A corrupt record is ignored, because the sidecar's parts can still be found
+ * by name.
+ */
 export function recordOf(pod: unknown): InjectionRecord {
   try {
     return recordSchema.parse(JSON.parse(textOf(annotationOf(pod, RECORD_ANNOTATION))));
@@ -71,7 +74,8 @@ export function withSidecar(
   const insert = (path: readonly string[], at: number, items: readonly Fields[]) => {
     if (items.length > 0) pod = withValue(pod, path, listOf(valueAt(pod, path)).toSpliced(at, 0, ...items));
   };
-  // Ordinary init containers run as before. Another sidecar may be the member, so the fence starts before it and ends after it.
+  // Ordinary init containers run as before. Another native sidecar may be the member, so the fence must start before it
+  // and stop after it.
   const firstSidecar = listOf(valueAt(pod, FIELDS.initContainers)).findIndex(isNativeSidecar);
   const start = isNative && firstSidecar >= 0 ? firstSidecar : Infinity;
   insert(FIELDS.initContainers, start, [...(rules ? [rules] : []), ...(isNative ? [fence] : [])]);
@@ -102,7 +106,7 @@ function annotationsWith(
   };
 }
 
-/** The pod as it was before injection. A sidecar that a user wrote stays. */
+/** Returns the pod as it was before injection. A manually added sidecar is kept. */
 export function withoutSidecar(injected: unknown): unknown {
   if (annotationOf(injected, RECORD_ANNOTATION) === undefined) return injected;
   const { empty, defaultContainer } = recordOf(injected);

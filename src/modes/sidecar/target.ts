@@ -1,4 +1,4 @@
-/** A pod or pod template as the injector sees it, and whether it is a member of a ring. */
+/** Reads a pod or pod template for the injector, and decides whether it is a member of a ring. */
 
 import { fenceSchema } from '../../inputs/config/fence-schema.ts';
 import { valueAt } from '../../inputs/config/file/fields.ts';
@@ -21,38 +21,46 @@ import type { Fields } from './changes.ts';
 
 export type Texts = Readonly<Record<string, string>>;
 
-/** What holds for all pods: the flags of `ringfence inject` and `ringfence webhook`. */
+/** The options that apply to all pods. They come from the flags of `ringfence inject` and `ringfence webhook`. */
 export interface SidecarOptions {
   readonly image: string;
-  /** An ordinary container in place of a native sidecar. */
+  /** Use an ordinary container instead of a native sidecar. */
   readonly plainContainer?: boolean;
-  /** A transparent fence also gets NET_ADMIN, which it needs to mark its sockets before Linux 5.17. */
+  /** Also give a transparent fence NET_ADMIN, which it needs to mark its sockets before Linux 5.17. */
   readonly netAdmin?: boolean;
-  /** A pod without an admission rule admits the pods of its ring, which needs a Role. */
+  /** If a pod configures no allowlist, allow the pods of its ring. This requires a Role. */
   readonly admitPods?: boolean;
 }
 
-/** What the caller knows beyond the pod. */
+/** The context that the caller has in addition to the pod. */
 export interface Surroundings {
-  /** Undefined where a manifest does not say. */
+  /** Undefined if the manifest specifies no namespace. */
   readonly namespace?: string | undefined;
-  /** The namespace's labels show its Pod Security level and its mesh. */
+  /** The namespace's Kubernetes labels, which show its Pod Security level and its service mesh. */
   readonly namespaceLabels?: Texts;
   /** The namespace's Ringfence annotations, without their prefix. */
   readonly namespaceAnnotations?: Texts;
   readonly namespaceMesh?: MeshSettings | undefined;
-  /** Annotations from the command line, without their prefix. They win over the namespace's, and the pod remembers them. */
+  /**
+   * Annotations from the command line, without their prefix. They override the namespace's annotations, and are stored
+   * in the pod for later runs.
+   */
   readonly settings?: Texts;
-  /** Which pods are members without an annotation: those with MEMBER_LABEL (the default), also those that list a gossip port or are of a known app, or all. */
+  /**
+   * Which pods are members without an annotation:
+   * - `labelled` (the default): pods with MEMBER_LABEL.
+   * - `listing`: also pods that list a gossip port or belong to a known app.
+   * - `all`: every pod.
+   */
   readonly members?: 'labelled' | 'listing' | 'all';
-  /** How to identify the members of the ring with this cluster label. */
+  /** Returns how to identify the members of the ring with this name. */
   readonly identify?: (cluster: string) => RingIdentity;
 }
 
 export interface RingIdentity {
   /** The name of a headless Service that lists every member. */
   readonly service?: string | undefined;
-  /** Label selectors that together fit every member. */
+  /** Label selectors that together match every member. */
   readonly selectors?: readonly string[] | undefined;
 }
 
@@ -60,18 +68,21 @@ export interface Target extends PodAnnotations {
   /** The pod or template as it was given. */
   readonly object: unknown;
   readonly spec: Fields;
-  /** Init containers too. */
+  /** All containers, including init containers. */
   readonly containers: readonly Fields[];
   readonly pod: Pod;
   readonly around: Surroundings;
-  /** Set where only the table of known apps makes the pod a member, or gives its ring a name. */
+  /** Set if the pod's membership or its ring's name comes only from the table of known apps. */
   readonly app?: KnownApp | undefined;
 }
 
-/** A sidecar finds ports and names rings as a gateway does by default, so that both can serve one ring. */
+/**
+ * A gateway's default settings. Sidecars find ports and name rings in the same way, so that one ring can have both
+ * sidecars and gateways.
+ */
 const GATEWAY = gatewaySchema(fenceSchema.shape).parse({});
 
-/** Stands for a namespace that is not known; real ones are in lower case. */
+/** The placeholder for an unknown namespace. It cannot collide with a real one, because those are lower case. */
 export const SOME_NAMESPACE = 'NAMESPACE';
 
 export function readTarget(object: unknown, around: Surroundings): Target {
@@ -90,27 +101,35 @@ export function readTarget(object: unknown, around: Surroundings): Target {
   return { object, spec: fieldsOf(spec), containers, pod, around, app, values: safe, faults: allFaults };
 }
 
-/** Annotations of a namespace that may have been written for another ring than that of a known app. */
+/** Namespace annotations that are ignored for a known app, because they may be intended for another ring. */
 const OF_ONE_RING = ['cluster', 'port', 'app-port', 'config-map', 'sends', 'takes', 'wire'];
 
-/** A pod that could have a sidecar without the table keeps the ports and the label that it had then. */
+/**
+ * Returns the pod's row in the table of known apps. Undefined for a pod that qualifies for a sidecar without the table,
+ * so that it keeps its existing ports and cluster label.
+ */
 function appOf(pod: Pod, values: AnnotationValues): KnownApp | undefined {
   const isMember =
     'inject' in pod.annotations || hasMemberLabel(pod) || listedPorts(pod, values.port ?? GATEWAY.ports).length > 0;
   const hasName = values.cluster !== undefined || RELEASE_LABEL in pod.labels;
   if (isMember && hasName) return undefined;
   const app = knownAppOf(pod);
-  // Before its row was added, such a pod could only get a sidecar with a configured ring, whose settings must stay.
+  // Before its row was added to the table, such a pod could only get a sidecar with an explicitly configured ring.
+  // Those settings must not change.
   return app?.since !== undefined && !hasDefaultName({ values }) ? undefined : app;
 }
 
-/** An upgrade of the injector may bring a known app its first fences, which must not start above `observe`. A sidecar's `auto` cannot stop below `enforce`. */
+/**
+ * Removes a configured stage above `observe`. An upgrade of the injector may give a known app its first fences, and
+ * those must start at `observe`. `enforce` becomes `auto`. `accept` and `label` are dropped, because a sidecar's `auto`
+ * cannot stop below `enforce`.
+ */
 export function withoutFixedStage({ stage, ...values }: AnnotationValues): AnnotationValues {
   if (stage === undefined || stage === 'accept' || stage === 'label') return values;
   return { ...values, stage: stage === 'enforce' ? 'auto' : stage };
 }
 
-/** The gossip ports and the name of the ring, where no annotation gives them. */
+/** Returns the gossip ports and the template for the ring's name that apply if no annotation sets them. */
 function defaultsOf({ app, pod }: Target): Pick<KnownApp, 'ports' | 'cluster'> {
   if (app === undefined) return GATEWAY;
   return { ports: app.ports, cluster: RELEASE_LABEL in pod.labels ? GATEWAY.cluster : app.cluster };
@@ -125,15 +144,18 @@ function unquotedAnnotations(metadata: unknown): [name: string, fault: string][]
     ]);
 }
 
-/** The annotation by which the pod opts out, if it has one. */
+/** Returns the annotation with which the pod opts out, if it has one. */
 export function optOut({ values }: Target): string | undefined {
   if (values.inject === false) return `${ANNOTATION_PREFIX}inject: disabled`;
   return values.fence === false && values.inject === undefined ? `${ANNOTATION_PREFIX}fence: off` : undefined;
 }
 
-/** Undefined for a member. A port alone proves little: charts list it on pods that never gossip. */
+/**
+ * Returns why the pod is not a member, or undefined if it is one. A listed port alone is weak evidence, because charts
+ * also list it on pods that never gossip.
+ */
 export function whyNoMember({ object, pod, values, around, app }: Target): string | undefined {
-  // Other annotations do not count: charts put theirs on all pods.
+  // Only the `inject` annotation counts. Charts put other annotations on all their pods.
   const isAnnotated = valueAt(object, ['metadata', 'annotations', `${ANNOTATION_PREFIX}inject`]) !== undefined;
   if (isAnnotated || hasMemberLabel(pod) || around.members === 'all') return undefined;
   if (app !== undefined && (around.members === 'listing' || values.inject === true)) return undefined;
@@ -151,7 +173,10 @@ export function ringsOf(target: Target): readonly Membership[] | Unknown {
   return 'why' in own ? own : [...own, ...extraRings(pod, target.values, own, [])];
 }
 
-/** In listen mode, the port that the app binds is no ring of its own, whatever its name is. */
+/**
+ * Returns the pod without the ports in `app-port`. In listen mode, the port that the app binds is not a separate ring,
+ * whatever its name.
+ */
 export function withoutAppPorts({ pod, values }: Target): Pod {
   const containers = pod.containers.map(({ name, ports }) => ({
     name,
@@ -160,7 +185,10 @@ export function withoutAppPorts({ pod, values }: Target): Pod {
   return { ...pod, containers };
 }
 
-/** The labels that all members of the pod's ring have; undefined where the ring's name has none in it. An extra ring has only the pods of one component. */
+/**
+ * Returns the Kubernetes labels that all members of the pod's ring share. Undefined if the ring's name is not derived
+ * from any. An extra ring contains only the pods of one component.
+ */
 export function ringLabels(target: Target, { isExtra }: Pick<Membership, 'isExtra'>): Texts | undefined {
   const { pod, values, app } = target;
   const template = values.cluster ?? defaultsOf(target).cluster;
@@ -189,7 +217,7 @@ export function imageNames({ spec }: Target): readonly string[] {
   );
 }
 
-/** Whether nobody has named the pod's ring, so that its apps' label may become the ring's. */
+/** Whether the pod's ring has no explicit name, so that it may adopt its apps' cluster label. */
 export function hasDefaultName({ values }: Pick<Target, 'values'>): boolean {
   return values.cluster === undefined && values['config-map'] === undefined;
 }
@@ -198,7 +226,7 @@ export function isListenMode({ values }: Target): boolean {
   return values['app-port'] !== undefined;
 }
 
-/** Why the member cannot gossip without a fence, where its annotations show that. */
+/** Returns why the member cannot gossip without a fence, if its annotations show that. */
 export function whyFenceIsNeeded(target: Target): string | undefined {
   const { stage, wire, sends } = target.values;
   if (isListenMode(target)) return 'its app advertises a port that only the fence listens on';
@@ -212,12 +240,15 @@ export function adminPortOf({ values }: Target): number {
   return values['admin-port'] ?? 9746;
 }
 
-/** The user ids that the pod's spec names. Those of its images cannot be seen. */
+/** Returns the user IDs in the pod's spec. Those that its images set are not visible here. */
 export function appUids({ spec, containers }: Target): readonly unknown[] {
   return [spec, ...containers].map((one) => valueAt(one, ['securityContext', 'runAsUser']));
 }
 
-/** The kernel rules let the fence's user pass, so it must not be the app's. */
+/**
+ * Returns the fence's user ID. It must differ from the app's, because the nftables rules do not redirect that user's
+ * traffic.
+ */
 export function uidOf(target: Target): number {
   let uid = target.values.uid ?? 7946;
   if (target.values.uid !== undefined || target.values['config-map'] !== undefined) return uid;

@@ -1,4 +1,4 @@
-/** Holds the app of a new member back until the gateway has given its pod a fence, by an init container. No I/O. */
+/** Adds an init container that delays a new member's app until the gateway has fenced its pod. No I/O. */
 
 import { valueAt } from '../../inputs/config/file/fields.ts';
 import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
@@ -8,13 +8,22 @@ import { jsonPatch, type PatchOperation, withValue } from '../sidecar/changes.ts
 import { gatewayRingsOf, type Policy } from './decide.ts';
 import type { NewPod } from './review.ts';
 
-/** After a boot a gateway needs some ten seconds. An app starts without a fence after this time, so that a missing gateway stops nothing. */
+/**
+ * After this timeout the app starts without a fence, so that a missing gateway does not block it. A gateway needs about
+ * ten seconds after a node boots.
+ */
 const WAIT_MAX = '60s';
 
-/** The command needs some 40 MB of its own and maps 50 MB of files. An init container that runs out of memory would keep the app from starting. */
+/**
+ * The command needs about 40 MB of its own memory and maps 50 MB of files. An init container that runs out of memory
+ * would keep the app from starting.
+ */
 const MEMORY_MIN_BYTES = 100e6;
 
-/** The patch that adds the init container. Empty for a pod that no gateway will guard, that has the container already, or that has too little memory for it. */
+/**
+ * Returns the patch that adds the init container. It is empty if no gateway will fence the pod, if the pod already has
+ * the container, or if its memory limit is too low.
+ */
 export function awaitGatewayPatch(
   pod: NewPod,
   namespace: Namespace,
@@ -26,17 +35,20 @@ export function awaitGatewayPatch(
   const app = listOf(spec['containers']).find(hasEnoughMemory);
   if (app === undefined || !hasEnoughMemory(spec)) return [];
   const container = containerOf(image, app, spec);
-  // It comes first, because a native sidecar among the others may gossip too.
+  // The container goes first, because one of the others may be a native sidecar that also gossips.
   return jsonPatch(pod.object, withValue(pod.object, ['spec', 'initContainers'], [container, ...others]));
 }
 
-/** Whether the memory limit of a container or a pod lets the command run. */
+/** Whether the memory limit of a container or pod is high enough for the command. */
 function hasEnoughMemory(owner: unknown): boolean {
   const bytes = parseQuantity(textOf(valueAt(owner, ['resources', 'limits', 'memory'])));
   return !bytes || bytes >= MEMORY_MIN_BYTES;
 }
 
-/** The init container takes after the app's container, so that a LimitRange, a quota or an SCC of OpenShift that admits the one admits the other. */
+/**
+ * Builds the init container. It copies the resources and user of the app's container, so that any LimitRange, quota or
+ * OpenShift SCC that allows the app also allows it.
+ */
 function containerOf(image: string, app: unknown, spec: unknown): object {
   const amounts = (kind: 'requests' | 'limits'): object =>
     pick(valueAt(app, ['resources', kind]), ['cpu', 'memory', 'ephemeral-storage']);
@@ -44,10 +56,10 @@ function containerOf(image: string, app: unknown, spec: unknown): object {
   return {
     name: AWAIT_CONTAINER,
     image,
-    // The gateway has brought the image to the node, and the pod may lack the secret to pull it.
+    // The gateway has already pulled the image to the node, and this pod may lack the pull secret.
     imagePullPolicy: 'IfNotPresent',
     command: ['sh', '-c', `ringfence await --timeout ${WAIT_MAX} || echo 'The app starts without a fence.'`],
-    // An init container's amounts are not added to the app's, so the pod keeps its totals and its QoS class.
+    // An init container's resources are not added to the app's, so the pod keeps its totals and its QoS class.
     resources: { requests: amounts('requests'), limits: amounts('limits') },
     securityContext: {
       runAsNonRoot: true,
@@ -56,7 +68,8 @@ function containerOf(image: string, app: unknown, spec: unknown): object {
       readOnlyRootFilesystem: true,
       allowPrivilegeEscalation: false,
       capabilities: { drop: ['ALL'] },
-      // Pod Security's level restricted demands a profile, and OpenShift's SCC anyuid refuses every profile.
+      // Set a profile only if the app has one. The Pod Security level `restricted` requires a profile, but OpenShift's
+      // SCC `anyuid` rejects all profiles.
       ...(context['seccompProfile'] !== undefined && { seccompProfile: { type: 'RuntimeDefault' } }),
     },
   };

@@ -1,4 +1,7 @@
-/** Decides what becomes of a new pod. sidecar/inject.ts says what is injected; this adds opting in, the gateway, and skipping or denying. No I/O. */
+/**
+ * Decides how the webhook handles a new pod. sidecar/inject.ts builds the sidecar. This module adds the opt-in check,
+ * the check for conflicts with a gateway, and the choice between skipping and denying. No I/O.
+ */
 
 import { oneLine } from '../../base/process/exit.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
@@ -15,21 +18,24 @@ import { meshObstacle } from '../sidecar/obstacles.ts';
 import { imageNames, readTarget, type SidecarOptions, type Surroundings, whyFenceIsNeeded } from '../sidecar/target.ts';
 import type { Decision, NewPod } from './review.ts';
 
-/** A label on a namespace, and an annotation on a pod. */
+/** This key is a Kubernetes label on a namespace, and an annotation on a pod. */
 const INJECT = `${ANNOTATION_PREFIX}inject`;
-/** Controllers drop the warnings of a webhook, so the pod itself keeps the reason. */
+/** Controllers discard a webhook's warnings, so the reason for skipping is stored in an annotation on the pod. */
 const SKIPPED = ['metadata', 'annotations', `${ANNOTATION_PREFIX}skipped`];
-/** A gateway plans no fence for a pod without an address, and a new pod has none. */
+/** A placeholder address. A new pod has none yet, and a gateway plans no fence for a pod without an address. */
 const SOME_ADDRESS = '192.0.2.1';
 
 export interface Policy extends SidecarOptions {
-  /** What becomes of a member that cannot have a sidecar. */
+  /** What to do with a member that cannot have a sidecar. */
   readonly unfit: 'deny' | 'skip';
   /** The settings of the cluster's gateways, if it has any. */
   readonly gateway?: GatewayFile | undefined;
 }
 
-/** The chart has the API server select in the same way. Any value of the annotation counts, so that a misspelled one is reported. */
+/**
+ * Whether the pod has opted in. The chart configures the API server to select pods in the same way. Any value of the
+ * annotation counts, so that a misspelled value is reported.
+ */
 export function isSelected({ summary }: NewPod, { labels }: Namespace): boolean {
   return 'inject' in summary.annotations || ANNOTATIONS.inject.safeParse(labels[INJECT]).data === true;
 }
@@ -44,20 +50,25 @@ export function decide(pod: NewPod, namespace: Namespace, policy: Policy): Decis
   const conflict = gatewayConflict(pod.summary, namespace, injection, policy.gateway);
   if (conflict !== undefined) return refuse(pod, conflict, policy);
   if (injection.kind !== 'patched') return refuseUnfit(pod, namespace, injection.why, policy);
-  // The pod may be a copy of one that was skipped.
+  // Remove the `skipped` annotation, which the pod has if it is a copy of a skipped pod.
   const patch = jsonPatch(pod.object, withValue(injection.pod, SKIPPED, undefined));
   const warnings = [...injection.warnings, ...leavesGateway(pod.summary, namespace, injection, policy)];
   return { outcome: 'injected', patch, warnings: warnings.map(sentence) };
 }
 
-/** The webhook sees one pod at a time, so it can tell a sibling only in the apps that it knows. */
+/**
+ * Warns about a likely sibling. The webhook sees one pod at a time, so it can only recognise siblings of known apps.
+ */
 function leftOutWarning({ object, summary }: NewPod): Pick<Decision, 'warnings'> {
   const name = summary.labels[APP_LABEL] ?? '';
   if (!KNOWN_NAMES.includes(name) || !imageNames(readTarget(object, {})).includes(name)) return {};
   return { warnings: [sentence(`gets no fence, but runs ${name}: if it gossips, annotate it ${INJECT}: enabled`)] };
 }
 
-/** Listing a gossip port is enough to count as a member, because a member without a fence would be cut off once its ring advances. */
+/**
+ * Returns the context for injection. Listing a gossip port is enough to count as a member, because an unfenced member
+ * would be cut off once its ring advances.
+ */
 function surroundingsOf({ name, labels, annotations, mesh }: Namespace): Surroundings {
   return {
     namespace: name,
@@ -68,17 +79,21 @@ function surroundingsOf({ name, labels, annotations, mesh }: Namespace): Surroun
   };
 }
 
-/** A sidecar stays as it is, unless another webhook has since put the pod into a mesh that takes its gossip port. */
+/**
+ * Handles a pod that already has a sidecar. The sidecar stays, unless another webhook has since added the pod to a
+ * service mesh that intercepts its gossip port.
+ */
 function reconsider(pod: NewPod, namespace: Namespace, policy: Policy): Decision {
   const why =
     meshOf(pod.summary.mesh) && meshObstacle(readTarget(uninjectPod(pod.object).pod, surroundingsOf(namespace)));
   return why === undefined ? { outcome: 'present' } : refuseUnfit(pod, namespace, why, policy);
 }
 
-/** Denies or skips the pod. The message also says if skipping cuts it off. */
+/** Denies or skips the pod. If skipping cuts the pod off, the message says so. */
 function refuseUnfit(pod: NewPod, namespace: Namespace, why: string, policy: Policy): Decision {
   const target = readTarget(pod.object, surroundingsOf(namespace));
-  // An upgrade of the webhook must not stop the pods of an app that it has only just learnt of.
+  // Pods of known apps are never denied. Otherwise a webhook upgrade that adds an app to the table could block that
+  // app's pods.
   const unfit = target.app === undefined ? policy.unfit : 'skip';
   const need = policy.unfit === 'skip' && target.app === undefined && whyFenceIsNeeded(target);
   return refuse(pod, need ? `IS CUT OFF without a fence: ${need}. It ${why}` : why, { ...policy, unfit });
@@ -90,14 +105,18 @@ function refuse({ object }: NewPod, words: string, { unfit }: Policy): Decision 
   return { outcome: 'skipped', why, patch: jsonPatch(object, withValue(uninjectPod(object).pod, SKIPPED, why)) };
 }
 
-/** A gateway skips a pod that has a sidecar. So the pod must ask for the sidecar explicitly, and the sidecar must keep the label of the pod's ring. */
+/**
+ * Returns why a sidecar would conflict with the pod's gateway. A gateway skips pods that have a sidecar, so the pod
+ * must request the sidecar explicitly, and the sidecar must use the cluster label of the pod's current ring.
+ */
 function gatewayConflict(
   pod: Pod,
   namespace: Namespace,
   injection: Injection,
   gateway: GatewayFile | undefined,
 ): string | undefined {
-  // A known app that has opted in may have had sidecars since before the gateway knew the app.
+  // Known apps are exempt, because one that has opted in may have had sidecars before the gateway learned to discover
+  // it.
   const rings = gateway && isSelectedPod(pod, gateway) ? gatewayRingsOf(pod, namespace, gateway) : undefined;
   if (rings === undefined) return undefined;
   if (readAnnotated(pod.annotations, namespace.annotations).values.inject === undefined) {
@@ -109,7 +128,7 @@ function gatewayConflict(
   return `is in the gateway's ring ${renamed.cluster}, and a sidecar with another label would cut it off: annotate it ${ANNOTATION_PREFIX}cluster: ${renamed.cluster}`;
 }
 
-/** The rings in which a gateway will guard the new pod; undefined where none will. */
+/** Returns the rings in which a gateway will fence the new pod. Undefined if no gateway will. */
 export function gatewayRingsOf(
   pod: Pod,
   { annotations, mesh }: Namespace,
@@ -124,7 +143,10 @@ export function gatewayRingsOf(
   return alone === undefined ? rings : undefined;
 }
 
-/** Warns where the sidecar takes a pod of a known app out of a ring that the gateway may be guarding under another label. */
+/**
+ * Warns if the sidecar takes a pod of a known app out of a ring that a gateway may be fencing under another cluster
+ * label.
+ */
 function leavesGateway(pod: Pod, namespace: Namespace, { rings }: Patched, { gateway }: Policy): readonly string[] {
   const left = gatewayRingsOf(pod, namespace, gateway)?.find(({ port, cluster }) =>
     rings.some((ring) => ring.port === port && ring.cluster !== cluster),

@@ -16,11 +16,11 @@ export interface WebhookState {
   readonly reviews: Map<Outcome, number>;
   failures: number;
   certificateEndMs(): number;
-  /** When the namespace watch last heard from the API server; 0: never. */
+  /** When the namespace watch last got a response from the API server, or 0 if it never has. */
   lastAnswerMs(): number;
 }
 
-/** From this long before its end, the certificate is a finding, ms. cert-manager renews it earlier. */
+/** A certificate that expires within this time is reported as a finding. cert-manager renews it earlier. */
 const RENEW_WITHIN_MS = 7 * 24 * 3_600_000;
 
 export const WEBHOOK_METRICS: readonly MetricSpec<WebhookState>[] = [

@@ -8,13 +8,14 @@ import {
 } from '../../inputs/kubernetes/namespace-watch.ts';
 import type { WatchOptions } from '../../inputs/kubernetes/watch.ts';
 
-/** The timeout of one request to the API server, in ms. It is well below the 10 s that the API server waits for the review. */
+/** The timeout of one request to the API server. It is well below the 10 s that the API server waits for the review. */
 export const LOOKUP_MAX_MS = 3_000;
 
 export interface Namespaces extends Omit<NamespaceWatch, 'namespaces'> {
   /**
-   * A namespace is often created or labelled a moment before its pods, and the watch may lag. So the API server is asked unless the watch has the
-   * namespace and `isCurrent` accepts it. Rejects with an ApiError.
+   * Looks up a namespace. Namespaces are often created or labelled just before their pods, and the watch may lag. So
+   * this queries the API server unless the watch has the namespace and `isCurrent` accepts it. Rejects with an
+   * ApiError.
    */
   find(name: string, isCurrent: (known: Namespace) => boolean): Promise<Namespace>;
 }

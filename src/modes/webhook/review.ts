@@ -24,20 +24,23 @@ const reviewSchema = z.object({
 });
 
 export interface NewPod {
-  /** As the API server sent it. */
+  /** The pod as the API server sent it. */
   readonly object: unknown;
-  /** Where the API server has yet to complete the name, it ends with `*`. */
+  /** The parsed pod. If the API server has not generated the name yet, the name ends with `*`. */
   readonly summary: Pod;
 }
 
 interface Review {
   readonly uid: string;
   readonly isDryRun: boolean;
-  /** Undefined for anything but the creation of a pod: containers cannot be added later. */
+  /** Undefined unless the request creates a pod, because containers cannot be added later. */
   readonly pod: NewPod | undefined;
 }
 
-/** `present`: the pod has its sidecar already. `ignored`: it did not opt in, or is no member of a ring. */
+/**
+ * `present` means that the pod already has its sidecar. `ignored` means that it did not opt in, or is not a member of a
+ * ring.
+ */
 export const OUTCOMES = ['injected', 'present', 'ignored', 'skipped', 'denied'] as const;
 export type Outcome = (typeof OUTCOMES)[number];
 
@@ -49,7 +52,9 @@ export interface Decision {
   readonly warnings?: readonly string[];
 }
 
-/** The review, or a message that says what is wrong with the body. The message quotes nothing, because a pod may hold secrets. */
+/**
+ * Parses a review, or returns an error message. The message never quotes the body, because a pod may contain secrets.
+ */
 export function readReview(body: string): Review | string {
   let value: unknown;
   try {

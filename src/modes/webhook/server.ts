@@ -1,4 +1,7 @@
-/** The webhook's listeners: HTTPS for the API server, and plain HTTP for probes and metrics. Every bound is named here. */
+/**
+ * The webhook's listeners: HTTPS for the API server, and plain HTTP for probes and metrics. All their limits are
+ * defined here.
+ */
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { createServer as createTlsServer, type Server as TlsServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
@@ -9,15 +12,21 @@ import { type AdminResponse, failure } from '../../report/admin/http.ts';
 import { boundConnections, Room } from '../../report/admin/room.ts';
 import { listen, readBody } from '../../report/admin/server.ts';
 
-/** The API server takes objects of up to 3 MiB, and a review adds little. */
+/** The API server accepts objects of up to 3 MiB, and a review adds little to that. */
 export const REVIEW_MAX_BYTES = 4 * 1024 * 1024;
-/** The limit for all request bodies that are arriving, and again for all that await their answer. */
+/**
+ * The limit on the total size of the request bodies that are being received. The same limit applies separately to those
+ * that are being processed.
+ */
 export const BODIES_MAX_BYTES = 16 * 1024 * 1024;
 /** The API server opens a connection for each pod under review, and a ReplicaSet creates up to 500 at once. */
 export const CONNECTIONS_MAX = 1_024;
-/** For a TLS handshake, and for a request to arrive, ms. The API server has given up by then. */
+/** The timeout for a TLS handshake, and for receiving a request. The API server has timed out by then. */
 const REQUEST_TIMEOUT_MS = 10_000;
-/** In ms. Longer than the API server's 90 s, because it does not repeat a review that it sent on a connection that was just closing. */
+/**
+ * This exceeds the API server's idle timeout of 90 s, because the API server does not retry a review that it sent on a
+ * closing connection.
+ */
 const KEEP_ALIVE_MS = 120_000;
 
 const HTTP_OPTIONS = {
@@ -27,7 +36,7 @@ const HTTP_OPTIONS = {
   connectionsCheckingInterval: 1_000,
 } as const;
 
-/** By method and path, such as `GET /healthz`. */
+/** Request handlers, keyed by method and path, such as `GET /healthz`. */
 export type Routes = Readonly<Record<string, (body: string) => AdminResponse | Promise<AdminResponse>>>;
 
 interface ListenerOptions {
@@ -35,7 +44,7 @@ interface ListenerOptions {
   readonly name: string;
   readonly address: Endpoint;
   readonly routes: Routes;
-  /** The pair for the next connection. Without it the listener speaks plain HTTP. */
+  /** Returns the certificate and key for the next connection. If omitted, the listener uses plain HTTP. */
   readonly certificates?: () => Certificates;
   /** Called for each error status and failed TLS handshake. */
   readonly onFailure?: (why: string) => void;
@@ -43,13 +52,13 @@ interface ListenerOptions {
 
 export interface Listener {
   readonly address: Endpoint;
-  /** From now on each answer closes its connection, so that clients move to another replica. */
+  /** Closes each connection after its next response, so that clients move to another replica. */
   drain(): void;
-  /** Takes no more connections, and gives open requests REQUEST_TIMEOUT_MS to finish. */
+  /** Stops accepting connections, and gives open requests REQUEST_TIMEOUT_MS to finish. */
   stop(): Promise<void>;
 }
 
-/** Thrown by a route, to answer with an error. */
+/** A route throws this to respond with an error status. */
 export class HttpError extends Error {
   override readonly name = 'HttpError';
   readonly status: number;
@@ -59,7 +68,7 @@ export class HttpError extends Error {
   }
 }
 
-/** Rejects with an AdminStartError that names the address. */
+/** Starts a listener. Rejects with an AdminStartError that includes the address. */
 export async function startListener({
   name,
   address,
@@ -98,7 +107,7 @@ export async function startListener({
 function createRotatingServer(certificates: () => Certificates, onFailure: (why: string) => void): TlsServer {
   const server = createTlsServer({ ...HTTP_OPTIONS, handshakeTimeout: REQUEST_TIMEOUT_MS });
   let used: Certificates | undefined;
-  // Not SNICallback: a client that dials an address sends no name.
+  // SNICallback cannot be used, because a client that dials an IP address sends no server name.
   server.prependListener('connection', () => {
     if (used === certificates()) return;
     used = certificates();
@@ -106,7 +115,7 @@ function createRotatingServer(certificates: () => Certificates, onFailure: (why:
     server.setSecureContext({ cert, key });
   });
   server.on('tlsClientError', ({ code }: NodeJS.ErrnoException) => {
-    // A TCP health check closes the connection without sending anything.
+    // Ignore resets, because a TCP health check closes the connection without sending anything.
     if (code !== 'ECONNRESET')
       onFailure(`a TLS handshake failed (${code}): check that the caBundle signs the certificate`);
   });

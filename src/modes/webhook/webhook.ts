@@ -1,4 +1,4 @@
-/** Puts the webhook together: certificates, namespaces, routes and listeners. */
+/** Assembles the webhook from its certificates, namespace watch, routes and listeners. */
 
 import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { oneLine } from '../../base/process/exit.ts';
@@ -30,7 +30,7 @@ export interface Webhook extends Listener {
   readonly adminAddress: Endpoint;
 }
 
-/** Rejects with a FileError or an AdminStartError. */
+/** Starts the webhook. Rejects with a FileError or an AdminStartError. */
 export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
   const { certFile, keyFile, api, log } = options;
   const certificates = await watchCertificates({ certFile, keyFile, caFile: '' }, Date.now, ({ code, message }) =>
@@ -77,7 +77,10 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
   };
 }
 
-/** A watch that breaks later leaves the webhook ready: it would break at all replicas at once. */
+/**
+ * Only the initial sync affects readiness. A later failure of the watch would affect all replicas at once, so the
+ * webhook stays ready.
+ */
 function whyNotSynced({ synced, problem }: Namespaces): string | undefined {
   return synced() ? undefined : (problem() ?? 'the namespaces are not listed yet');
 }
@@ -93,7 +96,7 @@ function adminRoutes(metrics: MetricsPage, whyNotReady: () => string | undefined
   };
 }
 
-/** An error in place of a decision leaves the pod to the failurePolicy. */
+/** Handles one AdmissionReview. If this throws, the webhook's failurePolicy decides what happens to the pod. */
 async function review(
   body: string,
   decidePod: (pod: NewPod, isDryRun: boolean) => Promise<Decision>,
@@ -111,7 +114,7 @@ async function decideSidecar(
   { reviews }: WebhookState,
   { policy, log }: WebhookOptions,
 ): Promise<Decision> {
-  // The API server sends only selected pods, so a namespace that does not select this one is out of date.
+  // The API server sends only selected pods, so a cached namespace that does not select this pod is stale.
   const namespace = await namespaces.find(pod.summary.namespace, (known) => isSelected(pod, known));
   const decision = decide(pod, namespace, policy);
   if (!isDryRun) {
@@ -121,7 +124,10 @@ async function decideSidecar(
   return decision;
 }
 
-/** Never denies a pod: the init container only saves it some seconds without a fence. */
+/**
+ * Decides whether to add the init container that waits for the gateway. It never denies a pod, because the container
+ * only avoids a few seconds without a fence.
+ */
 async function decideWait(
   pod: NewPod,
   isDryRun: boolean,

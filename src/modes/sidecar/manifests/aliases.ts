@@ -1,17 +1,20 @@
-/** An edit must change only one place. An alias that would share the edit is replaced by a copy, and is restored once both are equal again. */
+/**
+ * Handles YAML aliases, so that an edit changes only one place. An alias that the edit would also affect is replaced by
+ * a copy. The alias is restored once the copy equals its anchor again.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { type Document, isAlias, isMap, isScalar, isSeq, type Node, visit } from 'yaml';
 import type { Path } from '../../../inputs/config/problem.ts';
 import { columnOf, endOf, isFlow, lineEndOf, type Source, type Splice, startOf, trailTo, WAS } from './source.ts';
 
-/** Copies the aliases on `paths`, and those of the nodes there. */
+/** Replaces aliases with copies, if they lie on one of `paths` or refer to a node that does. */
 export function copyAliases({ text, document }: Source, paths: readonly Path[]): Splice[] {
   const touched = new Set(paths.flatMap((path) => trailTo(document, path)));
   const splices: Splice[] = [];
   visit(document, {
     Alias(_, alias, holders) {
       if (!touched.has(alias) && !touched.has(alias.resolve(document))) return;
-      // A flow collection goes on after the comment.
+      // Inside a flow collection, the rest must continue on a new line after the comment.
       const rest = holders.some(isFlow) ? lineEndOf(text) + paddingOf(text, holders) : '';
       const copy = `${flowText(document, alias)} ${WAS}*${alias.source}${rest}`;
       splices.push({ from: startOf(alias), to: endOf(alias), text: copy });
@@ -20,7 +23,10 @@ export function copyAliases({ text, document }: Source, paths: readonly Path[]):
   return splices;
 }
 
-/** Plain scalars keep their spelling, because readers disagree on what `0644` or `on` means. */
+/**
+ * Renders a node in flow style. Plain scalars keep their spelling, because YAML parsers disagree on what `0644` or `on`
+ * means.
+ */
 function flowText(document: Document, node: unknown): string {
   const of = (one: unknown) => flowText(document, one);
   if (isAlias(node)) return of(node.resolve(document));
@@ -56,7 +62,7 @@ export function restoreAliases({ text, document }: Source): Splice[] {
   return splices;
 }
 
-/** An indentation at which the outermost flow collection may go on. */
+/** Returns an indentation that is valid for continuing the outermost flow collection on a new line. */
 function paddingOf(text: string, holders: readonly unknown[]): string {
   return ' '.repeat(columnOf(text, holders.find(isFlow)) + 1);
 }

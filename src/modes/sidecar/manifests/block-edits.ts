@@ -1,4 +1,4 @@
-/** Changes in YAML's block style. They add and remove whole lines. */
+/** Edits of YAML in block style. They add and remove whole lines. */
 import { isCollection, isMap, isPair, isSeq, type Pair, stringify, visit, type YAMLMap, type YAMLSeq } from 'yaml';
 import { isEmpty } from '../changes.ts';
 import {
@@ -37,7 +37,7 @@ function styleOf({ text, document }: Source): BlockStyle {
   return { indent: Math.max(indent ?? 2, 2), indentSeq: indentSeq ?? true };
 }
 
-/** Quotes what either version of YAML would not read as text. */
+/** Renders a value in block style. It quotes every string that YAML 1.1 or 1.2 would parse as another type. */
 export function blockText(value: unknown, style?: BlockStyle): string {
   return stringify(value, { ...style, compat: 'yaml-1.1', lineWidth: 0, aliasDuplicateObjects: false });
 }
@@ -47,7 +47,7 @@ function linesAt(source: Source, column: number, value: unknown): string {
   return blockText(value, styleOf(source)).replace(/([^\n]*)\n/g, (_, line: string) => padding + line + lineEnd);
 }
 
-/** Puts the entries of `value` before the item `at`. */
+/** Inserts the entries of `value` before the item at index `at`. */
 export function insertInBlock(source: Source, node: YAMLMap | YAMLSeq, at: number, value: unknown): Splice {
   const { text } = source;
   const where = at === 0 ? lineStart(text, startOf(node)) : lineAfter(text, node.items[at - 1]);
@@ -63,7 +63,7 @@ export function removeFromBlock({ text }: Source, node: YAMLMap | YAMLSeq, index
   return removal(from, lineAfter(text, item));
 }
 
-/** Fills a key whose value is empty, or removes all of its entries. */
+/** Sets the value of a key that is empty, or removes all entries from its value. */
 export function replaceInBlock(source: Source, pair: Pair, value: unknown): Splice[] {
   const { text } = source;
   const old = pair.value;

@@ -1,27 +1,35 @@
-/** Cuts a file of manifests into documents, whose texts together are the file, and reads each as Kubernetes does. */
+/**
+ * Splits a manifest file into documents, and parses each as Kubernetes does. Concatenating the documents' texts
+ * reproduces the file.
+ */
 import { type Document, parseDocument, visit } from 'yaml';
 import { cutList } from './list-parts.ts';
 
-/** The parser needs up to a hundred times as much memory, unless it can read the document in parts. Only a List can be this large: the API server takes 3 MiB an object. */
+/**
+ * The size limit of a document. Parsing needs up to 100 times the document's size in memory, unless it can be parsed in
+ * parts. Only a List can be this large, because the API server limits an object to 3 MiB.
+ */
 export const DOCUMENT_MAX_CHARACTERS = 8 * 1024 * 1024;
 export const DOCUMENTS_MAX = 20_000;
-/** Each alias costs a search of the document, and aliases of aliases could expand without end. */
+/**
+ * Aliases are limited, because each one requires a search of the document, and nested aliases can expand exponentially.
+ */
 const ALIASES_MAX = 1_000;
 
-/** The input cannot be used. The message starts with the place, where there is one. */
+/** An error in the input. The message starts with the location, if there is one. */
 export class ManifestError extends Error {
   override readonly name = 'ManifestError';
 }
 
 export interface Manifest {
-  /** With its `---`, comments and blank lines. */
+  /** The document's text, including its `---`, comments and blank lines. */
   readonly text: string;
   readonly value: unknown;
-  /** `FILE:LINE` of its start. */
+  /** The start of the document, as `FILE:LINE`. */
   readonly place: string;
 }
 
-/** Kubernetes reads YAML 1.1 without its dates and times, and takes the last of two equal keys. */
+/** Parses YAML as Kubernetes does: version 1.1 without dates and times, where the last of two duplicate keys wins. */
 export function parseManifest(text: string): Document.Parsed {
   return parseDocument(text, {
     version: '1.1',
@@ -34,7 +42,7 @@ export function parseManifest(text: string): Document.Parsed {
   });
 }
 
-/** Throws where an alias is wrong. */
+/** Converts a document to a plain value. Throws if an alias is invalid, or if there are too many. */
 export function contentOf(document: Document): unknown {
   let aliases = 0;
   visit(document, {
@@ -47,7 +55,7 @@ export function contentOf(document: Document): unknown {
   return document.toJS({ maxAliasCount: ALIASES_MAX });
 }
 
-/** Throws a ManifestError. */
+/** Splits and parses a file. Throws a ManifestError. */
 export function readManifests(text: string, file: string): Manifest[] {
   if (/^[^\r\n]*\r[^\r\n]/.test(text))
     throw new ManifestError(`${file}: its lines end in CR alone: save it with LF or CRLF`);
@@ -62,7 +70,7 @@ export function readManifests(text: string, file: string): Manifest[] {
   });
 }
 
-/** Common causes of a parse error that the parser does not name. */
+/** Common causes of parse errors that the parser's own message does not explain. */
 const CAUSES: readonly (readonly [RegExp, string])[] = [
   [/\{\{/, 'this is a template: render it first, as helm template does'],
   [/^\s*```/, 'remove the ``` lines of Markdown'],
@@ -96,7 +104,9 @@ export interface List {
   readonly items: readonly unknown[];
 }
 
-/** Undefined unless the text is a large List whose parts can each be read alone. */
+/**
+ * Parses a large List in parts. Undefined if the text is not a large List, or if a part cannot be parsed on its own.
+ */
 function readInParts(text: string): List | undefined {
   const list = cutList(text);
   try {
@@ -120,7 +130,7 @@ function splitYaml(text: string): string[] {
   return /^%(YAML|TAG) /m.test(pieces[0] ?? '') ? [pieces.slice(0, 2).join(''), ...pieces.slice(2)] : pieces;
 }
 
-/** kubectl and jq write JSON objects one after the other. Undefined for any other text. */
+/** Splits concatenated JSON objects, as kubectl and jq print them. Undefined for any other text. */
 function splitJson(text: string): string[] | undefined {
   if (!/^\s*\{\s*"/.test(text)) return undefined;
   const starts: number[] = [];

@@ -1,4 +1,7 @@
-/** Changes a document's value with the smallest edits to its text. Editing it back to the old value restores the old text. */
+/**
+ * Changes a document's value with the smallest edits to its text. Editing it back to the old value restores the old
+ * text.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { isCollection, isMap, isPair, isSeq } from 'yaml';
 import { type Change, findChanges, isEmpty } from '../changes.ts';
@@ -9,12 +12,15 @@ import { insertInFlow, removeFromFlow, replaceInFlow } from './flow-edits.ts';
 import { cutList } from './list-parts.ts';
 import { applySplices, endOf, isFlow, keyOf, type Source, type Splice, startOf, trailTo } from './source.ts';
 
-/** One call either adds to a collection or removes from it. Throws a ManifestError unless the new text reads as `value`. */
+/**
+ * Returns the manifest edited to have `value`. One call may either add to a collection or remove from it, but not both.
+ * Throws a ManifestError if the edited text does not parse as `value`.
+ */
 export function editManifest(manifest: Manifest, value: unknown): Manifest {
   return editInParts(manifest, value as List) ?? editWhole(manifest, value);
 }
 
-/** Undefined unless the document is a large List, of which only the insides of items change. */
+/** Edits a large List in parts. Undefined unless the document is a large List and all changes are inside its items. */
 function editInParts(manifest: Manifest, value: List): Manifest | undefined {
   const [list, before] = [cutList(manifest.text), manifest.value as List];
   const isInItem = ({ path }: Change) => path[0] === 'items' && path.length > 1;
@@ -88,7 +94,7 @@ function splicesOf(source: Source, change: Change): Splice[] {
 function replace(source: Source, trail: readonly unknown[], value: unknown): Splice[] {
   const [holder, old] = trail.slice(-2);
   const parent = trail.slice(0, -1).findLast(isCollection);
-  // Empty brackets on one line are replaced by block style.
+  // An empty `[]` or `{}` on one line is converted to block style when it gains entries.
   const staysFlow = isFlow(old) && (isEmpty(value) || source.text.slice(startOf(old), endOf(old)).includes('\n'));
   if (isFlow(parent) || staysFlow || !isPair(holder)) return [replaceInFlow(source, parent, old, value)];
   return replaceInBlock(source, holder, value);

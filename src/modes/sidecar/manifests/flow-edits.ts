@@ -1,9 +1,9 @@
-/** Changes in JSON and in YAML's flow style. What they add is JSON, indented if its neighbours are. */
+/** Edits of JSON and of YAML in flow style. Added text is JSON, and is indented if its neighbours are. */
 import { isCollection, type YAMLMap, type YAMLSeq } from 'yaml';
 import { isEmpty } from '../changes.ts';
 import { endOf, insertion, isFlow, removal, type Source, type Splice, startOf } from './source.ts';
 
-/** The line end and indentation before each entry of `node`; empty where they share a line. */
+/** Returns the line break and indentation before each entry of `node`. Empty if the entries are on one line. */
 function gapOf(text: string, node: unknown): string {
   return isFlow(node) ? (/^\r?\n[ \t]*/.exec(text.slice(startOf(node) + 1))?.[0] ?? '') : '';
 }
@@ -17,7 +17,7 @@ function jsonText(text: string, gap: string, value: unknown): string {
   return JSON.stringify(value, null, gap && indentOf(text)).replaceAll('\n', gap);
 }
 
-/** Puts the entries of `value` before the item `at`. */
+/** Inserts the entries of `value` before the item at index `at`. */
 export function insertInFlow({ text }: Source, node: YAMLMap | YAMLSeq, at: number, value: object): Splice {
   const gap = gapOf(text, node);
   const name = (key: string) => (Array.isArray(value) ? '' : `${JSON.stringify(key)}: `);
@@ -27,7 +27,10 @@ export function insertInFlow({ text }: Source, node: YAMLMap | YAMLSeq, at: numb
   return at === 0 ? insertion(startOf(node) + 1, `${entries},`) : insertion(endOf(node.items[at - 1]), `,${entries}`);
 }
 
-/** `indices` ascend, and one item at least stays. Items at the start go with the comma after them, others with the one before. */
+/**
+ * Removes the items at `indices`, which must be ascending and must leave at least one item. Leading items are removed
+ * with the comma after them, and other items with the comma before them.
+ */
 export function removeFromFlow({ text }: Source, node: YAMLMap | YAMLSeq, indices: readonly number[]): Splice[] {
   return indices.map((index, i) => {
     const end = endOf(node.items[index]);
@@ -37,7 +40,7 @@ export function removeFromFlow({ text }: Source, node: YAMLMap | YAMLSeq, indice
   });
 }
 
-/** What stands between empty brackets stays before the closing one. */
+/** Replaces a value. Any whitespace or comment between empty brackets is kept before the closing bracket. */
 export function replaceInFlow({ text }: Source, parent: unknown, old: unknown, value: unknown): Splice {
   const gap = gapOf(text, parent);
   const [from, json] = [startOf(old), jsonText(text, gap, value)];

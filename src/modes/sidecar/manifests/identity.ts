@@ -1,4 +1,4 @@
-/** Finds how to identify the members of each ring in the input: by a headless Service, or by label selectors. */
+/** Determines how to identify the members of each ring in the input: by a headless Service, or by label selectors. */
 import { parse } from 'yaml';
 import { valueAt } from '../../../inputs/config/file/fields.ts';
 import { fieldsOf, listOf, textOf, textsOf } from '../../../inputs/kubernetes/pod.ts';
@@ -14,18 +14,18 @@ import type { Workload } from './workloads.ts';
 type Member = Workload & Pick<Membership, 'port' | 'isExtra'>;
 
 export interface Identity extends RingIdentity {
-  /** A Service that fits, but lists a pod only once it is ready. */
+  /** A Service that matches the ring, but lists a pod only once the pod is ready. */
   readonly lateService?: string | undefined;
 }
 
-/** Gives a look-up by cluster label. Members without a sidecar count too, because the others must admit them. */
+/** Returns a lookup by ring name. Members without a sidecar are included, because the other members must allow them. */
 export function identifyRings(
   workloads: readonly Workload[],
   objects: readonly KubernetesObject[],
 ): (cluster: string) => Identity {
   const all = workloads.filter(({ object }) => !ownerOf(object));
   const members = all.filter(({ target }) => !whyNoMember(target));
-  // Charts name the namespace on some objects only; the others go to the same one.
+  // Charts set the namespace on only some objects. Assume that the others go into the same namespace.
   const named = new Set(members.flatMap(({ object }) => object.namespace ?? []));
   const [usual = SOME_NAMESPACE] = named.size === 1 ? named : [];
   const keyOf = (cluster: string) => cluster.replaceAll(SOME_NAMESPACE, () => usual);
@@ -45,7 +45,7 @@ export function identifyRings(
 }
 
 function identify(ring: readonly Member[], all: readonly Workload[], services: readonly KubernetesObject[]): Identity {
-  // Neither a Service nor a Role reaches into another namespace.
+  // Neither a Service nor a Role can span namespaces.
   if (new Set(ring.flatMap(({ object }) => object.namespace ?? [])).size > 1) return {};
   const own = new Set(ring.map(({ object }) => object));
   const others = all.filter(({ object }) => !own.has(object));
@@ -60,18 +60,24 @@ function identify(ring: readonly Member[], all: readonly Workload[], services: r
   return { ...byPods, service: earlierService(ring, services), lateService: fitting[0]?.name };
 }
 
-/** Prefers the labels in the ring's name, which also match members outside the input. If they match `others` too, the workload's own selector is used. */
+/**
+ * Returns the selectors for a member. It prefers the Kubernetes labels in the ring's name, which also match members
+ * outside the input. If those also match `others`, it uses the workload's own selector.
+ */
 function selectorsFor(member: Member, others: readonly Workload[]): string[] {
   const { target, object } = member;
   const labels = ringLabels(target, member);
   const own = selectorOf(textsOf(valueAt(object.value, ['spec', 'selector', 'matchLabels']) ?? target.pod.labels));
   const chosen = labels === undefined || others.some((other) => fits(labels, object, other)) ? own : selectorOf(labels);
-  // An earlier run may have seen more of the ring than this one.
+  // Keep the selectors from an earlier run, whose input may have covered more of the ring.
   const earlier = listOf(valueAt(earlierFence(member), ['admit', 'pods', 'selector'])).map(textOf);
   return earlier.includes(own) || earlier.includes(chosen) ? earlier : [chosen];
 }
 
-/** A Service without the gossip port may cover only one component of a ring whose other components are not in the input. */
+/**
+ * Whether a headless Service selects the member and exposes its gossip port, or no port at all. A Service with only
+ * other ports may cover just one component of a ring whose other components are not in the input.
+ */
 function listsMember(service: KubernetesObject, member: Member): boolean {
   const { clusterIP, selector, ports } = fieldsOf(valueAt(service.value, ['spec']));
   if (clusterIP !== 'None' || selectorOf(textsOf(selector)) === '' || !selects(service, ['selector'], member))
@@ -84,7 +90,7 @@ function listsMember(service: KubernetesObject, member: Member): boolean {
   return offered.length === 0 || offered.some((one) => names.includes(one));
 }
 
-/** Whether the labels at `path` in the spec of `selecting` fit the workload's pods. */
+/** Whether the selector at `path` in the spec of `selecting` matches the workload's pods. */
 export function selects(selecting: KubernetesObject, path: readonly string[], workload: Workload): boolean {
   return fits(fieldsOf(valueAt(selecting.value, ['spec', ...path])), selecting, workload);
 }
@@ -94,7 +100,7 @@ function fits(labels: Fields, { namespace }: KubernetesObject, { object, target 
   return Object.entries(labels).every(([key, value]) => target.pod.labels[key] === value);
 }
 
-/** The Service that an earlier run found, where this input lacks it. */
+/** Returns the Service that an earlier run found, if it is missing from this input. */
 function earlierService(ring: readonly Member[], services: readonly KubernetesObject[]): string | undefined {
   return ring
     .map((member) => textOf(valueAt(earlierFence(member), ['admit', 'dns', 0])))
@@ -103,7 +109,7 @@ function earlierService(ring: readonly Member[], services: readonly KubernetesOb
     ?.service;
 }
 
-/** The fences in the configuration that `pod` carries. */
+/** Returns the fences in the configuration annotation of `pod`. */
 export function fencesIn(pod: unknown): readonly unknown[] {
   try {
     return listOf(valueAt(parse(textOf(annotationOf(pod, CONFIG_ANNOTATION)), { logLevel: 'error' }), ['fences']));

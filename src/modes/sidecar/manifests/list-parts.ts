@@ -1,28 +1,35 @@
 /**
- * Cuts the text of a large List into small Lists, because the parser needs up to a hundred times as much memory as its text has. It goes by the lines, as
- * kubectl writes them in YAML and in JSON. Whoever uses the parts must parse each, and take the whole text if one of them is not a List of as many items.
+ * Splits the text of a large List into small Lists, because parsing needs up to 100 times the text's size in memory.
+ * The split is based on lines, as kubectl prints them in YAML and JSON. The caller must parse each part, and fall back
+ * to the whole text if a part is not a List with the expected number of items.
  */
 
 /** A part ends with the first item that takes it beyond this size. */
 const PART_CHARACTERS = 4 * 1024;
-/** A smaller document is not worth cutting. */
+/** A smaller document is not worth splitting. */
 export const LARGE_CHARACTERS = 128 * 1024;
 
 export interface ListParts {
-  /** The text before the first item, and after the last. Together with both, each part is a document. */
+  /**
+   * The text before the first item (`head`) and after the last (`tail`). Each part forms a complete document together
+   * with them.
+   */
   readonly head: string;
   readonly tail: string;
-  /** `gap` is the comma and the line end after the part. */
+  /** `gap` is the comma, if any, and the line break after the part. */
   readonly parts: readonly { readonly text: string; readonly gap: string; readonly items: number }[];
 }
 
-/** The line of the key, and the start of the first item: its indentation, and a dash or a brace. */
+/** Matches the line with the `items` key, and captures the indentation and the dash or brace of the first item. */
 const FIRST_ITEM = /^(?:items:|[ \t]+"items": \[)[ \t]*\r?\n(?=([ \t]*)(- |\{))/m;
 
-/** An anchor in the place of a value. Its aliases may be in other items, which an edit of it would change too. */
+/**
+ * Matches a YAML anchor. A List with anchors is not split, because editing an anchored value would also change its
+ * aliases in other items.
+ */
 const ANCHOR = /(?:^ *|[-:?] +|[[{,] *|![^\s!]* +)&[^\s&]/m;
 
-/** Undefined for a small document, and for any other form. */
+/** Splits a List. Undefined if the document is small or has any other form. */
 export function cutList(text: string): ListParts | undefined {
   const first = text.length > LARGE_CHARACTERS ? FIRST_ITEM.exec(text) : null;
   if (first === null || ANCHOR.test(text)) return undefined;
@@ -32,7 +39,7 @@ export function cutList(text: string): ListParts | undefined {
   const isJson = opener === '{';
   const end = rest.search(RegExp(`\\r?\\n(?:$|(?!${indent}(?:${isJson ? '[{}]' : '- '}|[ \\t])|[ \\t]*[#\\r\\n]))`));
   if (end < 0 || head.length + rest.length - end > PART_CHARACTERS) return undefined;
-  // The items, with their gaps between them.
+  // The items alternate with the gaps between them.
   const pieces = rest.slice(0, end).split(RegExp(`(${isJson ? ',' : ''}\\r?\\n)(?=${indent}\\${opener})`));
   const parts: { text: string; gap: string; items: number }[] = [];
   for (let i = 0; i < pieces.length; i += 2) {

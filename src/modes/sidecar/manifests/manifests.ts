@@ -1,4 +1,4 @@
-/** Adds the sidecar to the workloads in files of manifests, or removes it. All other text stays as it is. No I/O. */
+/** Adds the sidecar to the workloads in manifest files, or removes it. All other text stays as it is. No I/O. */
 import { isDeepStrictEqual } from 'node:util';
 import { withValue } from '../changes.ts';
 import { injectPod, type Patched } from '../inject.ts';
@@ -15,7 +15,7 @@ import { findWorkloads, type Workload, type WorkloadOptions } from './workloads.
 
 export interface ManifestOptions extends SidecarOptions, WorkloadOptions {
   readonly uninject?: boolean;
-  /** The user did not pass --image, so an existing sidecar keeps its image. */
+  /** Set if the user did not pass --image. An existing sidecar then keeps its image. */
   readonly isDefaultImage?: boolean;
 }
 
@@ -27,10 +27,10 @@ export interface ManifestFile {
 export interface Outcome {
   readonly workload: Workload;
   readonly action: 'injected' | 'updated' | 'unchanged' | 'removed' | 'untouched' | 'unfit';
-  /** Its pod in the output. */
+  /** The workload's pod or pod template in the output. */
   readonly pod: unknown;
   readonly sidecar?: Patched;
-  /** Continues a sentence that starts with the workload's name, as each warning does. */
+  /** The reason for the action. Like each warning, it is phrased to follow the workload's name. */
   readonly why?: string | undefined;
   readonly warnings?: readonly string[];
 }
@@ -38,12 +38,12 @@ export interface Outcome {
 export interface Rewritten {
   readonly text: string;
   readonly outcomes: readonly Outcome[];
-  /** A sentence for each object that seems to gossip and was not taken for a member. */
+  /** A sentence for each object that appears to gossip but was not treated as a member. */
   readonly missed: readonly string[];
   readonly roles: { readonly added: readonly KubernetesObject[]; readonly removed: readonly KubernetesObject[] };
 }
 
-/** Throws a ManifestError. */
+/** Injects or removes the sidecars. Throws a ManifestError. */
 export function rewriteManifests(files: readonly ManifestFile[], options: ManifestOptions): Rewritten {
   const manifests = files.flatMap((file) => documentsOf(file, files.length > 1));
   const objects = manifests.flatMap(({ value }, i) => objectsIn(value, i));
@@ -95,7 +95,7 @@ function inject(
   objects: readonly KubernetesObject[],
 ): Outcome {
   const { given, target, object } = workload;
-  // A mistake must not take away a fence that the member has.
+  // On an error the workload is left as it was, so that it does not lose an existing fence.
   const asGiven = { workload, pod: given, warnings: misplacedAnnotations(workload) };
   const owner = ownerOf(object);
   if (owner !== undefined) {
@@ -120,8 +120,8 @@ function inject(
 }
 
 /**
- * A forgotten flag must not leave a pod with an image that it cannot pull, a native sidecar that its cluster cannot
- * run, or a fence that cannot start on its kernel.
+ * Fills in omitted flags from the existing sidecar. Otherwise a forgotten flag could leave a pod with an image that it
+ * cannot pull, a native sidecar that its cluster cannot run, or a fence that cannot start on its kernel.
  */
 function optionsFor({ given }: Workload, options: ManifestOptions): SidecarOptions {
   const earlier = injectedWith(given);
@@ -133,7 +133,7 @@ function optionsFor({ given }: Workload, options: ManifestOptions): SidecarOptio
   };
 }
 
-/** An update takes the old sidecar out, then puts the new one in. */
+/** Applies the outcomes in two edits: the first removes the old sidecars, and the second adds the new ones. */
 function withOutcomes(manifest: Manifest, outcomes: readonly Outcome[]): Manifest {
   const changed = outcomes.filter(({ workload, pod }) => pod !== workload.given);
   const bare = changed.reduce(
@@ -144,7 +144,10 @@ function withOutcomes(manifest: Manifest, outcomes: readonly Outcome[]): Manifes
   return editManifest(editManifest(manifest, bare), final);
 }
 
-/** A Role is removed only if its workloads are in the input and none of them can need it. */
+/**
+ * Decides which Roles and RoleBindings to add and remove. One is removed only if its workloads are in the input and
+ * none of them could still need it.
+ */
 function planRoles(outcomes: readonly Outcome[], objects: readonly KubernetesObject[]): Rewritten['roles'] {
   const rolesOf = (some: readonly Outcome[]) =>
     new Map(some.flatMap(({ workload }) => rolesFor(workload)).map((role) => [titleOf(role), role]));

@@ -1,16 +1,16 @@
-/** The Kubernetes objects in documents, and the pods that they describe. */
+/** Finds the Kubernetes objects in parsed documents, and the pods that they describe. */
 import { valueAt } from '../../../inputs/config/file/fields.ts';
 import type { Path } from '../../../inputs/config/problem.ts';
 import { fieldsOf, listOf, textOf } from '../../../inputs/kubernetes/pod.ts';
 import type { Fields } from '../changes.ts';
 
 export interface KubernetesObject {
-  /** The index of its document, and its path there. */
+  /** The index of the object's document. `path` is its position within that document. */
   readonly document: number;
   readonly path: Path;
   readonly value: unknown;
   readonly kind: string;
-  /** The kind after its API group, if it has one: `apps/Deployment`, `Pod`. */
+  /** The kind, prefixed with its API group if it has one: `apps/Deployment`, `Pod`. */
   readonly type: string;
   readonly name: string;
   readonly namespace: string | undefined;
@@ -30,7 +30,10 @@ export const POD_PATHS: ReadonlyMap<string, Path> = new Map([
   ['batch/CronJob', ['spec', 'jobTemplate', ...TEMPLATE]],
 ]);
 
-/** A List comes before its items. `implied`: the type that a typed list such as PodList gives its items. */
+/**
+ * Returns the objects in a value, with a List before its items. `implied` is the type that a typed list, such as
+ * PodList, gives its items.
+ */
 export function objectsIn(value: unknown, document: number, path: Path = [], implied: Fields = {}): KubernetesObject[] {
   const { apiVersion, kind, metadata, items } = { ...implied, ...fieldsOf(value) };
   if (typeof kind !== 'string') return [];
@@ -48,12 +51,12 @@ export function objectsIn(value: unknown, document: number, path: Path = [], imp
   return [{ document, path, value, ...names, metadata: fieldsOf(metadata) }, ...inner];
 }
 
-/** `StatefulSet traces/tempo-ingester`. */
+/** Returns a title such as `StatefulSet traces/tempo-ingester`. */
 export function titleOf({ kind, namespace, name }: Pick<KubernetesObject, 'kind' | 'namespace' | 'name'>): string {
   return `${kind} ${namespace === undefined ? '' : `${namespace}/`}${name}`;
 }
 
-/** The title of the controller that would undo a change of `object`. */
+/** Returns the kind and name of the object's controller, which would revert any change to the object. */
 export function ownerOf({ metadata }: KubernetesObject): string | undefined {
   const owner = listOf(metadata['ownerReferences']).find((one) => valueAt(one, ['controller']) === true);
   const { kind, name } = fieldsOf(owner);

@@ -20,7 +20,8 @@ export function rolesFor({
   target: { spec, pod },
 }: Workload): KubernetesObject[] {
   const account = textOf(spec['serviceAccountName']) || textOf(spec['serviceAccount']) || 'default';
-  // Releases may share an account, and Helm lets no two of them own one object.
+  // The name includes the release, because releases may share a service account, and Helm does not let two releases own
+  // one object.
   const name = `ringfence:${pod.labels[RELEASE_LABEL] ?? workload}:${account}`;
   const place = namespace === undefined ? {} : { namespace };
   const metadata = { name, ...place, annotations: { [RECORD_ANNOTATION]: '{}' } };
@@ -38,7 +39,7 @@ export function isInjectedRole({ type, value }: KubernetesObject): boolean {
   return type.startsWith(`${RBAC}/`) && annotationOf(value, RECORD_ANNOTATION) !== undefined;
 }
 
-/** The text of `manifest` without `objects`, which are the whole of it or items of its List. */
+/** Returns the text of `manifest` without `objects`, which are either the whole document or items of its List. */
 export function textWithout(manifest: Manifest, objects: readonly KubernetesObject[]): string {
   if (objects.some(({ path }) => path.length === 0)) return '';
   return objects.reduceRight((rest, { path }) => {
@@ -47,7 +48,7 @@ export function textWithout(manifest: Manifest, objects: readonly KubernetesObje
   }, manifest).text;
 }
 
-/** Further documents, in the notation of `manifests`. */
+/** Renders `objects` as additional documents, in the format (JSON or YAML) of `manifests`. */
 export function textAfter(manifests: readonly Manifest[], objects: readonly KubernetesObject[]): string {
   const first = manifests[0]?.text ?? '';
   const asJson = manifests.every(({ text }) => isJson(text));

@@ -1,4 +1,4 @@
-/** Where the values of a document stand in its text. */
+/** Locates the values of a document in its text. */
 import {
   type Document,
   isAlias,
@@ -13,16 +13,16 @@ import {
 } from 'yaml';
 import type { Path } from '../../../inputs/config/problem.ts';
 
-/** Starts a comment that keeps what an edit replaced, so that the reverse edit can put it back. */
+/** The prefix of a comment that preserves what an edit replaced, so that the reverse edit can restore it. */
 export const WAS = '# before ringfence inject: ';
 
 export interface Source {
-  /** It ends with a line end. */
+  /** The text must end with a line break. */
   readonly text: string;
   readonly document: Document;
 }
 
-/** `text` takes the place of the characters from `from` up to `to`. */
+/** Replaces the characters from `from` up to `to` with `text`. */
 export interface Splice {
   readonly from: number;
   readonly to: number;
@@ -37,7 +37,7 @@ export function removal(from: number, to: number): Splice {
   return { from, to, text: '' };
 }
 
-/** Insertions at one place keep their order. */
+/** Applies the splices. Insertions at the same position keep their order. */
 export function applySplices(text: string, splices: readonly Splice[]): string {
   let [result, at] = ['', 0];
   for (const splice of splices.toSorted((a, b) => a.from - b.from || a.to - b.to)) {
@@ -47,7 +47,10 @@ export function applySplices(text: string, splices: readonly Splice[]): string {
   return result + text.slice(at);
 }
 
-/** The nodes and pairs from the root to the value at `path`, through merge keys. It ends early at an alias. */
+/**
+ * Returns the nodes and pairs from the root to the value at `path`, following merge keys. The result stops early at an
+ * alias.
+ */
 export function trailTo(document: Document, path: Path): unknown[] {
   const trail: unknown[] = [document.contents];
   for (const key of path) {
@@ -83,7 +86,7 @@ export function startOf(node: unknown): number {
   return isPair(node) ? startOf(node.key) : ((node as Node).range?.[0] ?? 0);
 }
 
-/** Where its last value ends, before the comments and blank lines that follow. */
+/** Returns the offset at which the node's last value ends, before any trailing comments and blank lines. */
 export function endOf(node: unknown): number {
   if (isPair(node)) return endOf(isNode(node.value) ? node.value : node.key);
   return isCollection(node) && !node.flow ? endOf(node.items.at(-1)) : ((node as Node).range?.[1] ?? 0);
@@ -93,7 +96,7 @@ export function lineStart(text: string, at: number): number {
   return at <= 0 ? 0 : text.lastIndexOf('\n', at - 1) + 1;
 }
 
-/** The start of the line after the last one of `node`. */
+/** Returns the offset of the first line after `node`. */
 export function lineAfter(text: string, node: unknown): number {
   return text.indexOf('\n', endOf(node) - 1) + 1;
 }

@@ -1,4 +1,4 @@
-/** Warnings that need the whole input, and not only one pod. Each continues a sentence that starts with the workload's name. */
+/** Warnings that depend on the whole input instead of a single pod. Each is phrased to follow the workload's name. */
 
 import { STAGES } from '../../../core/policy/stage.ts';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
@@ -55,10 +55,13 @@ export function removalWarnings({ target }: Workload): string[] {
   return why === undefined ? [] : [`IS CUT OFF without its fence: ${why}`];
 }
 
-/** Custom resources whose operators make members. */
+/** Custom resources whose operators create member pods. */
 const OPERATED = ['monitoring.coreos.com/Alertmanager', 'loki.grafana.com/LokiStack', 'tempo.grafana.com/TempoStack'];
 
-/** Objects that seem to gossip but get no sidecar. These warnings are whole sentences, because not every such object is a workload. */
+/**
+ * Warns about objects that appear to gossip but get no sidecar. These warnings are complete sentences, because not
+ * every such object is a workload.
+ */
 export function missedMembers(workloads: readonly Workload[], objects: readonly KubernetesObject[]): string[] {
   const custom = objects
     .filter(({ type, value }) => OPERATED.includes(type) || (!POD_PATHS.has(type) && hasMemberTemplate(value)))
@@ -67,7 +70,10 @@ export function missedMembers(workloads: readonly Workload[], objects: readonly 
   return [...custom, ...byPortNumber(free), ...leftOut(free)];
 }
 
-/** A gateway sees whether a sibling listens on the gossip port. A manifest shows only whether it runs the members' program. */
+/**
+ * Warns about likely siblings and known apps that get no sidecar. A gateway can check whether a sibling listens on the
+ * gossip port, but a manifest only shows whether it runs the same image as the members.
+ */
 function leftOut(workloads: readonly Workload[]): string[] {
   const keysOf = ({ target }: Workload) => {
     const installation = installationOf({ ...target.pod, namespace: '' });
@@ -96,7 +102,10 @@ function hasMemberTemplate(value: unknown): boolean {
   return !optOut(target) && !whyNoMember(target);
 }
 
-/** Workloads that list a member's gossip port under an unknown name. If a release labels its members, the port proves nothing. */
+/**
+ * Warns about workloads that list a member's gossip port under an unrecognised name. Releases that put MEMBER_LABEL on
+ * their members are skipped, because the port proves nothing there.
+ */
 function byPortNumber(workloads: readonly Workload[]): string[] {
   const rings = workloads.filter(({ target }) => !whyNoMember(target)).map(({ target }) => ringsOf(target));
   const ports = new Set(rings.flatMap((found) => ('why' in found ? [] : found.map(({ port }) => port))));
@@ -139,7 +148,10 @@ function highStage({ given, target: { values } }: Workload): string | undefined 
   return `starts at ${values.stage}, which CUTS IT OFF from members that have no fence yet: to bring fences into a running ring, use the stage auto`;
 }
 
-/** A stage in the configuration passes no safety check, and during a rollout old and new fences share the ring. */
+/**
+ * Warns about an unsafe change of stage. A configured stage skips all safety checks, and old and new fences share the
+ * ring during a rollout.
+ */
 function stageJump({ given, target: { values } }: Workload): string | undefined {
   const [fence] = fencesIn(given);
   const before = valueAt(fence, ['stage']);
@@ -153,7 +165,10 @@ function stageJump({ given, target: { values } }: Workload): string | undefined 
   return `goes from ${before} to ${values.stage}, which CUTS OFF new pods from old ones: go to ${STAGES[from + Math.sign(to - from)]} first`;
 }
 
-/** Warns if label modes get lost. The first run may have read them from a Namespace that this input lacks. */
+/**
+ * Warns if label mode settings would be lost. An earlier run may have read them from a Namespace that is missing from
+ * this input.
+ */
 function lostLabelModes({ given }: Workload, pod: unknown): string | undefined {
   const [before, after] = [given, pod].map((one) => fencesIn(one)[0]);
   const lost = [['app', 'sends'], ['app', 'takes'], ['app', 'transport'], ['wire']]
@@ -167,16 +182,19 @@ function newLabel({ given }: Workload, pod: unknown): string | undefined {
   const [former = [], present = []] = [given, pod].map((one) =>
     fencesIn(one).map((fence) => textOf(valueAt(fence, ['cluster']))),
   );
-  // A further ring changes no label.
+  // Adding a ring does not change the existing cluster labels.
   if (present.length === 0 || former.every((label, i) => label === present[i])) return undefined;
   const [before, after] = [former.join(', '), present.join(', ')];
   return `CHANGES ITS LABEL from ${before} to ${after}, so old and new pods are foreign to each other: take the ring to observe first`;
 }
 
-/** The setting of dskit and the flags of dskit and Alertmanager. */
+/** Matches the cluster label in dskit's configuration file, or in the flags of dskit and Alertmanager. */
 const APP_LABEL = /^(?: *cluster_label: +|--?(?:memberlist\.cluster-|cluster\.)label=)["']?([^\s"'#]+)/m;
 
-/** Only a warning: the pods that run now may have been started without that label. */
+/**
+ * Warns if the app sets a cluster label of its own. The label is not applied automatically, because the running pods
+ * may have been started without it.
+ */
 function appLabel(
   workload: Workload,
   { rings: [ring] }: Patched,
@@ -198,7 +216,9 @@ function appLabel(
   return `sets the cluster label ${label} itself. ${effect}: add ${settings.join(' ')}`;
 }
 
-/** The arguments of its containers and the files that it mounts, as lines. */
+/**
+ * Returns the arguments of the workload's containers and the contents of its mounted ConfigMaps, joined by line breaks.
+ */
 function appSettings({ object, target }: Workload, objects: readonly KubernetesObject[]): string {
   const mounted = listOf(target.spec['volumes']).map((one) => valueAt(one, ['configMap', 'name']));
   const files = objects

@@ -1,4 +1,6 @@
-/** The workloads among the objects, each with what the other objects say of its namespace and release. */
+/**
+ * Finds the workloads among the objects, and adds what the other objects reveal about each one's namespace and release.
+ */
 
 import { valueAt } from '../../../inputs/config/file/fields.ts';
 import type { Path } from '../../../inputs/config/problem.ts';
@@ -11,11 +13,14 @@ import { readTarget, type Surroundings, type Target, type Texts } from '../targe
 import { ManifestError } from './documents.ts';
 import { type KubernetesObject, POD_PATHS } from './objects.ts';
 
-/** Bounded, because each workload is compared with every Service of its namespace. */
+/** The number of workloads is limited, because each is compared with every Service in its namespace. */
 export const WORKLOADS_MAX = 2_000;
 
 export interface WorkloadOptions {
-  /** Annotations without their prefix. An empty value drops one that a pod remembers. */
+  /**
+   * Annotations from the command line, without their prefix. An empty value removes a setting that an earlier run
+   * stored in the pod.
+   */
   readonly settings?: Texts;
   readonly all?: boolean;
   readonly podSecurity?: string;
@@ -23,11 +28,11 @@ export interface WorkloadOptions {
 
 export interface Workload {
   readonly object: KubernetesObject;
-  /** The path of its pod in its document. */
+  /** The path of the pod or pod template in the workload's document. */
   readonly path: Path;
-  /** Its pod as it was in the input. */
+  /** The pod or pod template as it was in the input. */
   readonly given: unknown;
-  /** Its pod without a sidecar. */
+  /** The pod or pod template with any injected sidecar removed. */
   readonly target: Target;
 }
 
@@ -49,7 +54,7 @@ export function findWorkloads(objects: readonly KubernetesObject[], options: Wor
     };
     return { object, path: [...object.path, ...inner], given, target: readTarget(withoutSidecar(given), around) };
   });
-  // If a release labels some pods as members, only those are members.
+  // If a release puts MEMBER_LABEL on some of its pods, only those pods are members.
   const labelled = new Set(workloads.filter(({ target }) => hasMemberLabel(target.pod)).map(releaseOf));
   return workloads.map((workload) => {
     const { target, given } = workload;
