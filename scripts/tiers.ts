@@ -130,8 +130,6 @@ const OWN_PROCESS = [
   'test/proxy/transparent/syscalls.',
   'test/proxy/transparent/tcp/',
   'test/report/admin/overview/real-rings.',
-  // tap finds snapshots by the name of the main script.
-  'test/proxy/transparent/kernel/rules.',
 ];
 
 /** Starting a process and loading the sources costs more than most quick tests, so those of a module share one. */

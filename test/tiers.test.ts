@@ -45,9 +45,9 @@ t.test('quick tests find node and no other program', async (t) => {
   matches(t, spawnSync('sh', ['-c', 'true'], options).error?.message, /ENOENT/);
 });
 
-/** Hooks on tap's root test, snapshots, measurements of the whole process, and exiting it. */
+/** Hooks on tap's root test, measurements of the whole process, and exiting it. */
 const NEEDS_OWN_PROCESS =
-  /^t\.(teardown|before|after|plan|setTimeout)|\b(matchSnapshot|runOverRaw|memoryUsage|getActiveResourcesInfo|skipFileIf)\(|\/proc\/self\/fd/m;
+  /^t\.(teardown|before|after|plan|setTimeout)|\b(runOverRaw|memoryUsage|getActiveResourcesInfo|skipFileIf)\(|\/proc\/self\/fd/m;
 
 t.test('files that share a process do not depend on having it to themselves', async (t) => {
   t.strictSame(

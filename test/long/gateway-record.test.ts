@@ -1,11 +1,10 @@
 /**
  * What `/metrics` and the routes that only read answer at a gateway with two serf rings, while the rings are apart and once they have merged, against the records in
- * test/fixtures/gateway-record. A change of the code's structure must leave them as they are. RECORD=1 writes them anew.
+ * test/snapshots/gateway-record. A refactoring must leave them unchanged. `npm run snapshots` does not run long tests, so
+ * update them with `UPDATE_SNAPSHOTS=1 npm run ci:long -- gateway-record`.
  *
  * A record is the sorted set of an answer's values with their paths. Times, and numbers that depend on timing, are masked.
  */
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import type { Status } from '../../src/report/admin/status.ts';
 import { type Agent, startRing } from '../interop/serf-agents.ts';
@@ -15,9 +14,9 @@ import { fetchIn } from '../lab/http.ts';
 import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 import { sleep, until } from '../netns/transparent-kit.ts';
+import { matchesSnapshot } from '../snapshot.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap', 'serf']);
-const RECORDS = join(import.meta.dirname, '..', 'fixtures', 'gateway-record');
 const ADMIN = 'http://127.0.0.1:9746';
 const JSON_ROUTES = ['status', 'overview', 'peers', 'members', 'adoption', 'rejections'].map(
   (name) => `/api/v1/${name}`,
@@ -39,7 +38,7 @@ const RANDOM_NAMES = /(notes\[\]|findings\[\]\.(text|subject)|facts\[Fences\]\.v
 /** Keeps addresses and the names of members. The age of an answer is dropped, because it is told only once the answer is old. */
 const masked = (text: string) =>
   text
-    .replace(/ \(said \d+ s ago\)|, said \d+ s ago/g, '')
+    .replace(/ \(reported \d+ s ago\)|, reported \d+ s ago/g, '')
     .replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, 'TIME')
     .replace(/(\b10\.77\.0\.\d+|\bfd77::[\da-f]+|\b[rb]\d\b|:7946\b)|\d+(?:[.,]\d+)*/g, (_, kept) => kept ?? '#');
 
@@ -74,19 +73,8 @@ async function recordOf(node: Host): Promise<readonly string[]> {
 }
 
 async function compare(t: Test, name: string, node: Host): Promise<void> {
-  const file = join(RECORDS, `${name}.txt`);
   await sleep(SETTLE_MS);
-  const lines = await recordOf(node);
-  if (process.env['RECORD'] !== undefined) {
-    mkdirSync(RECORDS, { recursive: true });
-    writeFileSync(file, `${lines.join('\n')}\n`);
-  }
-  const recorded = readFileSync(file, 'utf8').trimEnd().split('\n');
-  const [missing, added] = [
-    recorded.filter((line) => !lines.includes(line)),
-    lines.filter((line) => !recorded.includes(line)),
-  ];
-  t.strictSame({ missing, added }, { missing: [], added: [] }, `the answers are those of ${name}.txt`);
+  matchesSnapshot(t, `gateway-record/${name}`, `${(await recordOf(node)).join('\n')}\n`);
 }
 
 t.setTimeout(10 * SETTLE_MS);

@@ -21,6 +21,7 @@ import {
   signatureOf,
 } from '../../../../src/proxy/transparent/kernel/rules.ts';
 import { containing, lacks, matches } from '../../../matches.ts';
+import { matchesSnapshot } from '../../../snapshot.ts';
 
 const TRACES: FencePorts = { fence: 'traces', port: 7946, peerPorts: [7950, 7946], proxyPort: 17_946 };
 const OPTIONS: InterceptOptions = { fences: [TRACES], uid: 7946 };
@@ -34,8 +35,8 @@ const TWO: InterceptOptions = {
 };
 
 t.test('the whole text', async (t) => {
-  t.matchSnapshot(renderRules(OPTIONS), 'one fence');
-  t.matchSnapshot(renderTables({ ...TWO, without: 'hold' }), 'two fences, without the hold');
+  matchesSnapshot(t, 'nftables/one-fence', renderRules(OPTIONS));
+  matchesSnapshot(t, 'nftables/two-fences-without-fallback', renderTables({ ...TWO, without: 'hold' }));
 });
 
 const chainOf = (text: string, name: string) => text.split(`chain ${name} {`)[1]?.split('\n  }')[0] ?? '';
