@@ -102,7 +102,7 @@ groups:
           severity: critical
         annotations:
           summary: Members of another cluster are alive in ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}.
-          description: Data may reach the wrong cluster. Run `ringfence status` to see who they are and who brought them, then part the rings with admission rules and quarantine.
+          description: Data may reach the wrong cluster. Run `ringfence status` to see the foreign members and how they joined. Then separate the rings with an allowlist and quarantine.
           runbook_url: docs/oncall/alerts.md#ringfenceringsmerged
       - alert: RingfenceForeignInstances
         expr: |-
@@ -119,8 +119,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: Instances of another cluster are in the dskit rings of {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}.
-          description: Data may reach the wrong cluster. Run `ringfence status` to see them, then turn quarantine on, or forget them on the app's ring page.
+          summary: The hash rings of {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} contain another cluster's instances.
+          description: Data may reach the wrong cluster. Run `ringfence status` to list the instances. Then turn on quarantine, or forget them on the app's ring page.
           runbook_url: docs/oncall/alerts.md#ringfenceforeigninstances
       - alert: RingfenceRingSplit
         expr: |-
@@ -134,7 +134,7 @@ groups:
           severity: critical
         annotations:
           summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} is split.
-          description: Listed members run, and do not gossip with the others. Run `ringfence status` to see the halves, and `ringfence rejoin` to join them without a restart.
+          description: Some members are running but not gossiping with the rest of the ring. Run `ringfence status` to see the halves, and `ringfence rejoin` to join them without a restart.
           runbook_url: docs/oncall/alerts.md#ringfenceringsplit
       - alert: RingfenceMergeSuspected
         expr: |-
@@ -151,8 +151,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} has members or instances that do not look like its own.
-          description: Run `ringfence status` to see who they are. If they are yours, add them to `admit`; if not, part the rings.
+          summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} has members or instances that may belong to another cluster.
+          description: Run `ringfence status` to list them. If they are yours, add them to `admit`. Otherwise separate the rings.
           runbook_url: docs/oncall/alerts.md#ringfencemergesuspected
       - alert: RingfenceForeignerKnocking
         expr: sum by (cluster, ring) (increase(ringfence_knocks_total[5m])) > 0
@@ -161,7 +161,7 @@ groups:
           severity: warning
         annotations:
           summary: A foreign sender keeps sending gossip to ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}.
-          description: Fences reject these frames, except at observe. Run `ringfence status` to see the sender. If it is yours, admit it or give it a fence; if not, make its cluster forget the address.
+          description: Fences reject this traffic, except at observe. Run `ringfence status` to see the sender. If it is yours, add it to `admit` or give it a fence. Otherwise remove your address from the sender's cluster.
           runbook_url: docs/oncall/alerts.md#ringfenceforeignerknocking
       - alert: RingfenceNotProtected
         expr: |-
@@ -175,7 +175,7 @@ groups:
           severity: warning
         annotations:
           summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} is not protected yet.
-          description: Fences below enforce let unlabelled frames in, and at observe all frames. Run `ringfence status --fleet` to see which members block the next stage.
+          description: Fences below enforce allow unlabelled gossip. At observe they allow all gossip. Run `ringfence status --fleet` to see which members block the next stage.
           runbook_url: docs/oncall/alerts.md#ringfencenotprotected
       - alert: RingfenceSafeToAdvance
         expr: |-
@@ -201,7 +201,7 @@ groups:
           severity: info
         annotations:
           summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} can safely advance to {{ $labels.to }}.
-          description: "Every fence that has this step to take calls it safe. Run `ringfence stage {{ $labels.to }}` at each of them (at a gateway with `--ring`), or set `stage: auto`."
+          description: "Every fence at the lowest stage reports that advancing is safe. Run `ringfence stage {{ $labels.to }}` on each of those fences (add `--ring` on a gateway), or set `stage: auto`."
           runbook_url: docs/oncall/alerts.md#ringfencesafetoadvance
       - alert: RingfenceFenceWithoutApp
         expr: |-
@@ -237,8 +237,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A fence of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} does not reach its app, at {{ or $labels.pod $labels.instance }}{{ with $labels.node }} on {{ . }}{{ end }}.
-          description: That member is out of the ring, or no app of the ring gossips. Run `ringfence status` there to see which app it is, and check that it runs and listens on the gossip port.
+          summary: A fence of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} cannot reach its app, at {{ or $labels.pod $labels.instance }}{{ with $labels.node }} on {{ . }}{{ end }}.
+          description: Either this member has dropped out of the ring, or none of the ring's apps gossip. Run `ringfence status` on that sidecar or gateway to identify the app, and check that it is running and listening on the gossip port.
           runbook_url: docs/oncall/alerts.md#ringfencefencewithoutapp
       - alert: RingfenceAppWithoutFence
         expr: |-
@@ -260,8 +260,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} has more living members than fences.
-          description: Foreigners can enter through a member without a fence. Run `ringfence status --fleet` to find it. If all have a fence, Prometheus does not scrape them all.
+          summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} has more live members than fences.
+          description: Foreign members can join through a member that has no fence. Run `ringfence status --fleet` to find it. If every member has a fence, check that Prometheus scrapes them all.
           runbook_url: docs/oncall/alerts.md#ringfenceappwithoutfence
       - alert: RingfenceDown
         expr: |-
@@ -278,8 +278,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: Ringfence does not answer at {{ or $labels.pod $labels.instance }}{{ with $labels.node }} on {{ . }}{{ end }}.
-          description: If the process is down, its apps are cut off from their rings, or gossip unfenced. Read its log, and start it again.
+          summary: Ringfence is not responding at {{ or $labels.pod $labels.instance }}{{ with $labels.node }} on {{ . }}{{ end }}.
+          description: If the process is down, its apps may be cut off from their rings or gossiping unprotected. Check its log, and restart it.
           runbook_url: docs/oncall/alerts.md#ringfencedown
       - alert: RingfenceWasAway
         expr: |-
@@ -293,8 +293,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A fence of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} was down, frozen or short of CPU for more than 30 s within an hour.
-          description: Run `ringfence status` to see for how long, and what the kernel passed unread and dropped meanwhile. Look for restarts, and for limits on memory and CPU.
+          summary: A fence of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} was down, frozen or starved of CPU for more than 30 s in the last hour.
+          description: Run `ringfence status` to see the downtime, and how much traffic the kernel fallback forwarded or dropped. Check for restarts, and check the memory and CPU limits.
           runbook_url: docs/oncall/alerts.md#ringfencewasaway
       - alert: RingfencePodsWaiting
         expr: ringfence_gateway_pods{state="waiting"} > 0
@@ -302,8 +302,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Gateway {{ or $labels.pod $labels.instance }}{{ with $labels.node }} on {{ . }}{{ end }} has pods that wait for their fence.
-          description: A pod normally gets its fence within a second. Run `ringfence status` there to see each pod and the cause.
+          summary: Gateway {{ or $labels.pod $labels.instance }}{{ with $labels.node }} on {{ . }}{{ end }} has pods that are waiting for a fence.
+          description: A pod normally gets its fence within a second. Run `ringfence status` in that gateway to see each pod and the cause.
           runbook_url: docs/oncall/alerts.md#ringfencepodswaiting
       - alert: RingfenceKeysOpenNothing
         expr: |-
@@ -316,8 +316,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Fences of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} have keys that decrypt none of its gossip.
-          description: Gossip passes unread, so the shield, quarantine and merge alarms miss it. Run `ringfence status` to see whether the app or `encryption.keyFiles` lacks the ring's key.
+          summary: Fences of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} cannot decrypt its gossip with their keys.
+          description: Gossip is forwarded without inspection, so the malformed-message filter (shield), quarantine and merge detection do not work. Run `ringfence status` to see whether the app or `encryption.keyFiles` lacks the ring's key.
           runbook_url: docs/oncall/alerts.md#ringfencekeysopennothing
       - alert: RingfenceMemberKeyDiffers
         expr: |-
@@ -361,8 +361,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Fences of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} do not learn of new members.
-          description: DNS or the API server fails, or a name lists nobody, so new members may be rejected. Run `ringfence status` to see the name and the error.
+          summary: Fences of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} cannot discover new members.
+          description: DNS or the API server is failing, or an `admit.dns` name has no addresses, so new members may be rejected. Run `ringfence status` to see the name and the error.
           runbook_url: docs/oncall/alerts.md#ringfenceadmissionstale
       - alert: RingfenceReloadFailed
         expr: max by (cluster, ring) (ringfence_fences and on (cluster, namespace, pod, job, instance) ringfence_config_last_reload_successful == 0)
@@ -371,7 +371,7 @@ groups:
           severity: warning
         annotations:
           summary: Fences of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} could not reload their configuration file.
-          description: They run with their earlier settings. Run `ringfence status` to see why, and correct the file before they restart.
+          description: The previous settings still apply. Run `ringfence status` to see the error, and correct the file before the fences restart.
           runbook_url: docs/oncall/alerts.md#ringfencereloadfailed
       - alert: RingfenceCertificateProblem
         expr: |-
@@ -390,7 +390,7 @@ groups:
           severity: warning
         annotations:
           summary: A fence of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} has a certificate that is unusable or expires within a day.
-          description: Without a valid certificate its member is cut off. Run `ringfence status` to see the cause, and renew the files.
+          description: Without a valid certificate, its member is cut off. Run `ringfence status` to see the cause, and renew the certificate.
           runbook_url: docs/oncall/alerts.md#ringfencecertificateproblem
       - alert: RingfenceMemberCutOff
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"cut_off"})
@@ -398,8 +398,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member is cut off: Ringfence keeps it from its own ring."
-          description: Run `ringfence status` for the details. The finding's sentence has the command or the setting that ends it.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member is cut off: Ringfence is blocking its gossip with its own ring."
+          description: Run `ringfence status` for the details. Apply the command or setting in the finding's message.
           runbook_url: docs/oncall/findings.md#ringfencemembercutoff
       - alert: RingfenceWrongAddress
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"wrong_address"})
@@ -407,8 +407,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member advertises an address that is not its own, such as 127.0.0.1, so the others cannot reach it."
-          description: Run `ringfence status` for the details. Let the app advertise the address that it sends from, in Kubernetes that of its pod. Behind NAT, let the advertised address lead to it for TCP and UDP.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member advertises a wrong address, such as 127.0.0.1, so other members cannot reach it."
+          description: Run `ringfence status` for the details. Configure the app to advertise the address it sends from (in Kubernetes, the pod IP). Behind NAT, forward TCP and UDP from the advertised address to the app.
           runbook_url: docs/oncall/findings.md#ringfencewrongaddress
       - alert: RingfenceMembersNeverMet
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"never_met"})
@@ -416,8 +416,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The apps run, and each is alone. Alertmanagers then send each notification several times."
-          description: Run `ringfence status` for the details. Give each app the others to join (--cluster.peer, join_members or retry_join), open the gossip port between them for TCP and UDP, and restart them one by one.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The replicas have never joined each other. Alertmanager then sends duplicate notifications."
+          description: Run `ringfence status` for the details. Configure each replica with its peers' addresses (--cluster.peer, join_members or retry_join), open the gossip port for TCP and UDP, and restart the replicas one by one.
           runbook_url: docs/oncall/findings.md#ringfencemembersnevermet
       - alert: RingfenceNodeSilent
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"node_silent"})
@@ -425,8 +425,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The gateway of a node with members does not answer the elected gateway, so the ring does not advance."
-          description: Run `ringfence status` for the details. Look at that node and at its gateway's log. Let gateways reach each other's admin port.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A node's gateway is not responding to the leader, so the ring cannot advance."
+          description: Run `ringfence status` for the details. Check the node and its gateway's log, and that gateways can reach each other's admin port.
           runbook_url: docs/oncall/findings.md#ringfencenodesilent
       - alert: RingfencePortNotFenced
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"gossip_past_fence|port_not_fenced"})
@@ -434,8 +434,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "gossip_past_fence" }}The app advertises its own port, so its gossip goes past the fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip uses a port that the fence does not guard, so rings can merge through it.{{ end }}'
-          description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}Let the app advertise the fence's port, or use a transparent fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip on the fenced port, or add the other one to `transparent.peerPorts`. If a mesh takes the port, exclude it from the mesh.{{ end }}
+          summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "gossip_past_fence" }}The app advertises its own port, so its gossip bypasses the fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip uses an unfenced port, so rings can merge through it.{{ end }}'
+          description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}Configure the app to advertise the fence's port, or use transparent mode.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Use the fenced port, or add the other port to `transparent.peerPorts`. If a service mesh intercepts the port, exclude it from the mesh.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfenceportnotfenced
       - alert: RingfenceMemberUnreachable
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"member_unreachable"})
@@ -452,7 +452,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: An instance has registered an address in a hash ring that does not lead to it, such as 127.0.0.1, so requests to it fail."
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: An instance registered a wrong address in a hash ring, such as 127.0.0.1, so requests to it fail."
           description: Run `ringfence status` for the details. Set the app's instance_addr to the address of its pod or host, or correct its instance_interface_names.
           runbook_url: docs/oncall/findings.md#ringfencewronginstanceaddress
       - alert: RingfenceDuplicateInstanceId
@@ -461,7 +461,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Several running members use the same instance ID in a hash ring, and keep overwriting each other's entry."
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Several members use the same instance ID, and keep overwriting each other's hash ring entry."
           description: Run `ringfence status` for the details. Check that they all belong to this cluster, and give each its own instance ID. The default is the host name.
           runbook_url: docs/oncall/findings.md#ringfenceduplicateinstanceid
       - alert: RingfencePartitionWithoutOwner
@@ -479,8 +479,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: An instance in dskit's hash rings has no member and no heartbeat, and can block writes and rollouts."
-          description: Run `ringfence status` for the details. Bring its pod back, or forget it by the app's own request, which `ringfence check` prints.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A hash ring instance has no live member and no heartbeat. It can block writes and rollouts."
+          description: Run `ringfence status` for the details. Restart its pod, or forget the instance with the command that `ringfence check` prints.
           runbook_url: docs/oncall/findings.md#ringfencedeadinstance
       - alert: RingfenceUdpBlocked
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"udp_blocked"})
@@ -488,7 +488,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Datagrams between members do not arrive while connections do, so updates spread only with the next push/pull."
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: UDP between members is blocked while TCP works, so updates spread only with the next push/pull."
           description: Run `ringfence status` for the details. Open the gossip port for UDP in both directions, in firewalls, security groups and NetworkPolicies.
           runbook_url: docs/oncall/findings.md#ringfenceudpblocked
       - alert: RingfenceMemberFlapping
@@ -497,8 +497,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member is suspected repeatedly, and refutes each suspicion. Pings or their answers are lost or late."
-          description: Run `ringfence status` for the details. Check for a firewall or NetworkPolicy that blocks one direction, for packet loss, CPU throttling and restarts, at the member and at its accusers.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member is repeatedly marked suspect and then recovers, because pings or acks are lost or late."
+          description: Run `ringfence status` for the details. Check the member and the peers that suspect it for a one-way firewall or NetworkPolicy, packet loss, CPU throttling and restarts.
           runbook_url: docs/oncall/findings.md#ringfencememberflapping
       - alert: RingfenceSeveralRings
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"several_rings"})
@@ -506,8 +506,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The pods under this name may be several rings, which the fences do not keep apart."
-          description: Run `ringfence status` for the details. Give the pods of each ring a name of their own with the annotation `ringfence.dev/cluster`.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The pods with this ring name may form several rings, which the fences do not isolate."
+          description: Run `ringfence status` for the details. Give each ring a unique name with the annotation `ringfence.dev/cluster`.
           runbook_url: docs/oncall/findings.md#ringfenceseveralrings
       - alert: RingfenceNotGossip
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"not_gossip"})
@@ -515,8 +515,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The app speaks another protocol on the fenced port, such as Alloy's gossip inside HTTP/2."
-          description: Run `ringfence status` for the details. Fence the app's memberlist port instead. If it has none, remove the fence, which rejects such traffic from accept on.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The app uses another protocol on the fenced port, such as Alloy's gossip over HTTP/2."
+          description: Run `ringfence status` for the details. Fence the app's memberlist port instead. If it has none, remove the fence, because accept and higher stages reject this traffic.
           runbook_url: docs/oncall/findings.md#ringfencenotgossip
       - alert: RingfenceMembersUnknown
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"members_unknown"})
@@ -524,8 +524,8 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The fences cannot read who is in the ring, so they would miss a merge."
-          description: Run `ringfence status` for the details. Give the fences the ring's keys or certificates, and leave inspection on. A ring of one member needs nothing.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The fences cannot read the member list, so they cannot detect a merge."
+          description: Run `ringfence status` for the details. Give the fences the ring's keys or certificates, and leave inspection on. Ignore this for a single-member ring.
           runbook_url: docs/oncall/findings.md#ringfencemembersunknown
       - alert: RingfenceOutsideOfRules
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"outside_rules"})
@@ -533,7 +533,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The ring has members or instances that its admission rules do not name."
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Some members or hash ring instances are not on the allowlist."
           description: Run `ringfence status` for the details. If they are yours, add them to `admit`.
           runbook_url: docs/oncall/findings.md#ringfenceoutsideofrules
       - alert: RingfenceMembersBehindNat
@@ -542,8 +542,8 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Members advertise another address than their own, such as their node's with a host port, and it is not on the allowlist."
-          description: Run `ringfence status` for the details. To reach accept, add the addresses that the members advertise and send from to admit.cidrs. If members advertise their node's address, all of its pods share that, so the allowlist cannot keep them out. The steps beyond accept cannot be confirmed as safe. For full protection, let each member advertise the address under which it is listed.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Members advertise a NAT or host port address that is not on the allowlist."
+          description: Run `ringfence status` for the details. To reach accept, add the addresses that the members advertise and send from to admit.cidrs. All pods on a node share its address, so if members advertise that address, the allowlist cannot keep other pods out. Stages above accept cannot be confirmed as safe. For full protection, configure each member to advertise the address that DNS or Kubernetes lists for it.
           runbook_url: docs/oncall/findings.md#ringfencemembersbehindnat
       - alert: RingfenceIsolationUnproven
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_identity_rules|still_looking|members_unproven|members_missing|instances_without_member|pods_unreported"})
@@ -551,8 +551,8 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"no_identity_rules\" }}No rule says who belongs to the ring, and some members show neither the label nor a fence.{{ end }}{{ if eq $labels.code \"still_looking\" }}The fences have not learned the members yet.{{ end }}{{ if eq $labels.code \"members_unproven\" }}Some members show neither the label nor a fence.{{ end }}{{ if eq $labels.code \"members_missing\" }}Listed members are not in the ring. That is usual during a rollout.{{ end }}{{ if eq $labels.code \"instances_without_member\" }}Instances in dskit's rings have no living member. That is usual during a rollout.{{ end }}{{ if eq $labels.code \"pods_unreported\" }}Not every pod of the ring has a fence that has reported.{{ end }}"
-          description: "Run `ringfence status` for the details. {{ if eq $labels.code \"no_identity_rules\" }}Say who belongs: admit.dns, admit.pods, admit.cidrs or admit.names.{{ end }}{{ if eq $labels.code \"still_looking\" }}If that lasts, check that the app has joined another member.{{ end }}{{ if eq $labels.code \"members_unproven\" }}Give every member a fence.{{ end }}{{ if eq $labels.code \"members_missing\" }}If that lasts, check that their apps run.{{ end }}{{ if eq $labels.code \"instances_without_member\" }}If they are gone for good, forget them on the app's ring page.{{ end }}{{ if eq $labels.code \"pods_unreported\" }}The status of the gateway on the node of such a pod says why.{{ end }}"
+          summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "no_identity_rules" }}The ring has no allowlist, and some members have neither the cluster label nor a fence.{{ end }}{{ if eq $labels.code "still_looking" }}The fences have not discovered the members yet.{{ end }}{{ if eq $labels.code "members_unproven" }}Some members have neither the cluster label nor a fence.{{ end }}{{ if eq $labels.code "members_missing" }}Expected members are missing from the ring. This is normal during a rollout.{{ end }}{{ if eq $labels.code "instances_without_member" }}Some hash ring instances have no live member. This is normal during a rollout.{{ end }}{{ if eq $labels.code "pods_unreported" }}Some pods have no fence, or their fence has not reported yet.{{ end }}'
+          description: "Run `ringfence status` for the details. {{ if eq $labels.code \"no_identity_rules\" }}Configure an allowlist: admit.dns, admit.pods, admit.cidrs or admit.names.{{ end }}{{ if eq $labels.code \"still_looking\" }}If this persists, check that the app has joined another member.{{ end }}{{ if eq $labels.code \"members_unproven\" }}Give every member a fence.{{ end }}{{ if eq $labels.code \"members_missing\" }}If it persists, check that their apps are running.{{ end }}{{ if eq $labels.code \"instances_without_member\" }}If they are permanently gone, forget them on the app's ring page.{{ end }}{{ if eq $labels.code \"pods_unreported\" }}Run `ringfence status` in the gateway on the pod's node to see why.{{ end }}"
           runbook_url: docs/oncall/findings.md#ringfenceisolationunproven
       - alert: RingfenceRingWithoutFence
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_fence"})
@@ -561,7 +561,7 @@ groups:
           severity: info
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: No pod of the ring has a fence."
-          description: Run `ringfence status` for the details. The status of the gateway on the node of such a pod says why.
+          description: Run `ringfence status` for the details. Run `ringfence status` in the gateway on the pod's node to see why.
           runbook_url: docs/oncall/findings.md#ringfenceringwithoutfence
       - alert: RingfenceNothingFenced
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"nothing_fenced"})
@@ -569,8 +569,8 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The process has no fence, and knows of no ring on another node."
-          description: "`ringfence gateway --dry-run` lists the pods that gateways find."
+          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The process runs no fences, and knows of no rings on other nodes."
+          description: Run `ringfence gateway --dry-run` to list the pods that gateways select.
           runbook_url: docs/oncall/findings.md#ringfencenothingfenced
       - alert: RingfenceRingStalled
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"spec_refused|kernel_unsupported|held_down"})
@@ -578,8 +578,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"spec_refused\" }}The spec of the ring's GossipRing is refused.{{ end }}{{ if eq $labels.code \"kernel_unsupported\" }}A node's kernel lacks a module that the nftables rules need. The ring's pods on that node have no fence, and the ring does not advance.{{ end }}{{ if eq $labels.code \"held_down\" }}An operator took the ring below the stage that is written for it.{{ end }}"
-          description: Run `ringfence status` for the details. {{ if eq $labels.code "spec_refused" }}Correct the spec.{{ end }}{{ if eq $labels.code "kernel_unsupported" }}Load the module that the finding names, or move the pods to nodes with another image.{{ end }}{{ if eq $labels.code "held_down" }}Advance it with `ringfence stage --fleet`, or write the lower stage.{{ end }}
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"spec_refused\" }}The GossipRing's spec is invalid.{{ end }}{{ if eq $labels.code \"kernel_unsupported\" }}A node's kernel lacks a module that the nftables rules need. Pods there have no fence, so the ring cannot advance.{{ end }}{{ if eq $labels.code \"held_down\" }}Someone manually lowered the ring below its configured stage.{{ end }}"
+          description: Run `ringfence status` for the details. {{ if eq $labels.code "spec_refused" }}Correct the spec.{{ end }}{{ if eq $labels.code "kernel_unsupported" }}Load the module listed in the finding, or move the pods to nodes with another image.{{ end }}{{ if eq $labels.code "held_down" }}Advance it with `ringfence stage --fleet`, or configure the lower stage.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfenceringstalled
       - alert: RingfenceStagesApart
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"stages_apart"})
@@ -587,8 +587,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Fences of the ring are more than one stage apart, and cut each other off."
-          description: Run `ringfence status` for the details. Remove the stage annotations of its pods, or open the ring with `ringfence stage observe --fleet --force`.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The ring's fences are more than one stage apart, so they drop each other's gossip."
+          description: Run `ringfence status` for the details. Remove the stage annotations from its pods, or turn off filtering with `ringfence stage observe --fleet --force`.
           runbook_url: docs/oncall/findings.md#ringfencestagesapart
       - alert: RingfenceProtectionReduced
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"protection_reduced"})
@@ -596,8 +596,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: `auto` took the ring back to accept, because a member without a fence was cut off."
-          description: Run `ringfence status` for the details. Give every member a fence. The ring then advances again by itself.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: `auto` lowered the ring to accept, because a member without a fence was cut off."
+          description: Run `ringfence status` for the details. Give every member a fence. The ring then advances automatically.
           runbook_url: docs/oncall/findings.md#ringfenceprotectionreduced
       - alert: RingfenceGatewayPending
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"gateway_pending"})
@@ -606,7 +606,7 @@ groups:
           severity: warning
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A node's gateway cannot be scheduled."
-          description: Run `ringfence status` for the details. Free room on that node, or lower the chart's `resources.requests`.
+          description: Run `ringfence status` for the details. Free up capacity on the node, or lower the chart's `resources.requests`.
           runbook_url: docs/oncall/findings.md#ringfencegatewaypending
       - alert: RingfencePodsNotListed
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"pods_not_listed"})
@@ -614,8 +614,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The API server has not listed the pods yet, so the gateway fences none."
-          description: Check the gateway's rights, and its way to the API server.
+          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The gateway has not received the pod list from the API server, so it runs no fences."
+          description: Check the gateway's RBAC permissions and its connection to the API server.
           runbook_url: docs/oncall/findings.md#ringfencepodsnotlisted
       - alert: RingfenceStateNotSaved
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"state_not_saved"})
@@ -623,7 +623,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The state file cannot be written, so a restart may come back at another stage."
+          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The state file cannot be written, so a fence may restart at a different stage."
           description: Make the directory of `stateFile` writable.
           runbook_url: docs/oncall/findings.md#ringfencestatenotsaved
       - alert: RingfenceWebhookCertificateExpires
@@ -632,8 +632,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The webhook's certificate expires within a week. After that, the API server cannot ask it about new pods."
-          description: Renew it. The replicas take the new files without a restart.
+          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The webhook's certificate expires within a week. The API server cannot call the webhook after that."
+          description: Renew it. The replicas load the new files without a restart.
           runbook_url: docs/oncall/findings.md#ringfencewebhookcertificateexpires
       - alert: RingfenceKeysUnreadable
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"keys_unreadable"})
@@ -641,7 +641,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A key file cannot be read, so the keys that were read before stay in use."
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A key file cannot be read, so the previous keys stay in use."
           description: Run `ringfence status` for the details. Correct the file before the process restarts.
           runbook_url: docs/oncall/findings.md#ringfencekeysunreadable
       - alert: RingfenceAppLabelDiffers
@@ -650,8 +650,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: An app's frames do not carry the label that the settings of its fence expect."
-          description: Run `ringfence status` for the details. Correct `app.sends`, or the app's label.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The cluster label that an app sends does not match its fence's settings."
+          description: Run `ringfence status` for the details. Correct `app.sends`, or the app's cluster label.
           runbook_url: docs/oncall/findings.md#ringfenceapplabeldiffers
       - alert: RingfenceJoinPending
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"join_vetoed|join_needs_keys"})
@@ -659,8 +659,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "join_vetoed" }}A join failed before both members had their fences, and making up for it might merge two rings.{{ end }}{{ if eq $labels.code "join_needs_keys" }}A join failed before both members had their fences, and cannot be made up for without the gossip keys.{{ end }}'
-          description: Run `ringfence status` for the details. {{ if eq $labels.code "join_vetoed" }}If this lasts, turn quarantine on, or forget a foreign instance on the app's ring page. If the entry is yours, correct the admission rules.{{ end }}{{ if eq $labels.code "join_needs_keys" }}Give the fence the keys (encryption.keyFiles), or have the app join again.{{ end }}
+          summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "join_vetoed" }}A join failed before both members had fences, and retrying it might merge two rings.{{ end }}{{ if eq $labels.code "join_needs_keys" }}A join failed before both members had fences, and the fence needs the gossip keys to retry it.{{ end }}'
+          description: Run `ringfence status` for the details. {{ if eq $labels.code "join_vetoed" }}If this persists, turn on quarantine, or forget the foreign instance on the app's ring page. If the member or instance is yours, add it to the allowlist.{{ end }}{{ if eq $labels.code "join_needs_keys" }}Give the fence the keys (encryption.keyFiles), or make the app join again.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfencejoinpending
       - alert: RingfenceNoLeader
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_leader"})
@@ -668,8 +668,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}No gateway leads, so each node judges alone and the GossipRing objects are not kept up to date."
-          description: Gateways need the CRD, their rights, the write token and the API server.
+          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The gateways have no leader, so each node decides independently and GossipRings are not updated."
+          description: Check the CRD, the gateways' RBAC permissions, the write token and the API server.
           runbook_url: docs/oncall/findings.md#ringfencenoleader
       - alert: RingfenceMetOtherRing
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"met_other_ring"})
@@ -677,8 +677,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member has met another ring. Unless fences guard that ring too, it may keep this ring's instances and send them its data."
-          description: Run `ringfence status` for the details. Run `ringfence check`, or open the ring page of the other app, and forget this ring's instances there. `webhook.awaitGateway` prevents the next time.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member exchanged gossip with another ring. If that ring has no fences, it may keep your instances and send them its data."
+          description: Run `ringfence status` for the details. Run `ringfence check`, or open the other app's ring page, and forget your instances there. `webhook.awaitGateway` prevents a recurrence.
           runbook_url: docs/oncall/findings.md#ringfencemetotherring
       - alert: RingfenceStateNearLimit
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"state_near_limit"})
@@ -687,7 +687,7 @@ groups:
           severity: warning
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The app's state, such as Alertmanager's silences, is above 75% of a limit. Above the limit, fences at accept or higher reject it, and new members cannot join."
-          description: Run `ringfence status` for the details. Raise `limits.userStateBytes`, or the limit that the finding names, on every fence of the ring.
+          description: Run `ringfence status` for the details. Raise `limits.userStateBytes`, or the limit listed in the finding, on every fence.
           runbook_url: docs/oncall/findings.md#ringfencestatenearlimit
       - alert: RingfenceForeignPartitionOwners
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"foreign_partition_owners"})

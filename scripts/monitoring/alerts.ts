@@ -1,4 +1,4 @@
-/** The rules for Prometheus. The table of findings gives most of them; those written out here have their runbooks in docs/oncall/alerts.md. */
+/** The rules for Prometheus. The table of findings gives most of them; the `runbook_url`s of those written out here point to docs/oncall/alerts.md. */
 import { LONG_AWAY_MS } from '../../src/control/telemetry/away.ts';
 import { FINDING_CODES, FINDINGS, type FindingCode } from '../../src/report/findings/table.ts';
 import {
@@ -97,25 +97,25 @@ const WRITTEN_ALERTS: readonly Alert[] = [
     ...ruleOf('merged'),
     summary: `Members of another cluster are alive in ring ${THE_RING}.`,
     description:
-      'Data may reach the wrong cluster. Run `ringfence status` to see who they are and who brought them, then part the rings with admission rules and quarantine.',
+      'Data may reach the wrong cluster. Run `ringfence status` to see the foreign members and how they joined. Then separate the rings with an allowlist and quarantine.',
   },
   {
     ...ruleOf('foreign_instances', ['merged']),
-    summary: `Instances of another cluster are in the dskit rings of ${THE_RING}.`,
+    summary: `The hash rings of ${THE_RING} contain another cluster's instances.`,
     description:
-      "Data may reach the wrong cluster. Run `ringfence status` to see them, then turn quarantine on, or forget them on the app's ring page.",
+      "Data may reach the wrong cluster. Run `ringfence status` to list the instances. Then turn on quarantine, or forget them on the app's ring page.",
   },
   {
     ...ruleOf('split'),
     summary: `Ring ${THE_RING} is split.`,
     description:
-      'Listed members run, and do not gossip with the others. Run `ringfence status` to see the halves, and `ringfence rejoin` to join them without a restart.',
+      'Some members are running but not gossiping with the rest of the ring. Run `ringfence status` to see the halves, and `ringfence rejoin` to join them without a restart.',
   },
   {
     ...ruleOf('merge_suspected', ['merged', 'foreign_instances']),
-    summary: `Ring ${THE_RING} has members or instances that do not look like its own.`,
+    summary: `Ring ${THE_RING} has members or instances that may belong to another cluster.`,
     description:
-      'Run `ringfence status` to see who they are. If they are yours, add them to `admit`; if not, part the rings.',
+      'Run `ringfence status` to list them. If they are yours, add them to `admit`. Otherwise separate the rings.',
   },
   {
     name: 'RingfenceForeignerKnocking',
@@ -124,13 +124,13 @@ const WRITTEN_ALERTS: readonly Alert[] = [
     for: '15m',
     summary: `A foreign sender keeps sending gossip to ring ${THE_RING}.`,
     description:
-      'Fences reject these frames, except at observe. Run `ringfence status` to see the sender. If it is yours, admit it or give it a fence; if not, make its cluster forget the address.',
+      "Fences reject this traffic, except at observe. Run `ringfence status` to see the sender. If it is yours, add it to `admit` or give it a fence. Otherwise remove your address from the sender's cluster.",
   },
   {
     ...ruleOf('not_protected'),
     summary: `Ring ${THE_RING} is not protected yet.`,
     description:
-      'Fences below enforce let unlabelled frames in, and at observe all frames. Run `ringfence status --fleet` to see which members block the next stage.',
+      'Fences below enforce allow unlabelled gossip. At observe they allow all gossip. Run `ringfence status --fleet` to see which members block the next stage.',
   },
   {
     name: 'RingfenceSafeToAdvance',
@@ -139,58 +139,58 @@ const WRITTEN_ALERTS: readonly Alert[] = [
     for: '10m',
     summary: `Ring ${THE_RING} can safely advance to {{ $labels.to }}.`,
     description:
-      'Every fence that has this step to take calls it safe. Run `ringfence stage {{ $labels.to }}` at each of them (at a gateway with `--ring`), or set `stage: auto`.',
+      'Every fence at the lowest stage reports that advancing is safe. Run `ringfence stage {{ $labels.to }}` on each of those fences (add `--ring` on a gateway), or set `stage: auto`.',
   },
   {
     name: 'RingfenceFenceWithoutApp',
     severity: 'warning',
     expr: `ringfence_fences > ${appsUp}\nunless ${block(onlyIdleAppsAreDown)}`,
     for: '10m',
-    summary: `A fence of ring ${THE_RING} does not reach its app, at ${THE_TARGET}.`,
+    summary: `A fence of ring ${THE_RING} cannot reach its app, at ${THE_TARGET}.`,
     description:
-      'That member is out of the ring, or no app of the ring gossips. Run `ringfence status` there to see which app it is, and check that it runs and listens on the gossip port.',
+      "Either this member has dropped out of the ring, or none of the ring's apps gossip. Run `ringfence status` on that sidecar or gateway to identify the app, and check that it is running and listening on the gossip port.",
   },
   {
     name: 'RingfenceAppWithoutFence',
     severity: 'warning',
     expr: `${perRing('ringfence_members', 'state="alive"')} - sum by (${RING}) ${block(fencesInUse)} > 0\nunless ${standing(['merged'])}`,
     for: '15m',
-    summary: `Ring ${THE_RING} has more living members than fences.`,
+    summary: `Ring ${THE_RING} has more live members than fences.`,
     description:
-      'Foreigners can enter through a member without a fence. Run `ringfence status --fleet` to find it. If all have a fence, Prometheus does not scrape them all.',
+      'Foreign members can join through a member that has no fence. Run `ringfence status --fleet` to find it. If every member has a fence, check that Prometheus scrapes them all.',
   },
   {
     name: 'RingfenceDown',
     severity: 'critical',
     expr: `${block(silent)}\nunless on (${TARGET}) ${block(webhooks)}`,
     for: '2m',
-    summary: `Ringfence does not answer at ${THE_TARGET}.`,
+    summary: `Ringfence is not responding at ${THE_TARGET}.`,
     description:
-      'If the process is down, its apps are cut off from their rings, or gossip unfenced. Read its log, and start it again.',
+      'If the process is down, its apps may be cut off from their rings or gossiping unprotected. Check its log, and restart it.',
   },
   {
     name: 'RingfenceWasAway',
     severity: 'warning',
     expr: `${aggregate('max', RING, withRing(EVERYWHERE, 'ringfence_away_seconds'))} > ${LONG_AWAY_MS / 1_000}`,
     for: '1m',
-    summary: `A fence of ring ${THE_RING} was down, frozen or short of CPU for more than ${LONG_AWAY_MS / 1_000} s within an hour.`,
+    summary: `A fence of ring ${THE_RING} was down, frozen or starved of CPU for more than ${LONG_AWAY_MS / 1_000} s in the last hour.`,
     description:
-      'Run `ringfence status` to see for how long, and what the kernel passed unread and dropped meanwhile. Look for restarts, and for limits on memory and CPU.',
+      'Run `ringfence status` to see the downtime, and how much traffic the kernel fallback forwarded or dropped. Check for restarts, and check the memory and CPU limits.',
   },
   {
     name: 'RingfencePodsWaiting',
     severity: 'warning',
     expr: 'ringfence_gateway_pods{state="waiting"} > 0',
     for: '5m',
-    summary: `Gateway ${THE_TARGET} has pods that wait for their fence.`,
+    summary: `Gateway ${THE_TARGET} has pods that are waiting for a fence.`,
     description:
-      'A pod normally gets its fence within a second. Run `ringfence status` there to see each pod and the cause.',
+      'A pod normally gets its fence within a second. Run `ringfence status` in that gateway to see each pod and the cause.',
   },
   {
     ...ruleOf('keys_wrong'),
-    summary: `Fences of ring ${THE_RING} have keys that decrypt none of its gossip.`,
+    summary: `Fences of ring ${THE_RING} cannot decrypt its gossip with their keys.`,
     description:
-      "Gossip passes unread, so the shield, quarantine and merge alarms miss it. Run `ringfence status` to see whether the app or `encryption.keyFiles` lacks the ring's key.",
+      "Gossip is forwarded without inspection, so the malformed-message filter (shield), quarantine and merge detection do not work. Run `ringfence status` to see whether the app or `encryption.keyFiles` lacks the ring's key.",
   },
   {
     ...ruleOf('member_key_differs'),
@@ -212,9 +212,9 @@ const WRITTEN_ALERTS: readonly Alert[] = [
       ].join('\n'),
     ),
     for: '5m',
-    summary: `Fences of ring ${THE_RING} do not learn of new members.`,
+    summary: `Fences of ring ${THE_RING} cannot discover new members.`,
     description:
-      'DNS or the API server fails, or a name lists nobody, so new members may be rejected. Run `ringfence status` to see the name and the error.',
+      'DNS or the API server is failing, or an `admit.dns` name has no addresses, so new members may be rejected. Run `ringfence status` to see the name and the error.',
   },
   {
     name: 'RingfenceReloadFailed',
@@ -223,13 +223,13 @@ const WRITTEN_ALERTS: readonly Alert[] = [
     for: '5m',
     summary: `Fences of ring ${THE_RING} could not reload their configuration file.`,
     description:
-      'They run with their earlier settings. Run `ringfence status` to see why, and correct the file before they restart.',
+      'The previous settings still apply. Run `ringfence status` to see the error, and correct the file before the fences restart.',
   },
   {
     ...ruleOf('certificate_problem'),
     summary: `A fence of ring ${THE_RING} has a certificate that is unusable or expires within a day.`,
     description:
-      'Without a valid certificate its member is cut off. Run `ringfence status` to see the cause, and renew the files.',
+      'Without a valid certificate, its member is cut off. Run `ringfence status` to see the cause, and renew the certificate.',
   },
 ];
 

@@ -60,13 +60,13 @@ const NOW: readonly Panel[] = [
   question({
     title: 'Is my ring isolated?',
     description:
-      'The worst verdict of any fence of the ring. "No merge seen": no member is known as foreign or has a warning, but not all are known to belong, so a merge is not ruled out. "Cannot tell": a fence is of an earlier release, or all apps are down. The panel Findings says why, and `ringfence status` has the names.',
+      'The worst status that any fence of the ring reports. "No merge seen": no member is known or suspected to be foreign, but some are not confirmed as yours, so a merge is still possible. "Unknown": a fence runs an older release, or all apps are down. See the Findings panel for the cause, and `ringfence status` for the affected members.',
     legend: THE_RING,
     answers: [
       { text: 'A member is cut off', color: 'red', when: withVerdict('cut_off') },
       { text: 'No: merged', color: 'red', when: withVerdict('merged') },
       { text: 'No: split', color: 'red', when: withVerdict('split') },
-      { text: 'In doubt', color: 'orange', when: withVerdict('unsure') },
+      { text: 'Needs attention', color: 'orange', when: withVerdict('unsure') },
       { text: 'A fence is down', color: 'orange', when: unheard(SCOPE) },
       {
         text: 'No merge seen',
@@ -74,19 +74,20 @@ const NOW: readonly Panel[] = [
         when: `${withVerdict('no_merge_seen')} unless ${withEarlierRelease(SCOPE)}`,
       },
       { text: 'Yes', color: 'green', when: `${withVerdict('own')} unless ${withEarlierRelease(SCOPE)}` },
-      { text: 'Cannot tell', color: GREY, when: FENCES },
+      { text: 'Unknown', color: GREY, when: FENCES },
     ],
   }),
   counts({
-    title: 'Denied frames in the last hour',
-    description: 'Inbound frames that were rejected for their label or sender. At observe they are counted, and pass.',
+    title: 'Foreign traffic in the last hour',
+    description:
+      'Inbound packets and connections that were rejected because of their cluster label or sender. At observe they are counted but allowed.',
     noValue: 'No data yet',
     queries: { [THE_RING]: `sort_desc(round(sum by (${RING}) (increase(${chosen('ringfence_knocks_total')}[1h]))))` },
   }),
   counts({
-    title: 'Who sends foreign frames?',
+    title: 'Which clusters send foreign traffic?',
     description:
-      'The most frequent foreign labels of the memory window (10 minutes by default), with their frames since they appeared. `ringfence status` also names senders without a label.',
+      'The most frequent foreign cluster labels within memory.window (10 minutes by default), with the packets and connections counted since each first appeared. `ringfence status` also lists unlabelled senders.',
     noValue: 'No foreign label',
     queries: {
       [`{{label}} → ${THE_RING}`]: `topk(8, sum by (${RING}, label) (${chosen('ringfence_foreign_frames_total')}))`,
@@ -95,7 +96,7 @@ const NOW: readonly Panel[] = [
   question({
     title: 'Is it safe to advance?',
     description:
-      'Yes only if every fence at the lowest stage of the ring says so. `ringfence status --fleet` names the members that block the step.',
+      "Yes only if every fence at the ring's lowest stage reports that the next stage is safe. `ringfence status --fleet` lists the members that block it.",
     legend: THE_RING,
     answers: [
       { text: 'A fence is down', color: 'orange', when: unheard(SCOPE) },
@@ -111,19 +112,20 @@ const REJECTIONS: readonly Panel[] = [
   graph('steps', {
     title: 'Findings',
     description:
-      'How many sidecars or gateways have each finding. docs/oncall/findings.md says what a code means, and what to do.',
+      'How many sidecars or gateways have each finding. docs/oncall/findings.md explains each code and what to do.',
     queries: {
       [`${THE_RING}: {{code}}`]: `count by (${RING}, code) (${select('ringfence_finding', SCOPE.cluster, 'ring=~"$ring|"')})`,
     },
   }),
   graph('bars', {
-    title: 'Rejected frames by reason',
-    description: 'Inbound and outbound. docs/reference/metrics.md explains each reason.',
+    title: 'Rejected traffic by reason',
+    description: 'Inbound and outbound packets and connections. docs/reference/metrics.md explains each reason.',
     queries: { [`${THE_RING}: {{reason}}`]: perBar('ringfence_rejected_total', `${RING}, reason`) },
   }),
   graph('bars', {
-    title: 'Frames by foreign label',
-    description: 'They are rejected from accept on. In a flood this count is too low.',
+    title: 'Traffic by foreign cluster label',
+    description:
+      "Packets and connections with another cluster's label. They are rejected at accept or higher. Undercounts during a flood.",
     queries: {
       [`{{label}} → ${THE_RING}`]: aggregate(
         'sum',
@@ -135,7 +137,7 @@ const REJECTIONS: readonly Panel[] = [
   graph('steps', {
     title: 'Merge alarms and warnings',
     description:
-      'An alarm is proof of a foreign member, and a warning is a suspicion. docs/oncall/merged-rings.md says how to part the rings.',
+      'An alarm is a confirmed merge, and a warning is a suspected merge. docs/oncall/merged-rings.md explains how to separate the rings.',
     queries: {
       [`${THE_RING}: alarms`]: gauge('ringfence_merge_alarms'),
       [`${THE_RING}: warnings`]: gauge('ringfence_merge_warnings'),
@@ -147,21 +149,22 @@ const REJECTIONS: readonly Panel[] = [
 const RINGS: readonly Panel[] = [
   graph('steps', {
     title: 'Members and fences',
-    description: 'For each state, the highest count at any fence. A ring should have as many fences as living members.',
+    description:
+      'For each member state, the highest count that any fence reports. A ring should have as many fences as live members.',
     queries: { [`${THE_RING}: {{state}}`]: gauge('ringfence_members'), [`${THE_RING}: fences`]: FENCES },
   }),
   graph('lines', {
-    title: 'Passing frames by label',
+    title: 'Allowed traffic by cluster label',
     description:
-      'Packets and streams, by the label that they had when they reached the fence. What an app without labels sends counts as none at every stage.',
+      'Packets and connections, by the cluster label that they had when they reached the fence. Outbound traffic from an app that sets no label counts as "none" at every stage.',
     unit: 'pps',
     queries: {
       [`${THE_RING}: {{label_state}}`]: perSecond('ringfence_frames_total', `${RING}, label_state`, 'verdict="pass"'),
     },
   }),
   graph('lines', {
-    title: 'Passing bytes',
-    description: 'Inbound and outbound, so a frame between two fences counts twice.',
+    title: 'Allowed bytes',
+    description: 'Inbound and outbound, so traffic between two fences counts twice.',
     unit: 'Bps',
     queries: { [THE_RING]: perSecond('ringfence_frame_bytes_total', RING) },
   }),
@@ -176,12 +179,12 @@ const ADOPTION: readonly Panel[] = [
   }),
   graph('steps', {
     title: 'Fences that are ready for a later stage',
-    description: 'They could enter that stage without cutting off a member.',
+    description: 'Fences that could advance to the stage without cutting off a member.',
     queries: { [`${THE_RING}: {{to}}`]: gauge('ringfence_ready_to_advance') },
   }),
   graph('bars', {
-    title: 'Frames that a later stage would reject',
-    description: 'A frame counts once for each such stage.',
+    title: 'Traffic that a later stage would reject',
+    description: 'A packet or connection counts once for each stage that would reject it.',
     queries: {
       [`${THE_RING}: {{reason}} at {{stage}}`]: perBar('ringfence_would_reject_total', `${RING}, stage, reason`),
     },
@@ -193,7 +196,7 @@ const FORWARD_BUCKETS = perSecond('ringfence_forward_seconds_bucket', `${RING}, 
 const COST: readonly Panel[] = [
   graph('lines', {
     title: 'Latency',
-    description: 'From when the fence read a frame until it handed it on.',
+    description: 'Time from receiving a packet or connection to forwarding it.',
     unit: 's',
     queries: {
       [`${THE_RING}: p99`]: `histogram_quantile(0.99, ${FORWARD_BUCKETS})`,
@@ -201,19 +204,20 @@ const COST: readonly Panel[] = [
     },
   }),
   graph('bars', {
-    title: 'Frames that were not delivered',
-    description: 'The receiver was not there, or the fence was overloaded.',
+    title: 'Undelivered traffic',
+    description:
+      'Allowed packets and connections that were dropped because the receiver was unreachable or the fence was overloaded.',
     queries: { [`${THE_RING}: {{reason}}`]: perBar('ringfence_overload_dropped_total', `${RING}, reason`) },
   }),
   graph('lines', {
     title: 'CPU per process',
-    description: '100% is one core. A gateway works for all rings of its node.',
+    description: '100% is one core. One gateway serves all rings on its node.',
     unit: 'percentunit',
     queries: ofProcesses(`rate(${select('process_cpu_seconds_total', SCOPE.cluster)}[$__rate_interval])`),
   }),
   graph('lines', {
     title: 'Memory per process',
-    description: 'Resident memory. A gateway works for all rings of its node.',
+    description: 'Resident memory. One gateway serves all rings on its node.',
     unit: 'bytes',
     queries: ofProcesses(select('process_resident_memory_bytes', SCOPE.cluster)),
   }),
@@ -238,7 +242,7 @@ function variable(name: string, label: string, ...matchers: readonly string[]): 
 export const DASHBOARD: Dashboard = {
   uid: 'ringfence',
   title: 'Ringfence',
-  description: 'Is my ring isolated, whose frames are denied, and is it safe to advance to the next stage?',
+  description: 'Is my ring isolated, whose traffic is rejected, and is it safe to advance to the next stage?',
   tags: ['ringfence', 'memberlist'],
   schemaVersion: 39,
   time: { from: 'now-1h', to: 'now' },
@@ -261,7 +265,7 @@ export const DASHBOARD: Dashboard = {
     Now: NOW,
     'Rejections and merges': REJECTIONS,
     'Rings and their traffic': RINGS,
-    Adoption: ADOPTION,
-    'What the fences cost': COST,
+    'Stage rollout': ADOPTION,
+    'Latency and resource usage': COST,
   }),
 };

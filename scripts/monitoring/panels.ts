@@ -95,7 +95,7 @@ export function question(
   return tiles(
     { ...content, queries: { [legend]: `sort(\n${cases.join('\nor\n')}\n)` } },
     {
-      noValue: 'No fence is scraped',
+      noValue: 'No fence metrics found',
       mappings: [{ type: MappingType.ValueToText, options }],
       thresholds: { mode: ThresholdsMode.Absolute, steps: [NO_DATA] },
     },

@@ -97,7 +97,9 @@ t.test('a remedy is followed only for an allowed loss that is called cut off', a
 
 t.test('a new member may be cut off by the hold of the others, until their gateway is back', async (t) => {
   const told = sight(BROKEN, 'CutOff');
-  const conditions = told.status?.conditions.map((one) => ({ ...one, message: 'cut off. A fence is away' })) ?? [];
+  const conditions =
+    told.status?.conditions.map((one) => ({ ...one, message: 'cut off. A fence is down, and the kernel fallback' })) ??
+    [];
   const away = sight(BROKEN, 'CutOff', { conditions });
   t.equal(outcome(away, after('lose-image 1, roll logs')), EXCEPTIONS.newBesideHold);
   t.equal(outcome(away, after('lose-image 1, roll logs', { isUndone: true })), 'LOST');
@@ -169,7 +171,7 @@ t.test('an idle pod is not a member, and the ring must not miss it', async (t) =
   t.equal(outcome(sight({ ...WHOLE, idle }, 'Isolated')), '');
   const joined = side('logs', { alive: ['logs-0', 'logs-1', 'logs-5-0a1b2c3d'] });
   t.equal(outcome(sight({ ...joined, idle }, 'Isolated')), 'FOREIGN');
-  const missing = { code: 'members_missing', level: 'note', text: 'Listed, but not in the ring: logs-5.' } as const;
+  const missing = { code: 'members_missing', level: 'note', text: 'Expected, but not in the ring: logs-5.' } as const;
   const missed = sight({ ...WHOLE, idle }, 'NoMergeSeen', { allFindings: [missing] });
   t.equal(outcome(missed), 'VERDICT');
   t.equal(outcome(missed, after('lose-image 2')), '', 'no fence confirms that it is idle');

@@ -89,7 +89,7 @@ export function judge(sight: Sight, circumstances: Circumstances): Judgement {
     has('lose-image') &&
     hasNewPods(circumstances) &&
     !isUndone &&
-    /A fence is away/.test(readyOf(status)?.message ?? '');
+    /is down, and the kernel fallback/.test(readyOf(status)?.message ?? '');
 
   if (gaps.length > 0) {
     if (!isTwinWhole) exceptions.push(EXCEPTIONS.twinBroken);

@@ -34,7 +34,7 @@ interface Case extends Scene {
 
 const OWN = 'Is my ring isolated?';
 const SAFE = 'Is it safe to advance?';
-const REASONS = 'Rejected frames by reason';
+const REASONS = 'Rejected traffic by reason';
 const TEMPO = { ring: 'tempo' } as const;
 /** The end of the longest scene by promtool's clock, which starts at 0. */
 const LAST_MINUTE_MS = 61 * 60_000;
@@ -84,7 +84,7 @@ const CASES: Readonly<Record<string, Case>> = {
     minutes: 61,
     all: listed('dns', LAST_MINUTE_MS, 3),
     gateway: { pods: () => [podState()] },
-    shows: { [OWN]: 'Yes', [SAFE]: 'Done: at enforce', 'Denied frames in the last hour': 0 },
+    shows: { [OWN]: 'Yes', [SAFE]: 'Done: at enforce', 'Foreign traffic in the last hour': 0 },
   },
   'every fence sees a merge': {
     minutes: 6,
@@ -99,11 +99,11 @@ const CASES: Readonly<Record<string, Case>> = {
     fires: { RingsMerged: TEMPO },
     shows: { [OWN]: 'No: merged' },
   },
-  'a member is outside of the rules': {
+  'a member is not on the allowlist': {
     minutes: 6,
     third: { inspection: { gossip: gossipOf([1, 2, 9]) } },
     fires: { MergeSuspected: TEMPO },
-    shows: { [OWN]: 'In doubt' },
+    shows: { [OWN]: 'Needs attention' },
   },
   'another cluster claims a member': {
     minutes: 6,
@@ -112,7 +112,7 @@ const CASES: Readonly<Record<string, Case>> = {
       adoption: { evidence: { situation: () => situation([row({ name: 'a-1' })]) } },
     },
     fires: { MergeSuspected: TEMPO },
-    shows: { [OWN]: 'In doubt' },
+    shows: { [OWN]: 'Needs attention' },
   },
   'a foreign instance stayed behind': {
     minutes: 6,
@@ -126,20 +126,20 @@ const CASES: Readonly<Record<string, Case>> = {
     minutes: 6,
     third: { inspection: { seals: { peers: () => [OTHER_KEY], evictions: () => 0 } } },
     fires: { MemberKeyDiffers: TEMPO },
-    shows: { [OWN]: 'In doubt' },
+    shows: { [OWN]: 'Needs attention' },
   },
-  'inspection is off': { minutes: 1, all: { inspection: { gossip: undefined } }, shows: { [OWN]: 'In doubt' } },
+  'inspection is off': { minutes: 1, all: { inspection: { gossip: undefined } }, shows: { [OWN]: 'Needs attention' } },
   'a knock every third minute': {
     minutes: 16,
     count: knocks((minute) => minute % 3 === 1),
     fires: { ForeignerKnocking: TEMPO },
-    shows: { 'Who sends foreign frames?': 18 },
+    shows: { 'Which clusters send foreign traffic?': 18 },
   },
   'knocks that end': { minutes: 16, count: knocks((minute) => minute < 8) },
   'the first knock': {
     minutes: 3,
     count: knocks((minute) => minute === 3),
-    shows: { [REASONS]: 3, 'Frames by foreign label': 3 },
+    shows: { [REASONS]: 3, 'Traffic by foreign cluster label': 3 },
   },
   'an old knock is not new after a failed scrape': {
     minutes: 5,
@@ -214,7 +214,7 @@ const CASES: Readonly<Record<string, Case>> = {
     minutes: 6,
     all: { inspection: { keysMismatch: () => true, gossip: gossipOf([]) } },
     fires: { KeysOpenNothing: TEMPO },
-    shows: { [OWN]: 'In doubt' },
+    shows: { [OWN]: 'Needs attention' },
   },
   'the fences were away': {
     minutes: 2,
@@ -269,7 +269,7 @@ const SETUPS: Readonly<Record<string, Setup>> = {
 async function testGroup(name: string, scene: Case, setup: Setup) {
   const { minutes, firesAtEach, fires = firesAtEach === undefined ? {} : { [firesAtEach]: TEMPO } } = scene;
   const targets = setup.kinds[0] === 'sidecar' ? 3 : 2;
-  const shows = setup.lacksFindings ? (scene.isDown ? {} : { [OWN]: 'Cannot tell' }) : (scene.shows ?? {});
+  const shows = setup.lacksFindings ? (scene.isDown ? {} : { [OWN]: 'Unknown' }) : (scene.shows ?? {});
   const cluster = setup.inKubernetes ? { cluster: name } : {};
   const alerts = {
     expr: `count by (alertname, cluster, ring, to) (ALERTS{alertstate="firing", cluster=~"|${name}|all is well"})`,
@@ -337,7 +337,7 @@ t.test(
     const exp_alerts = Object.entries(targets).map(([where, labels]) => ({
       exp_labels: { ...labels, severity: 'critical' },
       exp_annotations: {
-        summary: `Ringfence does not answer at ${where}.`,
+        summary: `Ringfence is not responding at ${where}.`,
         description: ALERTS.find(({ name }) => name === 'RingfenceDown')?.description,
         runbook_url: 'docs/oncall/alerts.md#ringfencedown',
       },

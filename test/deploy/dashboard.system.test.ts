@@ -89,10 +89,10 @@ t.test('the quick start in Prometheus', { skip }, async (t) => {
       );
     }
     const blue = { ring: 'tempo-blue' };
-    await seriesOf(panelOf('Denied frames in the last hour').expr, blue, (value) => value > 0);
+    await seriesOf(panelOf('Foreign traffic in the last hour').expr, blue, (value) => value > 0);
     matches(
       t,
-      await seriesOf(panelOf('Who sends foreign frames?').expr, blue),
+      await seriesOf(panelOf('Which clusters send foreign traffic?').expr, blue),
       startingWith([{ metric: { ...blue, label: 'tempo-green' } }]),
     );
   });

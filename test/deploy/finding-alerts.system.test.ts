@@ -59,7 +59,7 @@ t.test('an alert that several findings share has the words of the one that stand
   const fired = {
     exp_labels: { ring: 'tempo', code: 'spec_refused', severity: 'warning' },
     exp_annotations: {
-      summary: "Ring tempo: The spec of the ring's GossipRing is refused.",
+      summary: "Ring tempo: The GossipRing's spec is invalid.",
       description: 'Run `ringfence status` for the details. Correct the spec.',
       runbook_url: 'docs/oncall/findings.md#ringfenceringstalled',
     },

@@ -54,7 +54,7 @@ t.test('members without labels, and an outsider at the address of a finished pod
     matches(t, await one.command(`join ${two.endpoint}`), { ok: true }, 'and is reached');
     const rejections = JSON.stringify(await fence.get('/api/v1/rejections'));
     for (const text of [status, fence.lines().join('\n'), rejections]) {
-      matches(t, text, containing(`${recycled.ipv4} is not a known pod of admit.pods`));
+      matches(t, text, containing(`${recycled.ipv4} is not a pod that admit.pods selects`));
       lacks(t, text, /DNS/);
     }
   };
@@ -62,7 +62,7 @@ t.test('members without labels, and an outsider at the address of a finished pod
   t.equal(await fence.metric('admission_pods_addresses'), 2);
 
   await server.kill('SIGKILL');
-  await check('without it', /cannot be watched .*the 2 addresses of .* stay admitted/);
+  await check('without it', /cannot be watched .*keeps the 2 addresses from /);
 
   await eventually('the fence knows the member', 60_000, async () => {
     const known = JSON.stringify(await fence.get('/api/v1/adoption'));
@@ -70,7 +70,7 @@ t.test('members without labels, and an outsider at the address of a finished pod
   });
   await fence.stop();
   await fence.start('ready');
-  await check('after a restart', /No pods of app=tempo in traces are known .*refuses connections/);
+  await check('after a restart', /No pods of app=tempo in traces were found .*refuses connections/);
   t.equal(await fence.metric('admission_pods_last_success_timestamp_seconds'), 0);
   t.strictSame([one.events('leave'), two.events('leave'), await one.members()], [[], [], ['one', 'two']]);
 });

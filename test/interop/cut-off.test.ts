@@ -62,7 +62,9 @@ async function podWithoutFence(t: Test, label: string, stage: string) {
   matches(
     t,
     await verdictOf(t, gateway),
-    RegExp(`^Ringfence keeps c \\([\\d.]+\\) from the ring.* no fence.*"ringfence stage ${stage} `),
+    RegExp(
+      `^Ringfence is blocking gossip between c \\([\\d.]+\\) and the ring.* without a working fence.*"ringfence stage ${stage} `,
+    ),
   );
   for (const { name } of await fences()) await gateway.post('/api/v1/stage', { fence: name, stage, force: true });
   await eventually('the join is made up for', BOUND_MS, async () => {
@@ -85,8 +87,8 @@ t.test('a sidecar restarts two stages below the others', { skip }, async (t) => 
   await third.stop();
   const lower = await sidecar(hosts[2], 'observe');
   const [above, below] = await Promise.all([verdictOf(t, upper), verdictOf(t, lower)]);
-  matches(t, above, /keeps c \(.* at observe and others are at label/);
-  matches(t, below, /keeps this fence's own app .* at observe and others are at label/);
+  matches(t, above, /between c \(.* at observe and others are at label/);
+  matches(t, below, /between this fence's own app .* at observe and others are at label/);
   t.ok((await lower.run(...(/"ringfence (.*)"/.exec(below)?.[1] ?? '').split(' '))).ok, 'the printed command');
   await Promise.all(ring.map((agent) => agent.waitForMembers(allAlive(ring))));
   await Promise.all([upper, lower].map((fence) => verdictOf(t, fence, false)));
@@ -118,7 +120,7 @@ t.test('a sidecar that is closed while it is down has died', { skip }, async (t)
   });
   await new Promise((resolve) => setTimeout(resolve, 6_000));
   await dying.kill9();
-  matches(t, await verdictOf(t, other), /keeps b \(.*A fence is away/);
+  matches(t, await verdictOf(t, other), /between b \(.*fence.* is down/);
   await dying.start();
   await Promise.all(ring.map((agent) => agent.waitForMembers(allAlive(ring))));
   await verdictOf(t, other, false);
@@ -141,7 +143,7 @@ t.test('a pod starts while the gateway of all other members is away', { skip }, 
   await Promise.all([away.setPods(pods), running.setPods(pods)]);
   await running.process().waitFor(/guards default\/b/);
   const ring = [first, await startAgent(lab, b, 'ipv4', { retry_join: [a.ipv4], retry_interval: '3s' })];
-  matches(t, await verdictOf(t, running), RegExp(`keeps default/b from the ring. A fence is away at ${a.ipv4}`));
+  matches(t, await verdictOf(t, running), RegExp(`between default/b and the ring. The fence at ${a.ipv4} is down`));
   away.start();
   await Promise.all(ring.map((agent) => agent.waitForMembers(allAlive(ring))));
   await verdictOf(t, running, false);

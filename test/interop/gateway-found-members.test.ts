@@ -71,7 +71,7 @@ t.test('a ring with an unlabelled member, and a known app', { skip }, async (t) 
       .some((line) => /default\/(one|two)/.test(line) && line.includes(`${step} by auto`));
   await t.resolves(
     eventually('the log has both steps', PATIENCE_MS, async () =>
-      ['from observe up to accept', 'from accept up to label'].find((step) => !hasStep(step)),
+      ['from observe to accept', 'from accept to label'].find((step) => !hasStep(step)),
     ),
     'the known app took every step through the guard',
   );

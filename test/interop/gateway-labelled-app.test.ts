@@ -40,12 +40,12 @@ t.test('apps that set a label themselves', { skip }, async (t) => {
     });
 
   await annotate({ 'ringfence.dev/sends': 'none' }, 'tempo.default', 'none');
-  await climbSays('tempo.default', /2 of 2 fences did not go.*the app sends the label itself/);
+  await climbSays('tempo.default', /2 of 2 fences did not go.*the app sends the cluster label itself/);
   const { rings } = (await gateway.get('/api/v1/overview')) as Overview;
-  matches(t, JSON.stringify(rings[0]?.ladder), containing('It would cut off the app behind the fence.'));
+  matches(t, JSON.stringify(rings[0]?.ladder), containing('Advancing would cut off the app behind the fence.'));
 
   await annotate({ 'ringfence.dev/cluster': 'traces' }, 'traces', 'own');
-  await climbSays('traces', /2 of 2 fences did not go.*the app sends the label "tempo.default"/);
+  await climbSays('traces', /2 of 2 fences did not go.*the app sends the cluster label "tempo.default"/);
 
   await annotate({}, 'tempo.default', 'own');
   await climbSays('tempo.default', /accept, 2 of 2 fences/);
@@ -59,7 +59,7 @@ t.test('apps that set a label themselves', { skip }, async (t) => {
   lacks(t, await notes(), 'WRONG SETTINGS');
   await annotate({ 'ringfence.dev/stage': 'accept', 'ringfence.dev/sends': 'none' }, 'tempo.default', 'none');
   await t.resolves(
-    until('the note', async () => (await notes()).includes('WRONG SETTINGS: the app sends the label itself')),
+    until('the note', async () => (await notes()).includes('WRONG SETTINGS: the app sends the cluster label itself')),
     'a configured stage passes no guard, so the status says what is wrong',
   );
 });

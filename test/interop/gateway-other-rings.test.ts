@@ -84,7 +84,7 @@ for (const { name, isSelected, quarantine, isLate, hasNoPushPull } of SCENES) {
     };
     await t.resolves(eventually('the pod that ran without a fence is clean', CLEAN_MS, isClean));
     t.equal(await view(fenced), OWN);
-    await t.resolves(gateway.process().waitFor(/members of another ring, so the fence told it that they left: blue-0/));
+    await t.resolves(gateway.process().waitFor(/members of another ring, so the fence marked them as left: blue-0/));
   });
 }
 

@@ -41,8 +41,8 @@ t.test('one ingester is gone for good, and another is being restarted', { skip }
     { ...pod(restarted), hasAddress: false, isReady: false, node: 'elsewhere' },
   ]);
   const said = await headline(t, gateway, 'dead_instance');
-  matches(t, said, RegExp(`a dead instance\\. dskit lists ${gone.name} in ring, .*gives up the data`));
-  const [, request = ''] = /send "(.*)"/.exec(said) ?? [];
+  matches(t, said, RegExp(`a dead instance\\. .*: ${gone.name} in ring\\. .*unflushed data`));
+  const [, request = ''] = /run "(.*)"/.exec(said) ?? [];
   first.exec('sh', ['-c', request.replace('HOST:HTTP_PORT', '127.0.0.1:3200')]);
   t.strictSame((await instances()).sort(), [first.name, second.name, restarted.name]);
   await gateway.setPods([first, second, restarted].map(pod));
@@ -69,7 +69,7 @@ t.test("members that gossip under another label than their fences' have met", { 
   const [a, b] = await Promise.all([start(hosts[0]), start(hosts[1])]);
   t.ok((await b.command(`join ${a.endpoint}`)).ok);
   await new Promise((resolve) => setTimeout(resolve, ALONE_AFTER_MS + 25_000));
-  matches(t, await headline(t, gateway, 'members_unknown'), /the label "blue", which is not this fence's/);
+  matches(t, await headline(t, gateway, 'members_unknown'), /label "blue", which differs from this fence's/);
 });
 
 t.test('a firewall drops UDP between two Alertmanagers', { skip }, async (t) => {
@@ -92,7 +92,7 @@ t.test('an agent advertises 127.0.0.1', { skip }, async (t) => {
   const first = await startAgent(lab, a, 'ipv4');
   const wrong = await startAgent(lab, b, 'ipv4', { advertise: '127.0.0.1', retry_join: [a.ipv4] });
   for (const said of await Promise.all(fences.map((fence) => headline(t, fence, 'wrong_address'))))
-    matches(t, said, /cannot reach pod-1 \(127\.0\.0\.1\).*advertise the address that it sends from/);
+    matches(t, said, /cannot reach pod-1 \(127\.0\.0\.1\).*advertise the address it sends from/);
   await wrong.leave();
   const ring = [first, await startAgent(lab, b, 'ipv4', { retry_join: [a.ipv4] })];
   await Promise.all(ring.map((agent) => agent.waitForMembers(allAlive(ring))));
@@ -107,7 +107,7 @@ t.test('the fenced port carries HTTP/2', { skip }, async (t) => {
   const servers = hosts.map((host) => host.spawn('node', ['-e', serve]));
   await Promise.all(servers.map((server) => server.waitFor(/^up$/)));
   t.ok((await a.run('curl', ['-sS', '--noproxy', '*', '--http2-prior-knowledge', `http://${b.ipv4}:7946/`])).ok);
-  matches(t, await headline(t, dialling, 'not_gossip'), /no memberlist gossip.*HTTP\/2/);
+  matches(t, await headline(t, dialling, 'not_gossip'), /not carry memberlist gossip.*HTTP\/2/);
   t.not(((await dialled.get('/api/v1/overview')) as Overview).verdict.code, 'not_gossip', 'anybody can knock');
   await Promise.all(servers.map((server) => server.kill()));
   await startAgent(lab, a, 'ipv4');

@@ -67,7 +67,7 @@ for (const [name, [start, settings]] of Object.entries(VARIANTS)) {
     const { gateway, ring, apart, outsider } = await failJoins(t, start, settings);
     const logged = () => gateway.process().lines().join('\n');
     for (const peer of ['early', 'dialled']) {
-      await until(`the join with ${peer} is made up`, () => logged().includes(`made up for a join with ${peer}`));
+      await until(`the join with ${peer} is made up`, () => logged().includes(`retried a join with ${peer}`));
     }
     const views = () => Promise.all(ring.map(async (app) => (await app.alive()).toSorted().join()));
     await until('the ring is whole', async () => (await views()).every((view) => view === 'dialled,early,fenced'));

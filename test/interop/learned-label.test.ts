@@ -95,9 +95,9 @@ t.test('an app that verifies no label is told from one that does', { skip }, asy
   const strict = await APPS.dskit(lab, hosts[1], RING);
   await lax.command(`join ${strict.endpoint}`);
   await strict.command(`join ${lax.endpoint}`);
-  const said = await Promise.all(fences.map((fence) => fence.process().waitFor(/the app sets the label/)));
+  const said = await Promise.all(fences.map((fence) => fence.process().waitFor(/the app sets the cluster label/)));
   t.strictSame(
-    said.map((line) => `${line}`.includes('and accepts any other')),
+    said.map((line) => `${line}`.includes('accepts any other')),
     [true, false],
   );
 });

@@ -33,7 +33,7 @@ t.test('a foreigner on another port', { skip }, async (t) => {
     await fence.process().waitFor(named);
     const { output } = await fence.run('status', '--verbose');
     matches(t, output.replace(/\s+/g, ' '), named, app.name);
-    lacks(t, output, new RegExp(`KEPT OUT.*${theirs.ipv4}`));
+    lacks(t, output, new RegExp(`UNLABELLED GOSSIP REJECTED.*${theirs.ipv4}`));
   }
   t.strictSame(await mended.app.members(), ['mended']);
   lacks(t, JSON.stringify(await mended.fence.status()), /PORT NOT FENCED/);

@@ -154,8 +154,8 @@ export async function showMerge(t: Test, name: string): Promise<void> {
   const said = eventually('a fence tells of the merge', PATIENCE_MS, async () => {
     const lines = fences.slice(0, 2).flatMap((fence) => fence.lines());
     const wanted = [
-      new RegExp(`b1 at .*; ${tenant.endpoint} brought it, in the member table of a ring`),
-      /To part the rings/,
+      new RegExp(`b1 at .*; it was introduced by ${tenant.endpoint}, whose member list`),
+      /To separate the rings/,
     ];
     if (wanted.every((text) => lines.some((line) => text.test(line)))) return undefined;
     // The summaries of frames repeat every ten seconds, and would hide what the fences have concluded.

@@ -81,16 +81,16 @@ for (const [name, start] of Object.entries({ serf, dskit })) {
     const formedMs = Date.now();
     await until('the split is named', async () => (await verdict()).short === 'Split: 2 + 2');
     t.comment(`named after ${Date.now() - formedMs} ms`);
-    matches(t, (await verdict()).text, /^In one half: m1 and m2\. Running, but not in that half: \S*m3 .* and \S*m4 /);
+    matches(t, (await verdict()).text, /^One half has m1 and m2\. Running, but not in that half: \S*m3 .* and \S*m4 /);
     const askedMs = Date.now();
     matches(t, await rejoin(), {
       ok: false,
-      output: /^(?=.*m3 \S+ joined m4 \S+ joined)(?=.* failed: it does not answer)/,
+      output: /^(?=.*m3 \S+ joined m4 \S+ joined)(?=.* failed: it did not respond)/,
     });
     await until('the ring is whole', async () => (await views()).every((view) => view === 'm1,m2,m3,m4'));
     t.comment(`whole after ${Date.now() - askedMs} ms`);
     await until('the verdict follows', async () =>
-      /Listed, but not in the ring: \S*m5 \S+\./.test((await verdict()).text),
+      /Expected, but not in the ring: \S*m5 \S+\./.test((await verdict()).text),
     );
     apps.push(await start(lab, hosts[4]));
     matches(t, await rejoin(), { ok: true, output: /^m5 \S+ joined$/ }, 'a member that started without a seed');
@@ -105,12 +105,12 @@ t.test('at observe, a half is refused while it has a foreign member, or only its
   await foreigner.command(`cas ${RING_KEY} blue`);
   await foreigner.command(`join ${hosts[2].ipv4}:7946`);
   await until('the foreigner is in', async () => (await views())[3] === 'blue,m3,m4');
-  matches(t, await rejoin(), { ok: false, output: /m3 \S+, m4 \S+ refused: its half has the member blue/ });
+  matches(t, await rejoin(), { ok: false, output: /m3 \S+, m4 \S+ refused: the other half has the member blue/ });
   await foreigner.process.kill('SIGTERM');
   await until('the foreigner has left', async () => (await views()).join(' ') === 'm1,m2 m1,m2 m3,m4 m3,m4');
   matches(t, await rejoin(), {
     ok: false,
-    output: containing(`refused: its half has the instance blue in ${RING_KEY}`),
+    output: containing(`refused: the other half has the instance blue in ${RING_KEY}`),
   });
   t.strictSame((await apps[0].alive()).toSorted(), ['m1', 'm2']);
 });

@@ -62,7 +62,12 @@ t.test('without keys the two kinds are told apart, and nothing is lost silently'
     'the log says it',
   );
   const status = JSON.stringify(await fence.status());
-  matches(t, status, /2 peers cannot exchange encrypted gossip with the app.* no keys/, 'and so does the status');
+  matches(
+    t,
+    status,
+    /2 peers cannot exchange encrypted gossip with the app.* needs the keys/,
+    'and so does the status',
+  );
   t.strictSame(await rejections(fence), {}, 'nothing was rejected for it');
   await t.resolves(old[0].waitForMembers(['old1', 'old2'], 1_000), 'each kind is a ring of its own');
   await t.resolves(native[0].waitForMembers(['native1', 'native2'], 1_000));

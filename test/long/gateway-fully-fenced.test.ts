@@ -43,6 +43,6 @@ t.test('a fully fenced ring of serf', { skip, timeout: 600_000 }, async (t) => {
   // This setting replaces the fences.
   await setPods({ 'ringfence.dev/when-down': 'open' });
   await sleep(HELD_MS);
-  const held = { stage: 'observe', waitsFor: /taken down from enforce by hand/ };
+  const held = { stage: 'observe', waitsFor: /manually lowered from enforce/ };
   matches(t, await gateway.get('/api/v1/adoption?brief=true'), { fences: [held, held, held] });
 });

@@ -90,7 +90,7 @@ for (const { name: labName, says, dialler, dialled } of CASES) {
           matches(
             t,
             text,
-            new RegExp(`^RINGS MERGE: ${name} at [0-9.]+:${GOSSIP_PORT} .* cluster "${LABEL}": brought by`),
+            new RegExp(`^RINGS MERGED: ${name} at [0-9.]+:${GOSSIP_PORT} .* cluster "${LABEL}". It was introduced by`),
           );
         }
         t.equal(await fence.metric('merge_alarms'), 2);

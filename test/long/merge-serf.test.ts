@@ -85,18 +85,18 @@ async function assertTold(t: Test, fence: Fence, bringer: string): Promise<void>
     t,
     row?.text,
     new RegExp(
-      `^RINGS MERGE: b2 at [0-9.]+:7946 is alive in this ring and belongs to cluster "b": brought by .* of ${bringer}`,
+      `^RINGS MERGED: b2 at [0-9.]+:7946 is alive in this ring but belongs to cluster "b". It was introduced by .* from ${bringer}`,
     ),
   );
   t.ok((await fence.metric('merge_alarms')) >= 1, 'the metric');
   await new Promise((resolve) => setTimeout(resolve, 4_000));
-  const lines = fence.lines().filter((line) => line.includes('RINGS MERGE: b2 at'));
+  const lines = fence.lines().filter((line) => line.includes('RINGS MERGED: b2 at'));
   t.equal(lines.length, 1, 'one line in the log');
   matches(t, lines[0], /"level":"error"/);
   matches(
     t,
     fence.cli('status', '--verbose', '--admin', 'http://127.0.0.1:9746'),
-    /merge alarms {3}[1-9][\s\S]*RINGS MERGE: b2/,
+    /merge alarms {3}[1-9][\s\S]*RINGS MERGED: b2/,
   );
 }
 
@@ -186,5 +186,5 @@ t.test('a fence at rest logs a merge within 10 s, although no frame has a foreig
   if (fence === undefined || a2 === undefined || b1 === undefined) throw new Error('the rings have not started');
   await new Promise((resolve) => setTimeout(resolve, 2.5 * REST_MS));
   await b1.join(a2);
-  await t.resolves(fence.process().waitFor(/RINGS MERGE: b1 at/, 10_000));
+  await t.resolves(fence.process().waitFor(/RINGS MERGED: b1 at/, 10_000));
 });

@@ -68,7 +68,7 @@ t.test('full nodes', { skip }, async (t) => {
     // The chart's schema checks IPv6 addresses only roughly, so this one reaches the gateways.
     await upgrade('gateway.stage=observe,gateway.admit.cidrs={fd00:::1/64}');
     await gateways.hurryValues(cluster);
-    await untilObjectSays(/accept +gateway.stage .*keep their former values.*gateway.admit.cidrs\[0\]/);
+    await untilObjectSays(/accept +gateway.stage .*keep their previous Helm values.*gateway.admit.cidrs\[0\]/);
     t.comment(await kubectl('get', 'gossiprings', '-A', '-o=wide'));
     t.comment(await gateways.ringfence(cluster, 'status').catch(String));
     await gateways.reachStage(cluster, 'accept');

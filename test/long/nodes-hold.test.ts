@@ -85,11 +85,11 @@ async function outage(t: Test, cluster: Cluster, stage: Stage): Promise<void> {
   await scene(t, cluster, { size: SMALLER }, async () => {
     await cluster.run('kubectl', 'delete', 'pod', '-n', 'ringfence', victim.name);
     await gateways.reachStage(cluster, stage);
-    const said = /WAS AWAY: .* short of CPU for 1\d\d s; meanwhile the kernel passed [1-9]/;
+    const said = /FENCE DOWNTIME: .* for 1\d\d s; .* forwarded [1-9]/;
     await waitUntil('the status says that it was away', async () =>
       said.test(await notes(cluster)) ? [] : [await notes(cluster)],
     );
-    t.comment(`NOTE: at ${stage}: ${/WAS AWAY: .* 1\d\d s.*/.exec(await notes(cluster))?.[0]}`);
+    t.comment(`NOTE: at ${stage}: ${/FENCE DOWNTIME: .* 1\d\d s.*/.exec(await notes(cluster))?.[0]}`);
     for (const ring of rings.FENCED) await rings.applyRing(cluster, rings.heirOf(ring), 0);
     await rings.untilPods(cluster, SMALLER * rings.RINGS.length);
   });

@@ -74,5 +74,5 @@ async function repairsOn(cluster: Cluster, node: NodeNumber): Promise<string> {
   const name = pods.find((pod) => pod.node === node)?.name ?? '';
   const log = await cluster.run('kubectl', 'logs', '-n', 'ringfence', name);
   const count = (words: string) => log.split(words).length - 1;
-  return `${count('listed members of another ring')} apps had met one, and ${count('made up for a join')} joins were made up`;
+  return `${count('listed members of another ring')} apps had met one, and ${count('retried a join')} joins were retried`;
 }

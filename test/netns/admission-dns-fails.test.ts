@@ -28,7 +28,7 @@ t.test('while DNS is dead the last good answer stays, said once', { skip }, asyn
   t.equal(await rejected(), 0);
   matches(t, (await late.tcp(us, 100)).text ?? '', /is not accepted|not admitted/, 'nobody new comes in');
   matches(t, await fence.status(), {
-    fences: [{ notes: including(/DNS name ring\.test\. cannot be looked up \(A of ring\.test: no answer in time\)/) }],
+    fences: [{ notes: including(/DNS name ring\.test\. cannot be resolved \(A of ring\.test: no answer in time\)/) }],
   });
   t.equal(fence.lines(mark).filter((line) => line.includes('"code":"dns_failing"')).length, 1, 'one line');
   list(friend, late);

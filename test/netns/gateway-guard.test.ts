@@ -68,14 +68,14 @@ t.test('two pods and an outsider', { skip }, async (t) => {
         (error: Error) => error.message,
       );
     matches(t, await ask('/api/v1/adoption?brief=true'), { fences: [{ stage: 'enforce' }] });
-    matches(t, await ask('/api/v1/peers'), /only other fences are answered here/);
+    matches(t, await ask('/api/v1/peers'), /this listener serves only requests from other fences/);
     const wish = { json: { fence: 'a1', stage: 'label' } };
-    matches(t, await ask('/api/v1/stage', wish), /needs loopback or the write token/);
+    matches(t, await ask('/api/v1/stage', wish), /requires the write token/);
     matches(t, await ask('/api/v1/stage', { ...wish, headers: { authorization: 'Bearer secret' } }), {
       stage: 'label',
     });
     const inside = fetchIn(a1.host, 'http://127.0.0.1:9746/api/v1/stage', wish);
-    await t.rejects(inside, /needs loopback or the write token/, 'the app may not change the stage of its fence');
+    await t.rejects(inside, /requires the write token/, 'the app may not change the stage of its fence');
   });
 });
 

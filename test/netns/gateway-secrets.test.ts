@@ -27,9 +27,9 @@ async function open(t: Test, prepare: (folder: string) => object) {
 }
 
 for (const [name, way, prefix, hasKey, need] of [
-  ['no key', 'udp', '01ff', false, /needs the gossip key to read the members: set encryption.keyFiles/],
-  ['a wrong key', 'udp', '01ff', true, /needs the app's key to read the members/],
-  ['no certificates', 'tcp', '160301004001', false, /needs certificates to read the members: set app.transport/],
+  ['no key', 'udp', '01ff', false, /needs the gossip key to read the member list: set encryption.keyFiles/],
+  ['a wrong key', 'udp', '01ff', true, /needs the app's key to read the member list/],
+  ['no certificates', 'tcp', '160301004001', false, /needs certificates to read the member list: set app.transport/],
 ] as const) {
   t.test(`with ${name}, the verdict and the next step say what is needed`, { skip }, async (t) => {
     const { gateway, hosts } = await open(t, (folder) => {

@@ -52,11 +52,11 @@ t.test('two rings on a node', { skip }, async (t) => {
 
   await t.test('the overview names other rings, which show no label', async (t) => {
     const loki = async () => ((await gateway.get('/api/v1/overview')) as Overview).rings[0];
-    matches(t, (await loki())?.knocks.text, containing('Gossip from this ring to tempo.default was stopped.'));
+    matches(t, (await loki())?.knocks.text, containing('Gossip from this ring to tempo.default was blocked.'));
     const c1 = await startMember(lab.addHost('c1'));
     await gateway.setPods([...pods, pod(c1, 'mimir', { node: 'without-a-gateway' })]);
     t.strictSame(await b1.during(() => c1.udp(b1.host.ipv4, 100)), []);
-    await until('the knock', async () => /^1 member of mimir.default knocked/.test((await loki())?.knocks.text ?? ''));
+    await until('the knock', async () => / from 1 member of mimir.default /.test((await loki())?.knocks.text ?? ''));
     matches(t, (await loki())?.outsiders.rows, [{ name: 'c1', cluster: 'mimir.default' }]);
   });
 

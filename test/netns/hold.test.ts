@@ -33,12 +33,12 @@ for (const stage of ['accept', 'enforce']) {
         "a kubelet's probe of the port succeeds",
       );
       await fence.start('ready');
-      await fence.process().waitFor(/the fence was down, frozen or short of CPU for \d+ s/);
+      await fence.process().waitFor(/the fence was down.* for \d+ s/);
       t.ok((await fence.metric('away_seconds')) >= 2, 'the next process knows for how long');
       t.ok((await fence.metric('away_frames', { outcome: 'passed' })) >= 8, 'and what the kernel passed');
       t.ok((await fence.metric('away_frames', { outcome: 'dropped' })) >= 8, 'and dropped');
       const { fences } = (await fence.status()) as Status;
-      matches(t, fences[0]?.notes, including(/^WAS AWAY: until \d+ s ago, the fence was down/));
+      matches(t, fences[0]?.notes, including(/^FENCE DOWNTIME: the fence was down.* This ended \d+ s ago/));
     });
 
     await t.test('it is back, and gossip passes it again', async (t) => {
@@ -132,7 +132,11 @@ t.test('the status names a member whose marks the network wipes', { skip }, asyn
   const note = async () =>
     ((await fence.status()) as Status).fences[0]?.notes.find((one) => one.startsWith('NO DSCP MARKS'));
   await until('the note', async () => (await note()) !== undefined);
-  matches(t, await note(), /^NO DSCP MARKS from peer-ipv4 [\d.]+: a new owner of that member's address would get in/);
+  matches(
+    t,
+    await note(),
+    /^NO DSCP MARKS from peer-ipv4 [\d.]+: a pod or host that reuses that member's address could join/,
+  );
   await fence.kill9();
   await talks(t, ours, peer);
 });
@@ -189,9 +193,9 @@ for (const [stage, hasOwnUsers] of [
     gateway.start();
     await gateway.process().waitFor(/guards default\/red-0/);
     await until('the status says that it was away', async () =>
-      /WAS AWAY/.test(JSON.stringify(await gateway.get('/api/v1/status'))),
+      /FENCE DOWNTIME/.test(JSON.stringify(await gateway.get('/api/v1/status'))),
     );
-    await gateway.process().waitFor(/2 fences were down, frozen or short of CPU/);
+    await gateway.process().waitFor(/2 fences were down/);
     await talks(t, ours, peer);
   });
 }

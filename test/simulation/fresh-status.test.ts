@@ -66,7 +66,7 @@ t.test('right after a --fleet command, the status shows the new stage of all fen
   t.notOk(/enforce|and protected/.test(said.forced), said.forced);
   matches(t, said.forcedFleet, /known fences: 3 at observe /);
   matches(t, said.advanced, /agents-1-\w+ \S+ alive own accept/);
-  t.notOk(/NOT SAFE|took the ring down|at observe/.test(said.advanced), said.advanced);
+  t.notOk(/NOT SAFE|lowered the ring|at observe/.test(said.advanced), said.advanced);
   t.notOk(verdicts.has('unsafe'), 'the GossipRing never calls the next step unsafe');
   matches(t, said.advanced, /label is not known to be safe yet \(wait about 20 s\)/);
   matches(t, [...messages].join('\n'), /This only needs time: wait until about \d\d:\d\d UTC\./);

@@ -94,8 +94,8 @@ export function createAuto(options: AutoOptions): Auto {
       const what =
         heldFrom === lowest()
           ? `forced to ${heldFrom}`
-          : `taken down ${heldFrom === options.stage() ? 'to' : 'from'} ${heldFrom}`;
-      const text = `${to}: this fence was ${what} by hand, and auto does not undo that; advance it by hand to resume`;
+          : `lowered ${heldFrom === options.stage() ? 'to' : 'from'} ${heldFrom}`;
+      const text = `${to}: this fence was manually ${what}, so auto is paused; advance it manually to resume`;
       return { key: `${to} held`, text };
     }
     const step = options.step(to);
@@ -107,7 +107,7 @@ export function createAuto(options: AutoOptions): Auto {
     if (before?.to !== to) factor = 1 + options.random() / 2;
     safe = settle(before, to, nowMs);
     waitMs = Math.round(options.settleMs() * factor);
-    const text = `${to}: safe; ${isUp ? 'auto advances' : 'the fence steps down'} once it has stayed safe for ${Math.ceil(waitMs / 1000)} s`;
+    const text = `${to}: safe; ${isUp ? 'auto advances' : 'the fence lowers its stage'} once it has stayed safe for ${Math.ceil(waitMs / 1000)} s`;
     return { key: `${to} safe`, text };
   };
 
@@ -143,7 +143,7 @@ export function createAuto(options: AutoOptions): Auto {
       if (!on && options.goal() === undefined) return undefined;
       if (foundAt === undefined || foundAt === options.stage()) return found.text;
       const to = nextStage();
-      return to && `${to}: the stage has just changed, so this step has not been checked yet`;
+      return to && `${to}: the stage has just changed, so the next one has not been checked yet`;
     },
     start() {
       cancel ??= every(clock, LOOK_INTERVAL_MS, tick);

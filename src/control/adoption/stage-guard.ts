@@ -87,7 +87,7 @@ interface Refusal {
   readonly final: boolean;
 }
 
-/** Earlier releases neither send nor read the code `starting`, and go by these exact words. */
+/** Do not reword: earlier releases neither send nor read the code `starting`, and compare this exact text. */
 export const STARTING_WHY =
   'the stage is not known yet: once the app gossips, the fences of the first peers are asked; force sets it now';
 
@@ -132,8 +132,8 @@ export function refusalOf(
   const steps = STAGE_INDEX[to] - STAGE_INDEX[from];
   if (Math.abs(steps) > 1) {
     // A configuration cannot force a step, and auto only advances.
-    const otherWay = origin !== 'config' ? ', or force it' : steps > 0 ? ', or write auto as the stage' : '';
-    const why = `from ${from} to ${to} is ${Math.abs(steps)} steps at once: fenced members may be one stage apart at most, so go step by step${otherWay}${asLine('; ', step)}`;
+    const otherWay = origin !== 'config' ? ', or force it' : steps > 0 ? ', or set stage: auto' : '';
+    const why = `${to} is ${Math.abs(steps)} stages from ${from}, and fences must stay within one stage of each other: change one stage at a time${otherWay}${asLine('; ', step)}`;
     return { why, final: false };
   }
   const refused = steps > 0 ? step.readiness !== 'safe' : steps < 0 && step.readiness === 'unsafe';
@@ -162,7 +162,7 @@ export function whyNotAlone(
   );
   if (isAnyThere || foreigners.length === 0) return undefined;
   if (wouldPartReleases(to, foreigners, quarantine))
-    return `the ring gossips with another release, perhaps on purpose. For one ring, give both the same cluster (on pods, the annotation ringfence.dev/cluster). For two, set quarantine: true in both, run ${command}, and take the same step in the other ring`;
+    return `the ring gossips with another release, perhaps on purpose. To keep them as one ring, give both the same cluster setting (on pods, the annotation ringfence.dev/cluster). To separate them, set quarantine: true in both, run ${command}, and do the same for the other ring`;
   return ours.length > 0 ? `the ring has merged, so its fences must advance together: run ${command}` : undefined;
 }
 

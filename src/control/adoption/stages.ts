@@ -97,10 +97,10 @@ export interface OwnedStageMachine extends StageMachine {
   stop(): void;
 }
 
-const BUSY_WHY = 'another change of the stage is under way: ask again';
+const BUSY_WHY = 'another stage change is in progress: try again';
 const ASKING_WHY =
-  'the step looks safe, but not all members have answered again yet: repeat the request in half a minute';
-const HELD_WHY = 'an operator took this fence down, and only an operator advances it';
+  'the stage change looks safe, but some members have not responded to the final check yet: try again in 30 s';
+const HELD_WHY = "this fence's stage was lowered manually, so it must be advanced manually";
 const MISSED_BY = 'a --fleet command that this fence had missed';
 
 export function createStageMachine(options: StageMachineOptions): OwnedStageMachine {
@@ -287,9 +287,9 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
 /** One escaped line for the log. */
 export function changeText({ from, to, origin, force, step, by }: StageChange): string {
   if (origin === 'peers' || origin === 'default') return `stage ${to}: ${by}`;
-  const way = STAGE_INDEX[to] > STAGE_INDEX[from] ? 'up' : 'down';
+  const way = STAGE_INDEX[to] > STAGE_INDEX[from] ? 'advanced' : 'lowered';
   const forced = force ? ', forced' : '';
   const said = step === undefined ? '' : `; readiness: ${step.readiness}`;
   const against = step === undefined || step.againstTotal === 0 ? '' : ` (${describeStep(step)})`;
-  return `stage changed from ${from} ${way} to ${to} by ${by}${forced}${said}${against}`;
+  return `stage ${way} from ${from} to ${to} by ${by}${forced}${said}${against}`;
 }

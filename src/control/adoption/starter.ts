@@ -89,7 +89,7 @@ export function createStarter(options: StarterOptions): Starter {
       if (stopped) return;
       if (stages.length === 0) return askLate(left - 1);
       const { stage, by } = startFrom(stages.slice(0, ASKED_MAX), peers.length, options);
-      void options.begin(stage, 'peers', `${by}, asked late`);
+      void options.begin(stage, 'peers', `${by} (queried again after startup)`);
     });
   };
   const ask = async (addresses: readonly string[]) => {
@@ -138,8 +138,7 @@ export function startFrom(
 ): { readonly stage: Stage; readonly origin: 'peers' | 'default'; readonly by: string } {
   const { stage, wanted } = choose(stages);
   if (stages.length === 0) {
-    const by =
-      asked === 0 ? 'no peer was there to ask' : `none of ${asked} peers that were asked has a fence that answers`;
+    const by = asked === 0 ? 'there were no peers to query' : `no peer has a reachable fence (${asked} queried)`;
     return { stage, origin: 'default', by };
   }
   const counts = STAGES.map((name) => ({
@@ -151,5 +150,5 @@ export function startFrom(
     .join(', ');
   const loud = areFarApart(stages) ? '; THEY ARE MORE THAN ONE STAGE APART, which cuts members off' : '';
   const bound = stage === wanted ? '' : `; this fence cannot be at ${wanted}`;
-  return { stage, origin: 'peers', by: `the fences of the first peers are ${counts}${loud}${bound}` };
+  return { stage, origin: 'peers', by: `based on the peers' fences: ${counts}${loud}${bound}` };
 }

@@ -84,7 +84,7 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
         await replaceFile(file, formatState(kept));
         tell(undefined);
       } catch (error) {
-        tell(`${file}: ${whyNotWritten(error)}: the stage is not kept over a restart`);
+        tell(`${file}: ${whyNotWritten(error)}; the stage will not survive a restart`);
         retryLater();
       }
     }
@@ -179,12 +179,12 @@ async function load(file: string): Promise<Loaded> {
   } catch (error) {
     const { cause, message } = error as Error;
     if ((cause as NodeJS.ErrnoException | undefined)?.code === 'ENOENT') return { entries, isUnread: false };
-    return { entries, why: `${message}: no stage is taken from it`, isUnread: true };
+    return { entries, why: `${message}; no stage is restored from it`, isUnread: true };
   }
   const state = parseState(bytes);
-  if (typeof state === 'string') return { entries, why: `${state}: no stage is taken from it`, isUnread: true };
+  if (typeof state === 'string') return { entries, why: `${state}; no stage is restored from it`, isUnread: true };
   if (state.fault === undefined) return { entries: state.entries, isUnread: false };
-  return { entries: state.entries, why: `${state.fault}: only the stages are taken from it`, isUnread: false };
+  return { entries: state.entries, why: `${state.fault}; only the stages are restored from it`, isUnread: false };
 }
 
 async function setAside(file: string): Promise<void> {
@@ -228,7 +228,7 @@ const WHY: Readonly<Record<string, string>> = {
   ENOENT: 'its directory does not exist',
   ENOTDIR: 'its parent is not a directory',
   EISDIR: 'it is a directory',
-  EBUSY: 'it is mounted by itself and cannot be replaced: mount its directory',
+  EBUSY: 'it is mounted as a single file and cannot be replaced, so mount its directory instead',
   ENOSPC: 'the disk is full',
 };
 
@@ -292,23 +292,23 @@ function parseState(bytes: Uint8Array): { readonly entries: Entries; readonly fa
   } catch {
     return 'it is not JSON';
   }
-  if (!isRecord(value)) return 'it holds no object';
+  if (!isRecord(value)) return 'it is not a JSON object';
   const { version, fences } = value;
   if (typeof version === 'number' && version > VERSION) {
-    return `a newer release wrote it (version ${version}, and this one knows ${VERSION})`;
+    return `a newer release wrote it (version ${version}, and this release supports ${VERSION})`;
   }
   if (version !== 1 && version !== VERSION) return 'it is not a state file: it has no known version';
-  if (!isRecord(fences)) return 'its fences are not an object';
+  if (!isRecord(fences)) return 'its "fences" field is not an object';
   const names = Object.keys(fences);
-  if (names.length > FENCES_KEPT_MAX) return `it holds more than ${FENCES_KEPT_MAX} fences`;
+  if (names.length > FENCES_KEPT_MAX) return `it contains more than ${FENCES_KEPT_MAX} fences`;
   const entries: Entries = new Map();
   let fault: string | undefined;
   for (const [i, name] of names.entries()) {
     const entry = readEntry(fences[name]);
     // The name may be any text, so the message gives its place.
-    if (entry === undefined) return `its fence ${i + 1} is not of the form {stage, label, at}`;
+    if (entry === undefined) return `fence entry ${i + 1} is not of the form {stage, label, at}`;
     const ring = version === 1 ? NO_RING : readRing(entry.ring);
-    if (ring === undefined) fault ??= `what it remembers of the ring of its fence ${i + 1} is damaged`;
+    if (ring === undefined) fault ??= `the saved ring data in fence entry ${i + 1} is corrupt`;
     const { app, stage = entry.stage } = readApp((fences[name] as Record<string, unknown>)['app']) ?? {};
     const manualStep = readManualStep(fences[name] as Record<string, unknown>, stage);
     entries.set(name, { ...entry, stage, manualStep, ring: { ...(ring ?? NO_RING), ...(app && { app }) } });

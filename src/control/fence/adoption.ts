@@ -62,11 +62,11 @@ export interface FenceAdoption {
 const ORIGIN_TEXT: Readonly<Record<StageOrigin, string>> = {
   config: 'the configuration',
   state_file: 'the state file',
-  peers: 'the fences of the first peers',
-  default: 'nowhere else, the lowest',
+  peers: "the peers' fences",
+  default: 'the default (the lowest possible stage)',
   api: 'the admin API',
   auto: 'auto',
-  ring: 'the elected gateway',
+  ring: 'the leader',
 };
 
 /** Gathers the facts for `firstStage`. `peerStages` is set once the fences of the first peers have been asked. */
@@ -304,7 +304,8 @@ function createMachine(
       fence.say('warn', changeText(change), { from, to, origin, force, by, readiness: change.step?.readiness });
       warnWithoutRules(fence, to);
     },
-    onWaits: (text) => fence.say('info', text === undefined ? 'auto is no longer waiting' : `auto waits: ${text}`),
+    onWaits: (text) =>
+      fence.say('info', text === undefined ? 'auto is no longer waiting' : `auto is waiting to enter ${text}`),
   });
 }
 
@@ -314,19 +315,24 @@ function incomingPolicy({ incoming, appLabel }: FenceParts): ReturnType<typeof p
 
 function warnWithoutRules(fence: FenceParts, stage: Stage): void {
   if (stage === 'observe' || fence.context.admission().hasRules) return;
-  fence.say('warn', `NO ADMISSION RULES at stage ${stage}: everyone is admitted`);
+  fence.say('warn', `NO ALLOWLIST at stage ${stage}: every address is allowed, because admit is not configured`);
 }
 
 function logStart(fence: FenceParts, machine: OwnedStageMachine): void {
   const first = fence.firstStage;
   const stage = machine.stage();
   if (machine.starting()) {
-    fence.say('info', 'stage not known yet: once the app gossips, the fences of the first peers are asked', {
-      starting: true,
-    });
+    fence.say(
+      'info',
+      "stage not known yet: when the app starts to gossip, the fence will query its peers' fences for their stage",
+      {
+        starting: true,
+      },
+    );
     return;
   }
-  const replaced = first.wanted === stage ? '' : `, which says ${first.wanted}: this fence cannot be at that stage`;
+  const replaced =
+    first.wanted === stage ? '' : `, which specifies ${first.wanted}, but this fence cannot run at that stage`;
   const source = first.isInherited ? 'the previous fence' : ORIGIN_TEXT[machine.origin()];
   fence.say('info', `stage ${stage} from ${source}${replaced}`, {
     stage,

@@ -109,8 +109,8 @@ export class AppLabelWatch implements LearnedModes {
     this.#fence.say(
       'info',
       label.length > 0
-        ? `the app sets the label "${text}"${takesAny ? ', and accepts any other' : ''}`
-        : 'the app sets no label any more',
+        ? `the app sets the cluster label "${text}"${takesAny ? ', and also accepts any other label' : ''}`
+        : 'the app no longer sets a cluster label',
       {
         appLabel: text,
       },

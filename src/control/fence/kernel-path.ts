@@ -37,7 +37,9 @@ export class KernelPath {
   state(): KernelPathState | undefined {
     const { config, rules } = this.#fence;
     if (config.mode.kind !== 'transparent' || !config.mode.kernelPath) return undefined;
-    return { whyClosed: rules.current.isKernelPathOpen ? undefined : (this.#why ?? 'its rules have just changed') };
+    return {
+      whyClosed: rules.current.isKernelPathOpen ? undefined : (this.#why ?? "the fence's rules have just changed"),
+    };
   }
 
   noteRejection(atMs: number): void {

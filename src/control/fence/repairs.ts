@@ -34,7 +34,7 @@ const NAMES_LOGGED = 10;
 const NO_REPAIRS: Repairs = {
   withoutKeys: () => [],
   vetoed: () => [],
-  rejoin: async () => 'it takes a transparent fence with inspection',
+  rejoin: async () => 'rejoin requires transparent mode with inspection turned on',
   start() {},
   stop() {},
 };
@@ -96,7 +96,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
       const who = `${escapeText(name)} ${address}`;
       fence.say(
         'info',
-        `made up for a join with ${who}, which had failed before both members had fences, by a push/pull with each`,
+        `retried a join with ${who} that had failed before both members had fences (by a push/pull with each member)`,
         {
           peer: address,
         },
@@ -119,7 +119,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
       const more = members.length > names.length ? ` and ${members.length - names.length} more` : '';
       fence.say(
         'warn',
-        `the app listed members of another ring, so the fence told it that they left: ${names.join(', ')}${more}`,
+        `the app listed members of another ring, so the fence marked them as left: ${names.join(', ')}${more}`,
         {},
       );
     },
@@ -131,7 +131,8 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
     const [first] = ring.addresses;
     if (first === undefined) return [];
     const transport = fence.app.transport();
-    if (transport === undefined) return 'the fence has seen no gossip of its app yet; run this at another member';
+    if (transport === undefined)
+      return 'the fence has not seen any gossip from its app yet; run the command on another member';
     const send = async (to: Send, address: string, rows: readonly PushPullNode[]): Promise<PushPullAnswer> =>
       isStopped ? { outcome: 'failed' } : to({ address, transport }, rows);
     const members = await rejoin({
@@ -172,8 +173,9 @@ function ringNow(
   const { adminPort } = fence.env;
   const { gossip } = fence.inspection;
   const { stage } = machine;
-  if (fence.config.sources.length === 0) return 'no source lists the members: set admit.dns or admit.pods';
-  if (!admission.answered()) return 'the sources have not listed the members yet';
+  if (fence.config.sources.length === 0)
+    return 'the fence has no list of expected members: set admit.dns or admit.pods';
+  if (!admission.answered()) return 'DNS or the API server has not returned the expected members yet';
   const behindNat = membersBehindNat(evidence.evidence(), gossip, fence.context.now());
   const inRing = new Set(behindNat.flatMap(({ listedAddress, isConfirmed }) => (isConfirmed ? listedAddress : [])));
   return {
@@ -188,7 +190,7 @@ function ringNow(
       const far = ours.find((one) => Math.abs(STAGE_INDEX[one.stage] - STAGE_INDEX[stage()]) > 1);
       return (
         far &&
-        `its fence is at ${far.stage} and this one at ${stage()}, so they would cut each other off; bring them within one stage first`
+        `its fence is at ${far.stage} and this one at ${stage()}, so they would cut each other off; bring them within one stage of each other first`
       );
     },
     async proves({ name, address }, sinceMs) {

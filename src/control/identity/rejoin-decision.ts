@@ -26,17 +26,17 @@ export function refusalOfRejoin(
     ids.has(id) || (ip !== undefined && (addresses.has(ip) || facts.isListed(ip)));
   for (const [which, { members, instances }] of [
     ['this half', here],
-    ['its half', there],
+    ['the other half', there],
   ] as const) {
     for (const member of members) {
       const doubt = doubtOf(member, facts);
       if (doubt !== undefined)
         return `${which} has the member ${escapeText(member.name)} (${member.address}), ${doubt}`;
     }
-    if (instances === undefined) return `the dskit rings of ${which} cannot be read`;
+    if (instances === undefined) return `the hash rings of ${which} cannot be read`;
     const odd = instances.find((one) => vetoOf(facts.standingOf(one.id, one.ip)) || !isOurs(one));
     if (odd !== undefined) {
-      return `${which} has the instance ${escapeText(odd.id)} in ${escapeText(odd.key)}, which is not known to be this ring's; forget it on the app's ring page first`;
+      return `${which} has the instance ${escapeText(odd.id)} in ${escapeText(odd.key)}, which is not known to belong to this ring; forget it on the app's ring page first`;
     }
   }
   const addressOf = new Map(here.members.map(({ name, address }) => [name, address]));
@@ -47,6 +47,6 @@ export function refusalOfRejoin(
 function doubtOf(member: Tuple, facts: RejoinFacts): string | undefined {
   if (vetoOf(facts.standingOf(member.name, member.address))) return 'which belongs to another ring';
   if (!facts.isAdmitted(member.address))
-    return 'which the admission rules do not name; if it has just crashed, wait until it is declared dead';
-  return facts.isProven(member) ? undefined : "which has shown neither this ring's label nor a fence";
+    return 'which is not on the allowlist; if it has just crashed, wait until it is declared dead';
+  return facts.isProven(member) ? undefined : "which has not sent this ring's cluster label and has no known fence";
 }

@@ -56,9 +56,9 @@ export interface Rejoined {
 type Result = Pick<Rejoined, 'outcome' | 'why'>;
 
 const failed = (why: string): Result => ({ outcome: 'failed', why });
-const NO_TIME = failed('no time was left for it; run the command again');
+const NO_TIME = failed('timed out before this member was tried; run the command again');
 const UNANSWERED = {
-  failed: 'does not answer a push/pull',
+  failed: 'did not respond to a push/pull',
   encrypted: 'encrypts with a key that is not in encryption.keyFiles',
 } as const;
 
@@ -150,13 +150,16 @@ async function join(
     if (tries > 0 && forApp.length + forPeer.length === 0) return { outcome: 'joined', why: undefined };
     const facts = { ...options.facts(), isProven: (member: Tuple) => proven.has(tupleKey(member)) };
     const why = refusalOfRejoin(halfOf(here), halfOf(there), others, facts);
-    if (why !== undefined && tries > 0) return failed(`the halves were introduced, but by now ${why}`);
+    if (why !== undefined && tries > 0) return failed(`the join was started, but now ${why}`);
     if (why !== undefined) return { outcome: 'refused', why };
     if (writerOf(there.rows, port, (address) => address === contact) === undefined) {
-      return { outcome: 'refused', why: `the table of ${contact} does not say which member has that address` };
+      return {
+        outcome: 'refused',
+        why: `the member list from ${contact} does not identify the member at that address`,
+      };
     }
     if (tries === TRIES || clock.now() >= endMs) {
-      return failed('the halves were introduced, and have not accepted all members yet; run the command again');
+      return failed('the join was started, but the halves have not accepted all members yet; run the command again');
     }
     // A member hears only of its own death. Its half could declare it dead before it refutes that.
     const accused = [

@@ -31,9 +31,9 @@ export const RING_FOREIGN_LABELS_MAX = 3;
 /** How long a ring without fences remembers a step down that the leader has not reported yet, ms. */
 export const UNREPORTED_STEP_KEPT_MS = 600_000;
 
-const TOGETHER_WHY = 'the fences of a ring advance together, and another one refuses';
+const TOGETHER_WHY = 'the fences of a ring change stage together, and another fence refused';
 const OVERTAKEN_WHY =
-  'another --fleet command has just taken the ring to a lower stage: repeat this one to override it';
+  "another --fleet command has just lowered the ring's stage: run this command again to override it";
 
 interface FenceAnswer {
   readonly fence: FenceState;

@@ -1,7 +1,7 @@
 /** Reports once for all fences that they were away. The fences of a process share a thread, so they are away together. */
 
 import type { Absences, DataPath, FenceContext } from '../../proxy/contract.ts';
-import { spanText } from '../adoption/readiness/texts.ts';
+import { spanText, trafficText } from '../adoption/readiness/texts.ts';
 
 /**
  * More absence than this within an hour needs an operator, ms. A restart or a busy node causes less: after even the shortest lapse, the kernel holds a ring
@@ -55,10 +55,10 @@ export function agoMs({ endMs }: Away, [fence]: readonly HeldFence[]): number {
 /** Up to here a length is told in seconds, ms. */
 const SECONDS_MAX_MS = 10 * 60_000;
 
-/** "for 125 s", or "3 times, for 12 s in all". */
+/** "for 125 s", or "3 times, for 12 s in total". */
 export function lengthText({ ms, count }: Pick<Away, 'ms' | 'count'>): string {
   const length = ms < SECONDS_MAX_MS ? `${Math.max(1, Math.round(ms / 1_000))} s` : spanText(ms);
-  return count === 1 ? `for ${length}` : `${count} times, for ${length} in all`;
+  return count === 1 ? `for ${length}` : `${count} times, for ${length} in total`;
 }
 
 /** `total`: how many fences there are, if that is known. */
@@ -69,10 +69,9 @@ export function whoWasText({ fences }: Away, total = fences): string {
 }
 
 export function kernelText({ passed, dropped }: Away, figure: (count: number) => string = String): string {
-  const frames = passed === 1 ? 'datagram or connection' : 'datagrams and connections';
-  return `the kernel passed ${figure(passed)} ${frames} unread, and dropped ${figure(dropped)}`;
+  return `the kernel fallback forwarded ${trafficText(passed, figure)} without inspection, and dropped ${figure(dropped)}`;
 }
 
 export function awayText(away: Away, total?: number): string {
-  return `${whoWasText(away, total)} down, frozen or short of CPU ${lengthText(away)}; meanwhile ${kernelText(away)}`;
+  return `${whoWasText(away, total)} down, frozen or starved of CPU ${lengthText(away)}; meanwhile ${kernelText(away)}`;
 }

@@ -14,10 +14,10 @@ export type PeerText = (rejection: {
 export const dnsText: PeerText = ({ unlisted }) => (unlisted === true ? NOT_LISTED_YET : undefined);
 
 const podsText: PeerText = ({ peer, unlisted }) =>
-  unlisted === true ? `${peer.address} is not a known pod of admit.pods` : undefined;
+  unlisted === true ? `${peer.address} is not a pod that admit.pods selects` : undefined;
 
 const bothText: PeerText = ({ peer, unlisted }) =>
-  unlisted === true ? `${peer.address} is neither in DNS nor a known pod of admit.pods` : undefined;
+  unlisted === true ? `${peer.address} is neither in DNS nor a pod that admit.pods selects` : undefined;
 
 /** For a fence outside of a gateway. */
 export function peerTextOf(sources: readonly Source[]): PeerText {

@@ -79,5 +79,5 @@ export interface Bypass {
 }
 
 export function advertisedPortText({ advertised, fence }: Bypass): string {
-  return `the app advertises ${formatEndpoint(advertised)}, so gossip goes past the fence, and foreigners can join there. Let the app advertise ${fence}. Consul cannot advertise another port than it binds: give it a transparent fence on its host (docs/install/hosts.md).`;
+  return `the app advertises ${formatEndpoint(advertised)}, so gossip bypasses the fence, and foreign members can join on that port. Configure the app to advertise ${fence}. Consul can only advertise the port that it binds, so use transparent mode on its host (docs/install/hosts.md).`;
 }

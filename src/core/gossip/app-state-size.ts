@@ -55,5 +55,5 @@ export function raiseLimitsText(uses: readonly LimitUse[]): string {
 
 /** Why a step to `accept` is not safe. */
 export function oversizeStateText({ bytes, uses }: LargeState): string {
-  return `every push/pull with the app's state, which at ${sizeText(bytes)} exceeds a limit: ${raiseLimitsText(uses)}`;
+  return `every push/pull would be rejected, because the app's state (${sizeText(bytes)}) exceeds a limit: ${raiseLimitsText(uses)}`;
 }

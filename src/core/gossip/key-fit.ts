@@ -12,12 +12,12 @@ export const MISSES_MIN = 3;
 export const MISS_VALID_MS = 600_000;
 
 export const KEYS_MISMATCH_TEXT =
-  "no key of encryption.keyFiles decrypts this ring's gossip. It passes unread, so the shield, the member list, merge alarms and reseal do not work. Put the key that the app encrypts with into the files";
+  "no key in encryption.keyFiles decrypts this ring's gossip. It is forwarded without inspection, so the malformed-message filter (shield), the member list, merge detection and encryption.reseal do not work. Add the app's key to those files";
 
 /** What to tell the operator of a mismatch. `peer`: KeyFit.fittingPeer. */
 export function mismatchText(peer: string | undefined): string {
   if (peer === undefined) return KEYS_MISMATCH_TEXT;
-  return `the app is the odd one: its key is not in encryption.keyFiles, and that of other members (${peer}) is. Give the app the ring's current key. If you are changing the key, add the new one to the files`;
+  return `the app has the wrong key: encryption.keyFiles decrypts gossip from other members (${peer}), but not from the app. Give the app the ring's current key. If you are rotating the key, add the new key to those files`;
 }
 
 export interface KeyFit {

@@ -53,7 +53,7 @@ export function otherPortsText(members: readonly Tuple[], peerPorts: readonly nu
   const ports = [...new Set([...peerPorts, ...members.map(({ port }) => port)])].sort((a, b) => a - b);
   const advice =
     ports.length > PEER_PORTS_MAX
-      ? `The ring has ${ports.length} other ports, and transparent.peerPorts takes at most ${PEER_PORTS_MAX}: publish the members on fewer ports`
-      : `Set transparent.peerPorts: [${ports.join(', ')}], install the kernel rules again and restart the fence`;
-  return `the app's connections to ${named.join(', ')}${more} do not pass the fence, so they get no label, and rings can merge through them. ${advice}.`;
+      ? `The ring has ${ports.length} other ports, and transparent.peerPorts allows at most ${PEER_PORTS_MAX}: publish the members on fewer ports`
+      : `Set transparent.peerPorts: [${ports.join(', ')}], reinstall the nftables rules and restart the fence`;
+  return `the app's connections to ${named.join(', ')}${more} bypass the fence, so they get no cluster label, and rings can merge through them. ${advice}.`;
 }

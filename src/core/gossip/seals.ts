@@ -156,15 +156,15 @@ interface SealingHere {
 /** Describes a peer that is `apart`, in one sentence. */
 export function apartText({ address, byApp, byPeer, frames }: SealedPeer, here: SealingHere): string {
   const who = [
-    ...(byApp === 'refused' ? [`the app could not decrypt what ${address} encrypted`] : []),
-    ...(byPeer === 'refused' ? [`${address} could not decrypt what the app encrypted`] : []),
+    ...(byApp === 'refused' ? [`the app could not decrypt gossip from ${address}`] : []),
+    ...(byPeer === 'refused' ? [`${address} could not decrypt gossip from the app`] : []),
   ];
-  const framesText = frames === undefined ? '' : `; its encrypted frames come ${FRAMES_TEXT[frames]}`;
+  const framesText = frames === undefined ? '' : `; its encrypted gossip arrives ${FRAMES_TEXT[frames]}`;
   return `encrypted gossip: ${who.join(', and ')}${framesText}: ${whyText(here)}`;
 }
 
 const FRAMES_TEXT = {
-  labelled: "with the cluster's label",
+  labelled: 'with the cluster label',
   unlabelled: 'without a label',
   both: 'with and without a label',
 } as const;
@@ -172,9 +172,9 @@ const FRAMES_TEXT = {
 /** The possible causes, and what to do. */
 export function whyText({ keys, reseal }: SealingHere): string {
   if (keys === 0) {
-    return 'it has another key, or one of them encrypts with the label as associated data (native members) and the other without (members that predate labels); this fence has no keys (encryption.keyFiles) to tell which, or to encrypt again for both';
+    return 'either the peer has a different key, or only one side uses the cluster label as associated data for encryption (memberlist versions without label support do not); this fence needs the keys (encryption.keyFiles) to find the cause, or to re-encrypt for both sides';
   }
   return reseal
-    ? 'it has another key than this fence and its app'
-    : 'it has another key, or it is native and reads only what is encrypted with the label as associated data (encryption.reseal is off)';
+    ? "the peer's key differs from the key of this fence and its app"
+    : 'either the peer has a different key, or it sets the cluster label itself and only accepts gossip encrypted with that label as associated data (encryption.reseal is off)';
 }

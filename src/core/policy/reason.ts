@@ -57,52 +57,54 @@ export const REASON_INDEX = Object.fromEntries(REJECT_REASONS.map((reason, i) =>
 >;
 
 /** Shown instead of the reason's sentence for a peer that only lacks its DNS entry: most often a new member of ours. */
-export const NOT_LISTED_YET = 'DNS does not list it yet';
+export const NOT_LISTED_YET = 'not in DNS yet';
 
 /** What each reason means, for people: the status and docs/reference/metrics.md show it. */
 export const REASON_SENTENCES = {
-  label_empty: 'The label header announces a label of zero bytes; memberlist refuses it too.',
-  label_truncated: 'The frame ended inside its label header.',
+  label_empty: 'The label header declares an empty label, which memberlist also rejects.',
+  label_truncated: 'The packet or connection ended inside its label header.',
   label_double: 'A second label header follows the first.',
-  stream_unknown_type: 'The first byte of the connection starts no memberlist exchange of the configured transport.',
+  stream_unknown_type:
+    'The first byte of the connection is not a memberlist message type for the configured transport.',
   dskit_truncated: 'A dskit packet connection ended before its address, packet and 16-byte digest were complete.',
   dskit_oversize:
-    'A dskit packet is larger than 10 MiB; the connection that forwarded it was reset, so that no partial packet is delivered.',
+    'A dskit packet is larger than 10 MiB. The fence reset the connection so that no partial packet is delivered.',
   alertmanager_oversize:
-    'An Alertmanager frame announces more than 128 KiB; Alertmanager itself would reserve up to 4 GiB for it.',
-  alertmanager_malformed: 'An Alertmanager frame is not the protobuf message that Alertmanager accepts.',
-  label_foreign: "The frame carries another cluster's label.",
-  label_missing: 'The frame carries no label, and the stage demands one.',
+    'An Alertmanager packet declares more than 128 KiB. Alertmanager would allocate up to 4 GiB for it.',
+  alertmanager_malformed: 'An Alertmanager packet is not the protobuf message that Alertmanager accepts.',
+  label_foreign: "The traffic has another cluster's label.",
+  label_missing: 'The traffic has no cluster label, and the current stage requires one.',
   peer_not_admitted:
-    'The peer is outside the admission rules, and has not lately shown a label that only this ring has.',
+    'The peer is not on the allowlist, and has not recently sent a cluster label that is unique to this ring.',
   peer_foreign:
-    "The peer's address lately showed another cluster's label on a TCP exchange, so its unlabelled traffic is not trusted.",
-  peer_changed:
-    'The member that gossip lists at the address no longer answers there, so gossip of this ring might reach a new owner of the address.',
-  tls_unterminated: 'The connection is TLS, which this fence does not terminate, so its label cannot be read.',
+    "The peer's address recently sent another cluster's label over TCP, so its unlabelled traffic is not trusted.",
+  peer_changed: 'The member no longer responds at this address, so the address may now belong to another pod or host.',
+  tls_unterminated:
+    'The connection uses TLS, which this fence does not terminate, so its cluster label cannot be read.',
   shield_empty_message:
-    'The frame holds an empty message (a compound part, a checksum or a compress layer around nothing), which crashes older members.',
+    'The traffic contains an empty message (an empty compound part, checksum wrapper or compression wrapper), which crashes older memberlist versions.',
   shield_bad_version:
-    'An alive message or a push/pull row carries a version list of the wrong length, which crashes members up to v0.6.0.',
+    'An alive message or a push/pull entry has a version list of the wrong length, which crashes memberlist up to v0.6.0.',
   shield_bad_length:
-    'A header announces a negative or absurd length, or a field announces more bytes than the frame holds; older members allocate that much at once.',
-  shield_bomb: 'Compression or nesting would unpack to more than any member may send.',
-  shield_empty_plaintext: 'The frame decrypts to nothing or to broken padding, which crashes every known member.',
-  shield_push_pull_size: 'A push/pull announces more members than this fence lets through.',
-  shield_memory: 'Streams that are open at once announce more bytes than this fence lets the app reserve.',
+    'A header declares a negative or excessive length, or a field declares more bytes than were sent. Older memberlist versions allocate the declared size immediately.',
+  shield_bomb: 'A compressed or nested message would expand beyond the size limit.',
+  shield_empty_plaintext:
+    'The message decrypts to an empty payload or invalid padding, which crashes every known memberlist version.',
+  shield_push_pull_size: 'A push/pull declares more members than this fence allows.',
+  shield_memory: 'The open connections together declare more bytes than this fence allows the app to allocate.',
   shield_reflection:
-    'A ping or an indirect ping would make the app send to an address that is neither admitted nor proven; probing a member that the app lately sent to is allowed.',
+    'A ping or an indirect ping would make the app send to an address that is not on the allowlist and has not sent the cluster label. Probes of members that the app recently sent to are allowed.',
   shield_bad_incarnation:
-    'An incarnation is so high that the member it names could never refute it, and would be shut out permanently.',
+    'An incarnation number is so high that the affected member could never refute the message, and would be excluded permanently.',
   shield_disguised:
-    'A field appears twice, or has an encoding that no member writes, such as bytes as a list; that hides what the frame holds.',
-  hold_timeout: 'A rule needs to see the whole frame, and the rest of it did not arrive in time.',
-  hold_limit: 'A rule needs to see the whole frame, and it is larger than the fence buffers.',
+    "A field appears twice, or uses an encoding that memberlist never produces, such as bytes as a list. This could hide the message's content from the fence.",
+  hold_timeout: 'The fence must check the whole message, and the rest of it did not arrive in time.',
+  hold_limit: 'The fence must check the whole message, and it exceeds the buffer limit.',
   tls_handshake_failed:
-    'The TLS handshake with this fence failed or took too long: no certificate, one that the CA file does not vouch for, or no common version.',
-  header_timeout: 'The connection did not finish its header in time.',
-  idle_timeout: 'The connection was silent in both directions for too long.',
-  streams_limit: 'The limit on open streams in total was reached.',
-  peer_streams_limit: 'The limit on open streams of one peer was reached.',
-  not_intercepted: "The traffic was sent to the fence's own proxy port and not to the gossip port.",
+    'The TLS handshake with this fence timed out or failed: the certificate is missing or not signed by a trusted CA, or there is no common TLS version.',
+  header_timeout: 'The connection did not send a complete header in time.',
+  idle_timeout: 'The connection was idle in both directions for too long.',
+  streams_limit: 'The limit on total open connections was reached.',
+  peer_streams_limit: 'The limit on open connections per peer was reached.',
+  not_intercepted: "The traffic was sent to the fence's own proxy port instead of the gossip port.",
 } as const satisfies Record<RejectReason, string>;

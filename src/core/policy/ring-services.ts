@@ -48,6 +48,6 @@ export function unfencedServicesNote(
   if (first === undefined) return [];
   const more = unfenced.length > 1 ? ` and ${unfenced.length - 1} more` : '';
   return [
-    `a join through the Service ${escapeText(first.name)} ${formatEndpoint(first)}${more} does not pass the fence, so it gets no label, and rings can merge through it. Give the Service the port ${port}, or add ${first.port} to transparent.peerPorts if the app dials nothing else on that port.`,
+    `a join through the Service ${escapeText(first.name)} ${formatEndpoint(first)}${more} bypasses the fence, so it gets no cluster label, and rings can merge through it. Change the Service's port to ${port}, or add ${first.port} to transparent.peerPorts if the app uses that port for nothing else.`,
   ];
 }

@@ -7,6 +7,7 @@ export interface Source {
   readonly name: string;
 }
 
+/** Do not reword: commands of earlier releases recognise a pod source in the admin API by this prefix. */
 const PODS_OF = 'pods of ';
 
 /** What messages and the admin API call a source. No two sources have the same text, because a DNS name has no space. */

@@ -47,7 +47,7 @@ export function needsTranslation({ sends, takes, wire }: LabelModes): boolean {
 export function whyNotObserve(labelModes: LabelModes): string | undefined {
   if (!needsTranslation(labelModes)) return undefined;
   const { sends, takes, wire } = labelModes;
-  return `observe is not possible: the app (sends ${sends}, takes ${takes}) and the wire (${wire}) use different label modes, and observe translates nothing`;
+  return `observe is not possible: the app (sends ${sends}, takes ${takes}) and the wire (${wire}) use different label modes, and observe does not add or strip the cluster label`;
 }
 
 /** The label mode that a fence puts on the wire, from `accept` on. */

@@ -13,8 +13,8 @@ const PREFIXES: readonly (readonly [prefix: string, name: string])[] = [
   ['PRI * HTTP/2', HTTP2_TEXT],
   ['HTTP/1.', 'HTTP response'],
   ['SSH-', 'SSH client'],
-  ['PROXY ', 'PROXY protocol v1 header of a load balancer'],
-  ['\r\n\r\n\0\r\nQUIT\n', 'PROXY protocol v2 header of a load balancer'],
+  ['PROXY ', 'PROXY protocol v1 header from a load balancer'],
+  ['\r\n\r\n\0\r\nQUIT\n', 'PROXY protocol v2 header from a load balancer'],
 ];
 
 /** One line of printable ASCII that names the protocol of `bytes`, the start of a connection or a packet; undefined if it is not known. Never throws. */

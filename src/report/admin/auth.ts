@@ -6,10 +6,10 @@ import { type AdminRequest, type AdminResponse, failure, json } from './http.ts'
 /** A fixed token, which is empty if there is none, or one that can be replaced while the process runs. */
 export type WriteToken = string | { valid(): readonly string[] };
 
-/** Earlier releases neither send nor read the code, and go by these exact words. */
+/** Do not reword: earlier releases neither send nor read the code, and compare this exact text. */
 const WRONG_TOKEN = { error: 'wrong token', code: 'wrong_token' } as const;
 
-/** Clients of this release recognise the refusal by these words, because fences of 0.1.0 send no code with it. */
+/** Do not reword: clients recognise the refusal by this text, because fences of 0.1.0 send no code with it. */
 export const NO_TOKEN_CONFIGURED = 'no write token is configured';
 
 /** Istio's sidecar passes on the connections of other pods from this address. Its ::6 for IPv6 is no loopback address. */
@@ -55,7 +55,7 @@ export function denyWrite(request: AdminRequest, writeToken: WriteToken): AdminR
     return fault === undefined ? undefined : failure(403, fault);
   }
   if (!isLoopback(remoteAddress) || MESH_SOURCE.test(remoteAddress))
-    return failure(403, 'changing a stage needs loopback or the write token');
+    return failure(403, 'changing a stage requires the write token or a connection from localhost');
   // A name that was rebound to loopback shows in Host and Origin (DNS rebinding).
   if (!isLocalHost(headers.host) || (headers.origin !== undefined && !isLocalOrigin(headers.origin))) {
     return failure(403, 'without the write token, Host and Origin must be a loopback address or localhost');
@@ -102,7 +102,7 @@ const SIGNATURE = /^Ringfence (\d{1,15}) ([0-9a-f]{64})$/;
 function ageFault(authorization: string, nowMs: number): string | undefined {
   const [, atMs] = SIGNATURE.exec(authorization) ?? [];
   if (atMs === undefined || Math.abs(nowMs - Number(atMs)) <= SIGNED_LIFE_MS) return undefined;
-  return `the signature is too old, or the clocks differ: signed at ${new Date(Number(atMs)).toISOString()}, and here it is ${new Date(nowMs).toISOString()}`;
+  return `the signature is too old, or the clocks differ: signed at ${new Date(Number(atMs)).toISOString()}, and the server's time is ${new Date(nowMs).toISOString()}`;
 }
 
 function sealOf(token: string, atMs: string, body: string): Buffer {

@@ -55,7 +55,7 @@ export class GatewayToken {
       },
       onProblem(why) {
         if (why === undefined) log.info({}, `${source} can be read again`);
-        else log.warn({}, `the write token stays as it is, because ${source} cannot be read: ${why}`);
+        else log.warn({}, `the write token is unchanged, because ${source} cannot be read: ${why}`);
       },
     });
   }
@@ -77,7 +77,7 @@ export class GatewayToken {
     const { clock, log } = this.#options;
     const fault = faultOf(token);
     if (fault !== undefined) {
-      const outcome = this.#current === '' ? 'there is no write token' : 'the write token stays as it is';
+      const outcome = this.#current === '' ? 'there is no write token' : 'the write token is unchanged';
       log.warn({}, `${outcome}, because ${source} ${fault}`);
     }
     if (fault !== undefined || token === this.#current) return;
@@ -92,8 +92,8 @@ export class GatewayToken {
       this.#share();
     });
     const rest =
-      replaced.token === '' ? '' : `; the former one works for ${FORMER_TOKEN_LIFE_MS / 60_000} more minutes`;
-    log.info({}, `took a new write token from ${source}${rest}`);
+      replaced.token === '' ? '' : `; the previous token stays valid for ${FORMER_TOKEN_LIFE_MS / 60_000} more minutes`;
+    log.info({}, `loaded a new write token from ${source}${rest}`);
   }
 
   /** A command that `kubectl exec` runs has the environment of the pod's start, so it reads the valid tokens from this file. */
@@ -105,7 +105,10 @@ export class GatewayToken {
       writeFileSync(`${file}.new`, this.valid().join('\n'), { mode: 0o600 });
       renameSync(`${file}.new`, file);
     } catch (error) {
-      log.warn({}, `commands in this pod need --token once the write token has changed: ${(error as Error).message}`);
+      log.warn(
+        {},
+        `cannot save the token file, so commands in this pod will need --token after the write token changes: ${(error as Error).message}`,
+      );
     }
   }
 }

@@ -13,12 +13,12 @@ export async function rejoinRing(
   const denied = denyWrite(request, writeToken);
   if (denied !== undefined) return denied;
   const wanted = readBody(request.body);
-  if (wanted === undefined) return failure(400, 'the body must be a JSON object that holds nothing but ring, as text');
+  if (wanted === undefined) return failure(400, 'the body must be a JSON object whose only key is ring, a string');
   const rings = view.rings.list();
   const [ring, second] = rings.filter(({ id }) => wanted.ring === undefined || id === wanted.ring);
   const names = rings.map(({ id }) => id).join(', ') || 'none';
-  if (ring === undefined) return failure(404, `no such ring here; there are: ${names}`);
-  if (second !== undefined) return failure(400, `say which ring (--ring): ${names}`);
+  if (ring === undefined) return failure(404, `no such ring here; available rings: ${names}`);
+  if (second !== undefined) return failure(400, `specify a ring with --ring: ${names}`);
   const doubt = view.gateway?.doubts().get(ring.id);
   if (doubt !== undefined) return failure(409, `nothing was joined, because ${ring.id} may be several rings: ${doubt}`);
   const [fence] = ring.fences.toSorted((a, b) => fitnessOf(b) - fitnessOf(a));

@@ -30,20 +30,24 @@ interface Route {
 const ROUTES: Readonly<Record<string, Route>> = {
   '/': {
     method: 'GET',
-    what: 'this list; in a browser, the page',
+    what: 'this list; in a browser, the web UI',
     answer: (_, request) => (wantsPage(request) ? pageFile('index.html', request) : text(200, endpoints())),
   },
-  '/page.js': { method: 'GET', what: "the page's script", answer: (_, request) => pageFile('page.js', request) },
-  '/page.css': { method: 'GET', what: "the page's styles", answer: (_, request) => pageFile('page.css', request) },
+  '/page.js': { method: 'GET', what: "the web UI's script", answer: (_, request) => pageFile('page.js', request) },
+  '/page.css': { method: 'GET', what: "the web UI's styles", answer: (_, request) => pageFile('page.css', request) },
   '/healthz': { method: 'GET', what: 'the process is alive', answer: () => text(200, 'ok\n') },
-  '/startupz': { method: 'GET', what: 'rules in place, sockets open: the app may start', answer: forwarding },
+  '/startupz': { method: 'GET', what: 'rules installed and sockets open: the app may start', answer: forwarding },
   '/readyz': {
     method: 'GET',
-    what: 'rules in place, sockets open, app reachable; 503 says what is missing',
+    what: 'rules installed, sockets open, app reachable; a 503 lists what is missing',
     answer: ready,
   },
   '/metrics': { method: 'GET', what: 'Prometheus metrics', answer: metrics },
-  '/api/v1/status': { method: 'GET', what: 'every fence', answer: async (view) => json(200, await statusOf(view)) },
+  '/api/v1/status': {
+    method: 'GET',
+    what: 'the status of every fence',
+    answer: async (view) => json(200, await statusOf(view)),
+  },
   '/api/v1/overview': { method: 'GET', what: 'every ring, with its verdict and advice', answer: fromFeed(overview) },
   '/api/v1/events': {
     method: 'GET',
@@ -52,17 +56,17 @@ const ROUTES: Readonly<Record<string, Route>> = {
   },
   '/api/v1/peers': {
     method: 'GET',
-    what: 'the memory of peers (?fence=)',
+    what: 'recently seen peers (?fence=)',
     answer: (view, request) => ofFences(view, request, (fences) => json(200, peersOf(fences))),
   },
   '/api/v1/members': {
     method: 'GET',
-    what: `the ring as gossip tells it (?fence=, ?limit=1..${MEMBERS_LIMIT.max})`,
+    what: `the ring's members according to gossip (?fence=, ?limit=1..${MEMBERS_LIMIT.max})`,
     answer: (view, request) => limited(view, request, MEMBERS_LIMIT, membersOf),
   },
   '/api/v1/adoption': {
     method: 'GET',
-    what: 'which stage is safe next, and which members block it (?fence=, ?brief=true)',
+    what: 'whether the next stage is safe, and which members block it (?fence=, ?brief=true)',
     answer: adoption,
   },
   '/api/v1/rejections': {
@@ -75,7 +79,7 @@ const ROUTES: Readonly<Record<string, Route>> = {
   },
   '/api/v1/stage': {
     method: 'POST',
-    what: 'change a stage: {"fence": "", "stage": "", "force": false}; "label" (hex) in place of "fence": every fence of that cluster; with it, "check": true changes nothing',
+    what: 'change a stage: {"fence": "", "stage": "", "force": false}; use "label" (hex) instead of "fence" for every fence of a ring, and add "check": true for a dry run',
     async answer(view, request, writeToken, feed) {
       const response = await changeStage(view, request, writeToken);
       if (response.status === 200) feed?.expire();
@@ -84,16 +88,16 @@ const ROUTES: Readonly<Record<string, Route>> = {
   },
   [REPORT_PATH]: {
     method: 'POST',
-    what: 'a gateway reports its rings to the elected gateway',
+    what: 'a gateway reports its rings to the leader',
     answer: (view, request, writeToken) =>
       denyWrite(request, writeToken) ??
       view.report?.(request.body, tokenUsedBy(request, writeToken) ?? '') ??
-      failure(404, 'this is not a gateway of the chart'),
+      failure(404, 'this process is not a gateway installed by the Helm chart'),
   },
   '/api/v1/rejoin': { method: 'POST', what: 'join the halves of a split ring: {"ring": ""}', answer: rejoinRing },
   '/api/v1/retire': {
     method: 'POST',
-    what: 'a gateway removes its rules from all pods of the node, and stops guarding them',
+    what: 'a gateway removes its rules from all pods on the node, and stops fencing them',
     answer: retire,
   },
 };
@@ -128,8 +132,8 @@ async function retire(view: ProcessState, request: AdminRequest, writeToken: Wri
   if (denied !== undefined) return denied;
   // A signature covers the body and not the path, so whoever was sent a signed request could replay it here.
   if (request.headers.authorization?.startsWith('Ringfence '))
-    return failure(403, 'retiring needs the write token itself');
-  if (view.retire === undefined) return failure(404, 'this is not a gateway');
+    return failure(403, 'retiring a gateway requires the write token, not a signed request');
+  if (view.retire === undefined) return failure(404, 'this process is not a gateway');
   const failed = await view.retire();
   return json(failed.length === 0 ? 200 : 500, { failed });
 }
@@ -165,7 +169,7 @@ async function metrics(view: ProcessState): Promise<AdminResponse> {
 
 function fromFeed(answer: (feed: OverviewFeed, request: AdminRequest) => ReturnType<Route['answer']>): Route['answer'] {
   return (_view, request, _writeToken, feed) =>
-    feed === undefined ? failure(404, 'there is no overview here') : answer(feed, request);
+    feed === undefined ? failure(404, 'this listener does not serve the overview') : answer(feed, request);
 }
 
 async function overview(feed: OverviewFeed): Promise<AdminResponse> {
@@ -174,7 +178,7 @@ async function overview(feed: OverviewFeed): Promise<AdminResponse> {
 
 function events(feed: OverviewFeed, { remoteAddress }: AdminRequest): AdminResponse {
   if (!feed.hasRoom(remoteAddress)) {
-    const why = `too many listeners: at most ${LISTENERS_MAX}, and ${LISTENERS_PER_CLIENT_MAX} of one address`;
+    const why = `too many listeners: at most ${LISTENERS_MAX}, and ${LISTENERS_PER_CLIENT_MAX} per address`;
     return failure(503, why, { 'retry-after': '10', connection: 'close' });
   }
   return {
@@ -215,5 +219,5 @@ function ofFences(
   const name = request.query.get('fence');
   if (name === null) return answer(view.fences);
   const fences = view.fences.filter(({ config }) => config.name === name);
-  return fences.length === 0 ? failure(404, 'no fence of that name') : answer(fences);
+  return fences.length === 0 ? failure(404, 'no fence has that name') : answer(fences);
 }

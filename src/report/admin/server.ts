@@ -140,7 +140,7 @@ async function handle(
   try {
     answer = await respond(view, feed, options, clock, request);
   } catch {
-    answer = failure(500, 'the request could not be answered');
+    answer = failure(500, 'internal error while handling the request');
   }
   if (response.destroyed) return;
   // A response that waits behind another has no socket yet, and would never learn that its client left.
@@ -173,14 +173,14 @@ async function respond(
   if (!target.startsWith('/')) return failure(400, 'the request target must be a path');
   const mark = target.indexOf('?');
   const path = mark < 0 ? target : target.slice(0, mark);
-  if (isForPeers && !PEER_PATHS.has(path)) return failure(404, 'only other fences are answered here');
+  if (isForPeers && !PEER_PATHS.has(path)) return failure(404, 'this listener serves only requests from other fences');
   const query = new URLSearchParams(mark < 0 ? '' : target.slice(mark + 1));
   const isSmall = Number(request.headers['content-length']) <= BODY_MAX_BYTES;
   const isLargeQuestion = path === REPORT_PATH && view.report !== undefined && !isSmall;
   const maxBytes = isLargeQuestion ? QUESTION_MAX_BYTES : BODY_MAX_BYTES;
   const leave = isLargeQuestion ? questions.enter(request.socket) : undefined;
   const body = await readBody(request, maxBytes).finally(leave);
-  if (body === undefined) return failure(413, `a body has at most ${maxBytes} bytes`);
+  if (body === undefined) return failure(413, `the request body exceeds ${maxBytes} bytes`);
   const {
     accept,
     'accept-encoding': acceptEncoding,

@@ -61,11 +61,11 @@ function restartNote({ config, env }: FenceState, stage: Stage): string | undefi
   if (config.stage === stage) return undefined;
   if (config.stage !== undefined) {
     const place = config.ownStage === undefined ? 'the configuration' : "an annotation or the gateway's configuration";
-    return `a restart undoes this step, because ${place} names the stage ${config.stage}: remove that stage, or change it to ${stage}`;
+    return `a restart will undo this change, because ${place} sets the stage to ${config.stage}: remove that setting, or change it to ${stage}`;
   }
   if (env.stateFile !== undefined && env.stateFile.problem() === undefined) return undefined;
   const why = env.stateFile === undefined ? 'no stateFile is set' : 'the stateFile cannot be written';
-  return `a restart may undo this step, because ${why}: the fence then takes the stage of its peers' fences, or else the lowest`;
+  return `a restart may undo this change, because ${why}: the fence then starts at its peers' stage, or at the lowest stage if they have no fences`;
 }
 
 /** The objections to the step of an answer. */
@@ -82,8 +82,8 @@ function showStep({ step }: StageAnswer) {
 /** The name (hex) of the ring that all fences of a gateway guard. */
 function onlyRing({ rings }: ProcessState): string | { readonly why: string } {
   const [only, ...more] = rings.list();
-  if (only === undefined) return { why: 'no pod of this node has a fence yet' };
-  if (more.length > 0) return { why: `say which ring (--ring): ${[only, ...more].map(({ id }) => id).join(', ')}` };
+  if (only === undefined) return { why: 'no pod on this node has a fence yet' };
+  if (more.length > 0) return { why: `specify a ring with --ring: ${[only, ...more].map(({ id }) => id).join(', ')}` };
   return hexOf(only.name);
 }
 
@@ -137,17 +137,18 @@ function readWish({ body }: AdminRequest): Wish | string {
   }
   if (value === null || typeof value !== 'object' || Array.isArray(value)) return 'the body must be a JSON object';
   for (const key of Object.keys(value)) {
+    // Do not reword "the body may hold": `stage --fleet` recognises a release that lacks `check` by this prefix.
     if (!['fence', 'label', 'stage', 'force', 'check'].includes(key))
       return 'the body may hold fence, label, stage, force and check only';
   }
   const { fence, label, stage, force, check } = value as Readonly<Record<string, unknown>>;
-  if (fence !== undefined && typeof fence !== 'string') return 'fence must be text';
+  if (fence !== undefined && typeof fence !== 'string') return 'fence must be a string';
   if (label !== undefined && (typeof label !== 'string' || fence !== undefined)) {
-    return 'label must be text, and cannot be given together with fence';
+    return 'label must be a string, and cannot be combined with fence';
   }
   if (force !== undefined && typeof force !== 'boolean') return 'force must be true or false';
   if (check !== undefined && (typeof check !== 'boolean' || label === undefined))
-    return 'check must be true or false, and needs label';
+    return 'check must be true or false, and requires label';
   const known = STAGES.find((name) => name === stage);
   if (known === undefined) return `stage must be one of ${STAGES.join(', ')}`;
   return { fence, label, stage: known, force: force ?? false, check: check ?? false };
@@ -157,7 +158,7 @@ function pickFence(fences: readonly FenceState[], name: string | undefined): Fen
   const names = fences.map(({ config }) => config.name).join(', ');
   if (name === undefined) {
     const [only, second] = fences;
-    return only !== undefined && second === undefined ? only : `say which fence: ${names}`;
+    return only !== undefined && second === undefined ? only : `specify a fence: ${names}`;
   }
-  return fences.find(({ config }) => config.name === name) ?? `no fence of that name; there are: ${names}`;
+  return fences.find(({ config }) => config.name === name) ?? `no fence has that name; available fences: ${names}`;
 }

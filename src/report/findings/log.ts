@@ -45,7 +45,7 @@ export function logFindings(sources: FindingSources, log: Pick<Log, 'info' | 'wa
     }
     for (const [key, { fields }] of before)
       if (!logged.has(key))
-        log.info({ ended: fields.finding, ring: fields.ring }, `the finding ${fields.finding} has ended`);
+        log.info({ ended: fields.finding, ring: fields.ring }, `finding ${fields.finding} has cleared`);
   }
 
   let last = { period: Math.floor(startedMs / FINDING_LOG_MS.look), cutOffs: 0 };

@@ -8,7 +8,7 @@ import { NOT_LISTED_YET } from '../../core/policy/reason.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { SourceStatus } from '../../inputs/discovery/resolver.ts';
 import { type Finding, found } from './finding.ts';
-import { NAMED_MAX } from './words.ts';
+import { NAMED_MAX, some } from './words.ts';
 
 /** How much is shown of a source's problem. */
 const PROBLEM_BYTES = 300;
@@ -45,16 +45,17 @@ function namesakes({ config, rejections, context, env }: FenceState): Finding[] 
 function whyStale({ kind, name, lastSuccessMs, problem, addresses }: SourceStatus, clock: Clock): string | undefined {
   const why = problem === undefined ? '' : ` (${escapeText(problem, PROBLEM_BYTES)})`;
   const source = escapeText(name);
-  const last = `${addresses} addresses of ${new Date(wallTime(clock, lastSuccessMs)).toISOString()}`;
+  const last = `${some(addresses, 'address', 'addresses')} from ${new Date(wallTime(clock, lastSuccessMs)).toISOString()}`;
   if (kind === 'pods') {
-    if (addresses === 0) return `No pods of ${source} are known${why}: nobody is admitted as one`;
-    return why === '' ? undefined : `The pods of ${source} cannot be watched${why}: the ${last} stay admitted`;
+    if (addresses === 0) return `No pods of ${source} were found${why}, so none are on the allowlist`;
+    return why === '' ? undefined : `The pods of ${source} cannot be watched${why}. The allowlist keeps the ${last}`;
   }
-  if (lastSuccessMs === 0) return `DNS name ${source} has not answered yet${why}: nobody is admitted by it`;
+  if (lastSuccessMs === 0)
+    return `DNS name ${source} has not resolved yet${why}, so it adds no addresses to the allowlist`;
   // This also holds when later look-ups failed.
   if (addresses === 0)
-    return `DNS name ${source} has no addresses${why}: nobody is admitted by it once admit.grace is over`;
-  return why === '' ? undefined : `DNS name ${source} cannot be looked up${why}: its last good answer stays, ${last}`;
+    return `DNS name ${source} has no addresses${why}. Its previous addresses leave the allowlist after admit.grace`;
+  return why === '' ? undefined : `DNS name ${source} cannot be resolved${why}. The allowlist keeps the ${last}`;
 }
 
 function unlisted({ adoption, rejections, context }: FenceState, peerText: PeerText): Finding[] {
@@ -69,7 +70,7 @@ function unlisted({ adoption, rejections, context }: FenceState, peerText: PeerT
   const more = peers.length > NAMED_MAX ? ` and ${peers.length - NAMED_MAX} more` : '';
   const who =
     peerText === dnsText
-      ? `${named.join(', ')}${more}: ${NOT_LISTED_YET}. DNS answers may be a minute old`
+      ? `${named.join(', ')}${more}: ${NOT_LISTED_YET}. DNS results can be up to a minute old`
       : `${named.map((address) => peerText({ peer: { address }, unlisted: true }) ?? address).join('; ')}${more}`;
   return [found('not_admitted', who, '')];
 }

@@ -12,7 +12,7 @@ const CAUSES: readonly Cause['code'][] = ['stages_apart', 'unfenced', 'refused',
 
 /** The remedies for rejections that no lower stage ends. */
 const AT_EVERY_STAGE: Partial<Record<RejectReason, string>> = {
-  tls_handshake_failed: "give the app a certificate that the fences' tls.caFile vouches for",
+  tls_handshake_failed: "give the app a certificate signed by a CA in the fences' tls.caFile",
   streams_limit: 'raise limits.streams',
   peer_streams_limit: 'raise limits.streamsPerPeer',
 };
@@ -45,22 +45,22 @@ function explain(cause: Cause, id: string): string {
   const move = (stage: Stage) => `run "ringfence stage ${stage} --fleet --force ${ring}"`;
   switch (cause.code) {
     case 'unfenced':
-      return `With no fence at work, an app cannot speak the ring's label. Give every member a fence, or ${move(cause.endsAt)}.`;
+      return `An app without a working fence cannot send or accept the ring's cluster label. Give every member a fence, or ${move(cause.endsAt)}.`;
     case 'stages_apart':
-      return `A fence is at ${cause.lower} and others are at ${cause.higher}, so they lose each other's gossip. Run "ringfence stage ${cause.higher} --force ${ring}" beside the fence at ${cause.lower}.`;
+      return `One fence is at ${cause.lower} and others are at ${cause.higher}, so they drop each other's gossip. Run "ringfence stage ${cause.higher} --force ${ring}" on the fence that is at ${cause.lower}.`;
     case 'fence_away':
-      return `A fence is away${cause.address ? ` at ${cause.address}` : ''}, and the kernel rules that it has left drop the gossip. Start its gateway or sidecar again.`;
+      return `${cause.address ? `The fence at ${cause.address}` : 'A fence'} is down, and the kernel fallback is dropping its member's gossip. Restart its gateway or sidecar.`;
     case 'join_lost':
       if (cause.isVetoed)
-        return 'A fence made a join fail, and to repeat it might merge two rings. Set quarantine: true, or remove what the finding join_vetoed names.';
-      return `A fence made a join fail, and the join has not been repeated yet. If this lasts a minute, restart the app${cause.hasFence ? `, or run "ringfence rejoin ${ring}"` : ''}.`;
+        return 'A fence blocked a join attempt, and retrying it might merge two rings. Set quarantine: true, or remove the member or instance listed in the join_vetoed finding.';
+      return `A fence blocked a join attempt, and the join has not been retried yet. If this persists for a minute, restart the app${cause.hasFence ? `, or run "ringfence rejoin ${ring}"` : ''}.`;
     case 'refused': {
       const { reason, address } = cause;
       const again = 'Then restart the app if it has stopped trying to join.';
       if (reason === 'label_missing') return explain({ code: 'unfenced', endsAt: 'accept' }, id);
       if (reason === 'peer_not_admitted')
-        return `Fences reject gossip by way of ${address}, which the admission rules do not name. Add ${address} to admit.cidrs at every fence, and see that admit.names fits the member. ${again}`;
-      return `A fence rejects the gossip (${reason}). ${REASON_SENTENCES[reason]} To end that, ${REMEDIES[reason] ?? AT_EVERY_STAGE[reason] ?? move('observe')}. ${again}`;
+        return `Fences are rejecting gossip via ${address}, which is not on the allowlist. Add ${address} to admit.cidrs on every fence, and check that admit.names matches the member. ${again}`;
+      return `A fence is rejecting the gossip (${reason}). ${REASON_SENTENCES[reason]} To fix this, ${REMEDIES[reason] ?? AT_EVERY_STAGE[reason] ?? move('observe')}. ${again}`;
     }
   }
 }

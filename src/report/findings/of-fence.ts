@@ -90,9 +90,11 @@ export function problemsOf(fence: FenceState, { notReady, notForwarding = notRea
 function warningsOf(fence: FenceState, { gateway }: FenceSurroundings): Candidates {
   const { config, context, adoption } = fence;
   const stage = adoption.machine.stage();
-  const left = { dns: 'left DNS', pods: 'was last listed as a pod', both: 'was last listed' }[
-    listingOf(config.sources)
-  ];
+  const left = {
+    dns: 'was removed from DNS',
+    pods: 'was last listed as a pod',
+    both: 'was last in DNS or the pod list',
+  }[listingOf(config.sources)];
   const met = fence.inspection.gossip?.lastMet;
   return [
     met &&
@@ -173,9 +175,9 @@ function whyLabelIsFixed({ config, adoption }: FenceState): string | undefined {
     const { sealedWithoutKeys } = adoption.evidence.situation();
     return sealedWithoutKeys ? 'gossip is encrypted and the fence has no keys (encryption.keyFiles)' : undefined;
   }
-  if (mode.kind === 'listen') return 'it does not see what the app dials';
+  if (mode.kind === 'listen') return "it does not see the app's outbound connections";
   if (inspectBytesPerSecond === 0) return 'inspection is off';
-  return `${learnedModes.includes('sends') ? 'app.takes' : 'app.sends'} is written`;
+  return `${learnedModes.includes('sends') ? 'app.takes' : 'app.sends'} is set explicitly`;
 }
 
 function inspectionNotes(fence: FenceState): Candidates {

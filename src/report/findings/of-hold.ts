@@ -17,9 +17,9 @@ export function marksFinding(marks: Marks | undefined, fences: number): Finding 
   const [them, their] = missing.length === 1 ? ['that member', 'its'] : ['those members', 'their'];
   const here = fences === 1 ? 'this fence' : 'a fence here';
   const stops = losses.includes('labelled_gossip')
-    ? `gossip with ${them} would stop while ${their} own fence or ${here} is away, as the app cannot speak the label`
-    : losses.includes('gossip') && `gossip with ${them} would stop while ${here} is away`;
-  const whose = missing.length === 1 ? "that member's address" : 'such an address';
-  const getsIn = losses.includes('new_owner') && `a new owner of ${whose} would get in while ${here} is away`;
+    ? `gossip with ${them} would stop while ${their} own fence or ${here} is down, because the app does not support the cluster label`
+    : losses.includes('gossip') && `gossip with ${them} would stop while ${here} is down`;
+  const whose = missing.length === 1 ? "that member's address" : 'one of their addresses';
+  const getsIn = losses.includes('new_owner') && `a pod or host that reuses ${whose} could join while ${here} is down`;
   return found('marks_missing', { who: membersText(missing), losses: [stops || [], getsIn || []].flat() });
 }

@@ -1,7 +1,10 @@
 /** Releases up to e2560e7 answer without codes, so their sentences have to be read. */
 import type { Level } from './row.ts';
 
-/** In such a release, a note that needs an operator starts with capitals ("KEPT OUT: ...", "DNS name ..."), or is about pods or admission. */
+/**
+ * In those releases, a note that needs action starts with capitals ("KEPT OUT: ...", "DNS name ..."), or is about pods
+ * or the allowlist. Their commands apply the same pattern to this release's notes, so keep it in mind when rewording one.
+ */
 export function levelOfNote(note: string): Level {
   return /^([A-Z]{3}|NO |No pods |The pods |Not admitted)/.test(note) ? 'warning' : 'note';
 }

@@ -8,7 +8,7 @@ import type { FenceScrape, RingScrape } from './table.ts';
 export const FINDING_METRIC: MetricHead = {
   name: 'ringfence_finding',
   type: 'gauge',
-  help: '1 while the finding with this code stands. Without a ring, it is about the process.',
+  help: '1 while the finding with this code is active. A series without a ring label applies to the whole process.',
 };
 
 export function seriesOf(findings: readonly Finding[], labels: Labels = {}): MetricValue[] {

@@ -17,7 +17,7 @@ export const GATEWAY_METRICS: readonly MetricSpec<GatewayState>[] = [
   {
     name: 'ringfence_gateway_pods',
     type: 'gauge',
-    help: 'Selected pods of this node: fenced, waiting for their fence, or skipped (alone).',
+    help: 'Selected pods on this node by state: fenced, waiting (for a fence) or alone (skipped).',
     read: (gateway) =>
       countEach(
         'state',
@@ -28,37 +28,37 @@ export const GATEWAY_METRICS: readonly MetricSpec<GatewayState>[] = [
   {
     name: 'ringfence_gateway_api_last_answer_timestamp_seconds',
     type: 'gauge',
-    help: 'When the watches of the API server were last known to be up to date, in seconds since the epoch; 0 if never.',
+    help: 'When the API server watches were last known to be up to date, in seconds since the epoch; 0 if never.',
     read: (gateway) => [one(gateway.apiServer().lastAnswerMs / 1000)],
   },
   {
     name: 'ringfence_gateway_api_problem',
     type: 'gauge',
-    help: '1 while the API server cannot be watched. Admitted pods stay admitted.',
+    help: '1 while the gateway cannot watch the API server. Known pods stay on the allowlist.',
     read: (gateway) => [one(gateway.apiServer().problem === undefined ? 0 : 1)],
   },
   {
     name: 'ringfence_gateway_has_leader',
     type: 'gauge',
-    help: '1 while an elected gateway gathers what all nodes see. With 0 this gateway judges alone.',
+    help: '1 while the gateways have a leader. At 0, this gateway decides from its own node only.',
     read: (gateway) => [one('leader' in gateway.cluster() ? 1 : 0)],
   },
   {
     name: 'ringfence_ring_verdict',
     type: 'gauge',
-    help: "Always 1, with the ring's verdict over all nodes as a label. Only the elected gateway has it.",
+    help: "Always 1, with the ring's verdict across all nodes as a label. Only the leader exports it.",
     read: ofRings(({ verdict }) => one(1, { verdict: verdict.kind })),
   },
   {
     name: 'ringfence_ring_silent_nodes',
     type: 'gauge',
-    help: 'Nodes with pods of the ring whose gateways do not answer the elected one, up to 20. Only the elected gateway has it.',
+    help: 'Nodes with pods of the ring whose gateways do not respond to the leader, up to 20. Only the leader exports it.',
     read: ofRings(({ silentNodes }) => one(silentNodes.length)),
   },
   {
     name: 'ringfence_ring_stalled',
     type: 'gauge',
-    help: "1 while the ring's spec is refused, or an operator has taken the ring down against it. Only the elected gateway has it.",
+    help: "1 while the ring's spec is invalid, or someone has manually lowered the ring below its configured stage. Only the leader exports it.",
     read: ofRings(({ isStalled }) => one(isStalled ? 1 : 0)),
   },
 ];

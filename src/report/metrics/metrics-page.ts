@@ -54,7 +54,7 @@ export function addProcessMetrics(page: OpenPage, version: string, lastReload?: 
       {
         name: 'ringfence_config_last_reload_successful',
         type: 'gauge',
-        help: '1 if the last content of the configuration file is in force.',
+        help: '1 if the last reload of the configuration file succeeded.',
       },
       () => [one(lastReload().successful ? 1 : 0)],
     );
@@ -62,7 +62,7 @@ export function addProcessMetrics(page: OpenPage, version: string, lastReload?: 
       {
         name: 'ringfence_config_last_reload_success_timestamp_seconds',
         type: 'gauge',
-        help: 'When a configuration was last applied, including at the start, in seconds since the epoch.',
+        help: 'When a configuration was last applied, including at startup, in seconds since the epoch.',
       },
       () => [one(lastReload().successMs / 1000)],
     );

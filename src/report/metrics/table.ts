@@ -68,13 +68,13 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_fences',
     type: 'gauge',
-    help: 'Fences in front of members of the ring. A sidecar has a series for each fence, which names its ring.',
+    help: 'Number of fences in the ring. A sidecar exports one series per fence, with the ring as a label.',
     read: ({ id, fences }) => [one(fences.length, { ring: id })],
   },
   {
     name: 'ringfence_frames_total',
     type: 'counter',
-    help: 'Frames (gossip packets and streams) by label state and verdict.',
+    help: 'Frames (gossip packets and connections) by label state and verdict.',
     ofFence: ({ fence, counters }) =>
       series(
         counters.all.frames,
@@ -87,7 +87,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_frame_bytes_total',
     type: 'counter',
-    help: 'Bytes of passing frames, as read from their sender.',
+    help: 'Bytes of allowed gossip, as received from the sender.',
     ofFence: ({ fence, counters }) =>
       counters.bytes
         .filter((row) => row.value > 0 || classOccurs(fence, row))
@@ -97,7 +97,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_rejected_total',
     type: 'counter',
-    help: 'Rejected frames by reason.',
+    help: 'Rejected packets and connections by reason.',
     ofFence: ({ fence, counters }) =>
       series(
         counters.all.rejected,
@@ -109,7 +109,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_would_reject_total',
     type: 'counter',
-    help: 'Frames that a later stage would have rejected, an upper bound on the traffic that it would block.',
+    help: 'Packets and connections that a later stage would have rejected. This is an upper bound on what that stage would block.',
     ofFence: ({ fence, counters }) =>
       series(
         counters.all.wouldReject,
@@ -126,7 +126,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_would_strand_total',
     type: 'counter',
-    help: 'Passing outbound frames that a later stage would send with a label to a peer that has not been seen to accept it.',
+    help: 'Outbound packets and connections that a later stage would label, although the peer is not known to accept the cluster label.',
     ofFence: ({ fence, counters }) =>
       counters.wouldStrand
         .filter(({ stage }) => stage !== 'observe' && canEnter(fence, stage))
@@ -140,38 +140,38 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_fallbacks_total',
     type: 'counter',
-    help: 'Unlabelled frames of peers that lately showed the own label: restarted or rolled back.',
+    help: 'Unlabelled packets and connections from peers that recently sent the cluster label, usually after a restart or rollback.',
     read: ({ counters }) => [one(counters.fallbacks)],
   },
   {
     name: 'ringfence_knocks_total',
     type: 'counter',
-    help: 'Inbound frames that were rejected for their label or sender, or passed only because the stage was observe.',
+    help: 'Inbound packets and connections that were rejected because of their cluster label or sender, or allowed only because the stage was observe.',
     read: ({ id, counters }) => [one(countKnocks(counters), { ring: id })],
   },
   {
     name: 'ringfence_foreign_frames_total',
     type: 'counter',
-    help: 'Frames by foreign label, escaped, for a few labels at a time; too low in a flood.',
+    help: 'Packets and connections by foreign cluster label (escaped), for a few labels at a time. Undercounts during a flood.',
     read: ({ id, foreignLabels }) => foreignLabels.map(({ label, count }) => one(count, { ring: id, label })),
   },
   {
     name: 'ringfence_foreign_peers',
     type: 'gauge',
-    help: 'Peer addresses that showed a foreign label within the memory window.',
+    help: 'Peer addresses that sent a foreign cluster label within memory.window.',
     read: ({ foreignPeers }) => [one(foreignPeers.size)],
   },
   {
     name: 'ringfence_foreign_label_info',
     type: 'gauge',
-    help: `Foreign labels rejected within the memory window, escaped, the ${FOREIGN_LABEL_SERIES_MAX} most frequent; always 1.`,
+    help: `The ${FOREIGN_LABEL_SERIES_MAX} foreign cluster labels (escaped) that were rejected most often within memory.window. Always 1.`,
     ofFence: ({ foreignLabels }) => foreignLabels.map(({ label }) => one(1, { label })),
     ofRing: { leftOutBecause: 'ringfence_foreign_frames_total names the labels' },
   },
   {
     name: 'ringfence_peers',
     type: 'gauge',
-    help: 'Peer addresses by the label state that they showed last, within the memory window.',
+    help: 'Peer addresses seen within memory.window, by the label state of their latest traffic.',
     ofFence: ({ fence, nowMs, peers }) =>
       countEach(
         'label_state',
@@ -183,21 +183,21 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_ambiguous_peers',
     type: 'gauge',
-    help: 'Peer addresses with several members behind them: a foreign label from such an address does not count against them.',
+    help: 'Peer addresses shared by several members. A foreign cluster label from a shared address does not mark those members as foreign.',
     ofFence: ({ peers }) => [one(peers.filter(({ port, ambiguous }) => port === 0 && ambiguous).length)],
     ofRing: DETAIL,
   },
   {
     name: 'ringfence_waiting_frames',
     type: 'gauge',
-    help: 'Frames that wait while their unknown peer is looked up, or while a starting fence finds out its stage.',
+    help: 'Packets and connections queued while the fence looks up an unknown peer, or determines its stage at startup.',
     ofFence: ({ counts }) => [one(counts.waitingFrames)],
     ofRing: DETAIL,
   },
   {
     name: 'ringfence_stage',
     type: 'gauge',
-    help: 'Fences that are at the stage.',
+    help: 'Number of fences at each stage.',
     read: ({ fences }) =>
       countEach(
         'stage',
@@ -208,7 +208,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_ready_to_advance',
     type: 'gauge',
-    help: 'Fences that are below the stage and could safely enter it, by what is known of every member.',
+    help: 'Fences that are below the stage and could advance to it without cutting off a member.',
     ofFence: ({ fence, lowest }) =>
       STAGES.filter((to) => to !== 'observe' && canEnter(fence, to)).map((to) =>
         one(Number(lowest.safeStages.includes(to)), { to }),
@@ -221,7 +221,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_stage_changes_total',
     type: 'counter',
-    help: 'Changes of the stage while the fence runs, by the new stage and what caused the change.',
+    help: 'Stage changes since the fence started, by new stage and origin.',
     ofFence: ({ fence }) => {
       const made = fence.adoption.machine.changes();
       const count = (to: Stage, origin: StageOrigin) =>
@@ -242,7 +242,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_streams_open',
     type: 'gauge',
-    help: 'Open streams.',
+    help: 'Open TCP connections.',
     ofFence: ({ counts }) => [
       one(counts.streamsInbound, { direction: 'inbound' }),
       one(counts.streamsOutbound, { direction: 'outbound' }),
@@ -252,34 +252,34 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_oversize_packets_total',
     type: 'counter',
-    help: 'Passing datagrams that are larger than the MTU once their label is added.',
+    help: 'Allowed UDP packets that exceed the MTU once the cluster label is added.',
     ofFence: ({ counters }) => [one(counters.oversize)],
     ofRing: DETAIL,
   },
   {
     name: 'ringfence_overload_dropped_total',
     type: 'counter',
-    help: 'Frames that passed and could not be delivered.',
+    help: 'Packets and connections that were allowed but could not be delivered.',
     ofFence: ({ counters }) => counters.dropped.map(({ reason, value }) => one(value, { reason })),
     ofRing: ({ counters }) => summed(counters.dropped, ({ reason }) => ({ reason })),
   },
   {
     name: 'ringfence_bypass_dropped_total',
     type: 'counter',
-    help: 'Packets that the kernel dropped because no fence took them; absent where the process may not read it (NET_ADMIN).',
+    help: 'Packets that the kernel dropped because no fence received them. Absent if the process lacks NET_ADMIN.',
     ofFence: ({ fence }) => oneEach('direction', fence.path.bypassDropped?.()),
     ofRing: DETAIL,
   },
   {
     name: 'ringfence_away_seconds',
     type: 'gauge',
-    help: 'How long within the last hour a fence was down, frozen or short of CPU while the kernel held its ring; absent without the hold.',
+    help: 'Time in the last hour during which a fence was down, frozen or starved of CPU, and the kernel fallback handled its gossip. Absent without the kernel fallback.',
     read: ({ fences }) => most(fences.flatMap(({ absences }) => absences ?? []).map(({ ms }) => ms / 1000)),
   },
   {
     name: 'ringfence_away_frames',
     type: 'gauge',
-    help: 'Datagrams and connections that the kernel passed unread or dropped in that time; absent without the hold.',
+    help: 'Packets and connections that the kernel fallback forwarded without inspection or dropped in the last hour. Absent without the kernel fallback.',
     read({ fences }) {
       const all = fences.flatMap(({ absences }) => absences ?? []);
       const sum = (key: 'passed' | 'dropped') => all.reduce((total, absences) => total + absences[key], 0);
@@ -298,21 +298,21 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_kernel_path_connections_total',
     type: 'counter',
-    help: 'Connections in either direction that took the kernel path. The counts of frames and bytes do not include them.',
+    help: 'Connections in either direction that used the kernel path. The frame and byte counters do not include them.',
     read: ({ fences, counters }) =>
       fences.some(({ kernelPath }) => kernelPath !== undefined) ? [one(counters.inKernel)] : [],
   },
   {
     name: 'ringfence_flood_guard_active',
     type: 'gauge',
-    help: '1 while the kernel drops foreign packets because of a flood (overload_dropped_total, kernel_filter); absent where the kernel cannot filter.',
+    help: '1 while the kernel drops foreign packets because of a flood (overload_dropped_total, kernel_filter). Absent if the kernel cannot filter.',
     ofFence: ({ fence }) => maybeOne(fence.path.floodGuard()),
     ofRing: DETAIL,
   },
   {
     name: 'ringfence_table_evictions_total',
     type: 'counter',
-    help: 'Entries dropped from bounded tables for newer ones.',
+    help: 'Entries evicted from full tables.',
     ofFence: ({ fence, counts }) => {
       const { rejections, foreignLabels, foreignPeers } = fence.rejections.evictions();
       const tables = {
@@ -331,7 +331,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_app_up',
     type: 'gauge',
-    help: 'Fences that reached their app when it was last tried.',
+    help: 'Fences that reached their app on the last attempt.',
     read: ({ fences }) => [one(fences.filter(({ isAppUp }) => isAppUp).length)],
   },
   {
@@ -343,7 +343,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_forward_seconds',
     type: 'histogram',
-    help: "Time from a passing frame's arrival (a stream: its header's) to its hand-over to the other side.",
+    help: "Time from receiving an allowed packet, or a connection's header, to forwarding it.",
     ofFence: ({ counters }) =>
       counters.forward.flatMap(({ direction, kind, buckets, sumSeconds }) =>
         histogram('ringfence_forward_seconds', { direction, kind }, FORWARD_BUCKETS_SECONDS, buckets, sumSeconds),
@@ -360,7 +360,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_admission_dns_last_success_timestamp_seconds',
     type: 'gauge',
-    help: 'When a name of admit.dns last answered, seconds since the epoch; 0: never. A gateway has the earliest time of all names.',
+    help: 'When an admit.dns name last resolved, in seconds since the epoch; 0 if never. A gateway reports the earliest time of all names.',
     ofFence: ({ fence }) =>
       dnsNames(fence).map(({ name, lastSuccessMs }) => one(wallTime(fence.env.clock, lastSuccessMs) / 1000, { name })),
     ofRing: ({ states }) =>
@@ -373,14 +373,14 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_admission_dns_addresses',
     type: 'gauge',
-    help: 'Addresses that a name of admit.dns last answered with. A gateway has the lowest count of all names.',
+    help: 'Number of addresses that an admit.dns name last resolved to. A gateway reports the lowest count of all names.',
     ofFence: ({ fence }) => dnsNames(fence).map(({ name, addresses }) => one(addresses, { name })),
     ofRing: ({ states }) => least(states.flatMap(dnsNames).map(({ addresses }) => addresses)),
   },
   {
     name: 'ringfence_admission_pods_last_success_timestamp_seconds',
     type: 'gauge',
-    help: 'When the watch of admit.pods was last seen to work, seconds since the epoch; 0: it never listed a pod. Known pods stay admitted.',
+    help: 'When the admit.pods watch was last known to work, in seconds since the epoch; 0 if it never listed a pod. Known pods stay on the allowlist.',
     ofFence: ({ fence }) =>
       podLists(fence).map(({ lastSuccessMs }) => one(wallTime(fence.env.clock, lastSuccessMs) / 1000)),
     ofRing: ONE_WATCH,
@@ -395,7 +395,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_left_dns_peers',
     type: 'gauge',
-    help: 'Addresses that left DNS or admit.pods within the memory window and that the app goes on sending to.',
+    help: 'Addresses that the app still sends to, although they were removed from DNS or admit.pods within memory.window.',
     ofFence: ({ fence }) => [one(fence.adoption.evidence.leftListing().length)],
     ofRing: DETAIL,
   },
@@ -403,44 +403,44 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_members_belonging',
     type: 'gauge',
-    help: "Living members of the ring, by whether they are known to be its own or another cluster's.",
+    help: 'Live members by ownership: own, foreign or unknown.',
     read: ({ inspects, members }) => (inspects ? oneEach('belongs', countLiving(members)) : []),
   },
   {
     name: 'ringfence_members',
     type: 'gauge',
-    help: 'Members that gossip names, by state; the dead and the left until they are forgotten.',
+    help: 'Members listed in gossip, by state. Includes dead and left members until they expire.',
     read: ({ memberStates }) => oneEach('state', memberStates),
   },
   {
     name: 'ringfence_merge_alarms',
     type: 'gauge',
-    help: 'Members of this ring that are known to belong to another cluster. Each is proof of a merge.',
+    help: 'Members of this ring that are known to belong to another cluster. Any value above 0 confirms a merge.',
     read: ({ inspects, alarms }) => (inspects ? [one(alarms.length)] : []),
   },
   {
     name: 'ringfence_merge_warnings',
     type: 'gauge',
-    help: 'Members and ring instances that have looked foreign for longer than admit.grace.',
+    help: 'Members and hash ring instances that have looked foreign for longer than admit.grace.',
     read: ({ inspects, warnings }) => (inspects ? [one(warnings.length)] : []),
   },
   {
     name: 'ringfence_split_members',
     type: 'gauge',
-    help: 'Listed members that run and are not in the ring, because it is split.',
+    help: 'Expected members that are running but not in the ring, because the ring is split.',
     read: ({ inspects, split, findings }) =>
       inspects ? [one(findings.some(({ code }) => code === 'split') ? (split?.apart.length ?? 0) : 0)] : [],
   },
   {
     name: 'ringfence_foreign_instances',
     type: 'gauge',
-    help: "Instances in dskit's rings that have the name and address of another ring's member.",
+    help: "Hash ring instances that have the name and address of another ring's member.",
     read: ({ inspects, oddInstances }) => (inspects ? [one(foreignAmong(oddInstances).length)] : []),
   },
   {
     name: 'ringfence_merge_suspects',
     type: 'gauge',
-    help: 'Members and ring instances that may be foreign: those with a merge warning, and those that another cluster claims.',
+    help: 'Members and hash ring instances that may be foreign, because they have a merge warning or another cluster also lists them.',
     read: (report) => (report.inspects ? [one(countSuspects(report))] : []),
   },
   {
@@ -452,14 +452,14 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_quarantined_total',
     type: 'counter',
-    help: 'Gossip entries that quarantine removed: alive messages of foreigners, their instances in dskit rings, and their accusations of own members.',
+    help: "Gossip entries that quarantine removed: foreign members' alive messages, their hash ring instances, and their suspect or dead messages about this ring's members.",
     ofFence: ({ counters }) => oneEach('action', counters.quarantined),
     ofRing: ({ counters }) => oneEach('action', counters.quarantined).filter(({ value }) => value > 0),
   },
   {
     name: 'ringfence_inspection_skipped_total',
     type: 'counter',
-    help: 'Frames, or the remainder of streams, that were forwarded without being inspected, by reason.',
+    help: 'Packets and connections that were forwarded with no or partial inspection, by reason.',
     ofFence: ({ fence }) => oneEach('reason', fence.inspection.skipped()),
     ofRing: DETAIL,
   },
@@ -467,7 +467,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_sealed_frames_total',
     type: 'counter',
-    help: 'Encrypted frames that the keys were tried on, by what decrypted them: a key with the label as associated data, a key without it, or no key. Only with keys.',
+    help: 'Encrypted packets and connections by decryption result: decrypted with the cluster label as associated data, decrypted without it, or no matching key. Only exported if keys are configured.',
     ofFence: ({ fence, counters }) =>
       counters.sealed
         .filter(({ value }) => value > 0 || fence.config.encryption.keyFiles.length > 0)
@@ -477,7 +477,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_resealed_frames_total',
     type: 'counter',
-    help: 'Frames that were encrypted again: in the form that their receiver expects, or because quarantine changed them. Only with keys.',
+    help: 'Packets and connections that were re-encrypted, to match what the receiver expects or because quarantine changed them. Only exported if keys are configured.',
     ofFence: ({ fence, counters }) =>
       counters.resealed
         .filter(({ value }) => value > 0 || fence.config.encryption.keyFiles.length > 0)
@@ -501,7 +501,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_sealed_peers',
     type: 'gauge',
-    help: 'Peer addresses with encrypted gossip within the memory window: together (the peer and the app can decrypt each other), apart (one of them cannot), unknown.',
+    help: "Peer addresses with encrypted gossip within memory.window, by state: together (the peer and the app can decrypt each other's gossip), apart (one of them cannot) or unknown.",
     ofFence: ({ fence: { inspection }, nowMs }) =>
       countEach(
         'state',
@@ -514,13 +514,13 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_tls_certificate_not_after_seconds',
     type: 'gauge',
-    help: 'When the certificate in use expires, seconds since the epoch. Only where the fence terminates TLS.',
+    help: 'When the certificate in use expires, in seconds since the epoch. Only exported if the fence terminates TLS.',
     read: ({ states }) => least(states.flatMap(({ tls }) => tls.notAfterMs() ?? []).map((ms) => ms / 1000)),
   },
   {
     name: 'ringfence_tls_problem',
     type: 'gauge',
-    help: '1 while a certificate file cannot be used, or the certificate in use has expired, is not valid yet or expires within a day. Only where the fence terminates TLS.',
+    help: '1 while a certificate file cannot be used, or the certificate in use has expired, is not valid yet or expires within a day. Only exported if the fence terminates TLS.',
     read: ({ states }) =>
       most(states.flatMap(({ tls }) => (tls.notAfterMs() === undefined ? [] : Number(tls.problem() !== undefined)))),
   },

@@ -42,7 +42,7 @@ export function App(): VNode {
   return (
     <Clock skewMs={skewMs} isRunning={!isPaused}>
       <a class="skip" href="#main">
-        Skip to the answer
+        Skip to main content
       </a>
       <Header live={live} isPaused={isPaused} onPause={setPaused} />
       <main id="main" tabIndex={-1}>

@@ -9,7 +9,7 @@ export function WasAway({ away: { isLong, head, text, until } }: { readonly away
       <div class={isLong ? 'problems' : 'problems brief'}>
         <h2 id="away-head">{head}</h2>
         <p>
-          That ended <Ago time={until} />. {text}
+          This ended <Ago time={until} />. {text}
         </p>
       </div>
     </section>

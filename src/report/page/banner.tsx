@@ -30,12 +30,12 @@ export function Banner({ live }: { readonly live: Live }): VNode {
 
 function headlineOf({ connection, overview, heardMs, skewMs }: Live): Omit<Verdict, 'short'> {
   if (connection === 'live' || connection === 'connecting') {
-    return overview?.verdict ?? { kind: 'unsure', head: 'Asking the fence', text: '' };
+    return overview?.verdict ?? { kind: 'unsure', head: 'Connecting to the fence', text: '' };
   }
   const sentences = [
-    connection === 'refused' && 'Too many pages are open, or a proxy cannot reach the fence.',
-    overview && `Below is what it said at ${timeOfDay(heardMs + skewMs)} UTC, which may be wrong by now.`,
-    'This page keeps trying.',
+    connection === 'refused' && 'Too many browser tabs are connected, or a proxy cannot reach the fence.',
+    overview && `The data below is from ${timeOfDay(heardMs + skewMs)} UTC, and may be stale.`,
+    'Reconnecting automatically.',
   ];
-  return { kind: 'unsure', head: 'The fence does not answer', text: sentences.filter(Boolean).join(' ') };
+  return { kind: 'unsure', head: 'The fence is not responding', text: sentences.filter(Boolean).join(' ') };
 }

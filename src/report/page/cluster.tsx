@@ -13,9 +13,9 @@ const COLUMNS: readonly Column<ShownRow>[] = [
   { title: 'App', text: ({ app }) => app, isName: true },
   { title: 'Fenced', text: ({ fenced, members }) => `${fenced} of ${members}` },
   { title: 'Stage', text: ({ stage, isOutdated }) => (isOutdated ? `${stage} on this node` : (stage ?? '')) },
-  { title: 'Goal', text: ({ goal }) => goal ?? '' },
-  { title: 'Verdict', text: ({ verdict }) => verdict.short },
-  { title: 'Remarks', text: ({ remarks }) => remarks, isProse: true },
+  { title: 'Target stage', text: ({ goal }) => goal ?? '' },
+  { title: 'Status', text: ({ verdict }) => verdict.short },
+  { title: 'Details', text: ({ remarks }) => remarks, isProse: true },
 ];
 
 function remarksOf({ verdict, progress }: ClusterRow, bannerText: string): string {
@@ -38,8 +38,8 @@ export function Cluster({ cluster, bannerText, hasLocalRings }: ClusterProps): V
   return (
     <div class="cluster wrap">
       <Table
-        title="Rings of all nodes"
-        hint="Ring, app or verdict"
+        title="Rings on all nodes"
+        hint="Ring, app or status"
         columns={COLUMNS}
         list={{ total: cluster.rings.total, rows }}
         keyOf={({ id }) => id}

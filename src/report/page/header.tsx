@@ -13,7 +13,7 @@ interface HeaderProps {
 
 export function Header({ live, isPaused, onPause }: HeaderProps): VNode {
   const time = `${timeOfDay(useNow())} UTC`;
-  const states = { live: time, connecting: 'connecting', lost: 'no answer', refused: 'no answer' };
+  const states = { live: time, connecting: 'connecting', lost: 'disconnected', refused: 'disconnected' };
   return (
     <header class="top wrap">
       <b>Ringfence</b>

@@ -4,14 +4,14 @@ import { useState } from 'preact/hooks';
 import type { GatewayOverview, PodRow } from '../admin/overview/model.ts';
 import { type Column, Table } from './parts/table.tsx';
 
-const STATES = { fenced: 'fenced', waiting: 'waits for its fence', alone: 'skipped' } as const;
+const STATES = { fenced: 'fenced', waiting: 'waiting for a fence', alone: 'skipped' } as const;
 
 const COLUMNS: readonly Column<PodRow>[] = [
   { title: 'Pod', text: ({ name }) => name, isName: true },
   { title: 'State', text: ({ state, idle }) => (idle === undefined ? STATES[state] : 'fenced, idle') },
   { title: 'Rings', text: ({ rings }) => rings.join(', '), isName: true },
   {
-    title: 'Remarks',
+    title: 'Details',
     text: ({ why, idle, problems }) => [why ?? [], idle ?? [], problems].flat().join('; '),
     isProse: true,
   },

@@ -7,7 +7,7 @@ export function DemoStory({ story }: { readonly story: Story }): VNode {
   // Only the last step has a command. It stands below the steps, where it has room for one line.
   const command = story.steps.at(-1)?.command;
   return (
-    <section class="story" aria-label="The story of the demo">
+    <section class="story" aria-label="Demo progress">
       <details class="wrap" open>
         <summary>{story.title}</summary>
         <ol class="numbered" aria-live="polite">

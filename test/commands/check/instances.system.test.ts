@@ -74,7 +74,7 @@ t.test('a dead instance, whoever has its address by now', async (t) => {
     matches(t, await firstRing(t, [...a, ...b]), {
       verdict: 'dead_instance',
       mergedWith: [],
-      findings: [{ text: /1 dead instance.*a-2 at .*gives up the data/, commands: [forget('a-2')] }],
+      findings: [{ text: /1 dead instance.*a-2 at .*unflushed data/, commands: [forget('a-2')] }],
     });
   }
   hashRing(a, { 'a-2': GONE(59) });

@@ -22,7 +22,7 @@ t.test("the leader's step is not judged again, unless an operator has opened the
   steps.set('label', stepTo('label', 'unknown'));
   for (const stage of ['accept', 'label'] as const) await machine.request(decided(stage));
   await machine.request(wish('observe', { force: true }));
-  matches(t, await machine.request(decided('accept')), { ok: false, why: /only an operator advances it/ });
+  matches(t, await machine.request(decided('accept')), { ok: false, why: /must be advanced manually/ });
   t.strictSame(applied, ['accept', 'label', 'observe']);
 });
 

@@ -14,10 +14,10 @@ t.test('the refusal of a jump names a way that is open to whoever asked', async 
   const bounds: StageBounds = { labelModes: { sends: 'none', takes: 'none', wire: 'none' }, ceiling: undefined };
   const step = { readiness: 'safe', against: [], againstTotal: 0 } as unknown as Step;
   const advice = (from: Stage, stage: Stage, origin: StageRequest['origin']) =>
-    refusalOf(from, { stage, force: false, origin }, step, bounds)?.why.split(', so ')[1];
-  t.equal(advice('observe', 'label', 'api'), 'go step by step, or force it');
-  t.equal(advice('observe', 'label', 'config'), 'go step by step, or write auto as the stage');
-  t.equal(advice('enforce', 'accept', 'config'), 'go step by step');
+    refusalOf(from, { stage, force: false, origin }, step, bounds)?.why.split('each other: ')[1];
+  t.equal(advice('observe', 'label', 'api'), 'change one stage at a time, or force it');
+  t.equal(advice('observe', 'label', 'config'), 'change one stage at a time, or set stage: auto');
+  t.equal(advice('enforce', 'accept', 'config'), 'change one stage at a time');
 });
 
 t.test('a fence steps alone if it is the first of several in a ring with living foreigners', async (t) => {
@@ -32,7 +32,7 @@ t.test('a fence steps alone if it is the first of several in a ring with living 
   t.equal(isAlone(behind, { ...foreigner, state: 'dead' }), false, 'no longer merged');
   t.equal(isAlone(foreigner), false, 'it is the whole ring');
   const isJoined = (to: 'accept' | 'label', one: Evidence) =>
-    /For one ring, .* For two, .* run go/.test(
+    /To keep them as one ring, .* To separate them, .* run go/.test(
       whyNotAlone(to, { evidence: [one] }, { quarantine: false, command: 'go' }) ?? '',
     );
   t.equal(isJoined('accept', foreigner), true, 'it may have been joined with another release on purpose');

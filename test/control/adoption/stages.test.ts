@@ -97,8 +97,12 @@ t.test('one change at a time, and the answer comes when it is in force', async (
       }),
   });
   const first = machine.request(wish('label'));
-  matches(t, await machine.request(wish('accept')), { ok: false, why: /another change .* is under way/, final: false });
-  matches(t, machine.refusal(wish('accept')), { why: /under way/ });
+  matches(t, await machine.request(wish('accept')), {
+    ok: false,
+    why: /another stage change is in progress/,
+    final: false,
+  });
+  matches(t, machine.refusal(wish('accept')), { why: /in progress/ });
   t.strictSame(changes, [], 'nothing is told before it is in force');
   inForce();
   matches(t, await first, { ok: true, to: 'label' });
@@ -172,11 +176,11 @@ t.test('a change in words', async (t) => {
   const base = { from: 'accept', to: 'label', origin: 'api', by: '10.0.0.1' } as const;
   t.equal(
     changeText({ ...base, force: true, step: stepTo('label', 'unsafe', row) }),
-    'stage changed from accept up to label by 10.0.0.1, forced; readiness: unsafe (a 10.0.0.7: drops labelled pings)',
+    'stage advanced from accept to label by 10.0.0.1, forced; readiness: unsafe (a 10.0.0.7: drops labelled pings)',
   );
   t.equal(
     changeText({ ...base, from: 'enforce', force: false, step: stepTo('label', 'safe') }),
-    'stage changed from enforce down to label by 10.0.0.1; readiness: safe',
+    'stage lowered from enforce to label by 10.0.0.1; readiness: safe',
   );
   t.equal(
     changeText({ ...base, origin: 'peers', by: '3 at label', force: false, step: undefined }),
@@ -221,7 +225,7 @@ t.test('a step is judged by what fences say at that moment; a forced one does no
     made.machine.request(wish('accept')),
   ]);
   matches(t, refused, { ok: false, step: { readiness: 'unsafe' } }, 'b went down since it was last asked');
-  matches(t, meanwhile, { ok: false, why: /under way/ });
+  matches(t, meanwhile, { ok: false, why: /in progress/ });
   matches(t, [made.machine.stage(), refreshed], ['label', 1]);
   matches(t, await made.machine.request(wish('observe')), { ok: false }, 'what is refused anyway asks nobody');
   t.equal(refreshed, 1);
@@ -235,7 +239,7 @@ t.test('a step is refused while answers are still old after the members were ask
     refresh: async () => void refreshed++,
     needsFreshAnswers: () => refreshed < 2,
   });
-  matches(t, await machine.request(wish('label')), { ok: false, final: false, why: /not all members have answered/ });
+  matches(t, await machine.request(wish('label')), { ok: false, final: false, why: /members have not responded/ });
   matches(t, await machine.request(wish('label')), { ok: true });
 });
 
@@ -350,7 +354,7 @@ t.test('a way down by hand is not undone until somebody goes up by hand', async 
   await machine.request(wish('label'));
   await clock.pass(3_600_000);
   t.equal(machine.stage(), 'label');
-  matches(t, machine.waitsFor(), /^enforce: this fence was taken down from enforce by hand/);
+  matches(t, machine.waitsFor(), /^enforce: this fence was manually lowered from enforce/);
   await machine.request(wish('accept'));
   await machine.request(wish('label'));
   await clock.pass(60_000);
@@ -374,7 +378,7 @@ t.test('the lowest stage by force holds it, though it was there already', async 
     matches(t, await machine.request(wish(stage, { force: true })), { ok: true, from: stage, to: stage });
     await clock.pass(3_600_000);
     t.equal(machine.stage(), stage);
-    matches(t, machine.waitsFor(), new RegExp(`^${above}: this fence was forced to ${stage} by hand`));
+    matches(t, machine.waitsFor(), new RegExp(`^${above}: this fence was manually forced to ${stage}`));
     await machine.request(wish(above));
     await clock.pass(60_000);
     t.not(machine.stage(), stage, 'the way up by hand lets it go on');
@@ -382,7 +386,7 @@ t.test('the lowest stage by force holds it, though it was there already', async 
   const { clock, machine } = autoAt('enforce');
   for (let i = 0; i < 2; i++) await machine.request(wish('observe', { force: true }));
   await clock.pass(3_600_000);
-  matches(t, machine.waitsFor(), /taken down from enforce/, 'the second time changes nothing');
+  matches(t, machine.waitsFor(), /lowered from enforce/, 'the second time changes nothing');
   const asked = autoAt('observe');
   await asked.machine.request(wish('observe'));
   await asked.clock.pass(60_000);

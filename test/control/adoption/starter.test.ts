@@ -67,7 +67,7 @@ t.test('the least stage that fences report; the clock starts with the first fram
   await clock.pass(99);
   t.strictSame(begun, []);
   await clock.pass(1);
-  t.strictSame(begun, [['label', 'peers', 'the fences of the first peers are 1 at label, 1 at enforce']]);
+  t.strictSame(begun, [['label', 'peers', "based on the peers' fences: 1 at label, 1 at enforce"]]);
   await starter.ended();
   t.equal(clock.planned(), 0);
 });
@@ -78,21 +78,21 @@ t.test('nobody answers: the lowest, before the first frame has waited too long',
   await clock.pass(1_799);
   t.strictSame(begun, []);
   await clock.pass(1);
-  t.strictSame(begun, [['observe', 'default', 'none of 1 peers that were asked has a fence that answers']]);
+  t.strictSame(begun, [['observe', 'default', 'no peer has a reachable fence (1 queried)']]);
   const running = starterWith({}, { foundRunning: true });
   running.seen('10.0.0.1');
   await running.clock.pass(100);
   matches(
     t,
     running.begun,
-    [['observe', 'default', 'none of 1 peers that were asked has a fence that answers']],
+    [['observe', 'default', 'no peer has a reachable fence (1 queried)']],
     'an app that was found running waits for no further peer',
   );
   const alone = starterWith({});
   alone.seen('10.0.0.1', false);
   await alone.clock.pass(2_000);
   t.strictSame(alone.asked, [], 'somebody who may be made up is not asked');
-  t.strictSame(alone.begun, [['observe', 'default', 'no peer was there to ask']]);
+  t.strictSame(alone.begun, [['observe', 'default', 'there were no peers to query']]);
 });
 
 t.test('an answer that comes too late changes nothing, and one that hangs does not hold up the rest', async (t) => {
@@ -100,7 +100,7 @@ t.test('an answer that comes too late changes nothing, and one that hangs does n
   seen('10.0.0.1');
   seen('10.0.0.2');
   await clock.pass(60_000);
-  matches(t, begun, [['accept', 'peers', 'the fences of the first peers are 1 at accept']]);
+  matches(t, begun, [['accept', 'peers', "based on the peers' fences: 1 at accept"]]);
   t.equal(begun.length, 1);
   seen('10.0.0.3');
   await clock.pass(60_000);
@@ -133,7 +133,7 @@ t.test('DNS that answers while frames wait is asked from then on', async (t) => 
   starter.look();
   await clock.pass(100);
   t.strictSame(asked, ['10.0.0.5']);
-  matches(t, begun, [['enforce', 'peers', 'the fences of the first peers are 1 at enforce']]);
+  matches(t, begun, [['enforce', 'peers', "based on the peers' fences: 1 at enforce"]]);
 });
 
 t.test('stopped, it lets go of who waits for it and decides nothing', async (t) => {
@@ -172,7 +172,9 @@ t.test('a fence that answers after the start is still heard, once, and the askin
   t.equal(begun.length, 1, 'nobody answers yet');
   stages['10.0.0.1'] = 'enforce';
   await clock.pass(LATE_EVERY_MS + 200);
-  t.strictSame(begun.slice(1), [['enforce', 'peers', 'the fences of the first peers are 1 at enforce, asked late']]);
+  t.strictSame(begun.slice(1), [
+    ['enforce', 'peers', "based on the peers' fences: 1 at enforce (queried again after startup)"],
+  ]);
   stages['10.0.0.1'] = 'label';
   await clock.pass(10 * LATE_EVERY_MS);
   t.equal(begun.length, 2, "what they say later is nobody's start");
@@ -186,9 +188,11 @@ t.test('who was heard while the app was still on its way is asked late', async (
   for (let i = 0; i < 2 * ASKED_MAX; i++) seen(`10.0.1.${i}`, false);
   await clock.pass(1_800);
   t.strictSame(asked, [], 'not while frames wait: whoever the app dials comes first');
-  matches(t, begun, [['observe', 'default', /no peer was there/]]);
+  matches(t, begun, [['observe', 'default', /no peers to query/]]);
   await clock.pass(LATE_EVERY_MS + 200);
-  t.strictSame(begun.slice(1), [['enforce', 'peers', 'the fences of the first peers are 1 at enforce, asked late']]);
+  t.strictSame(begun.slice(1), [
+    ['enforce', 'peers', "based on the peers' fences: 1 at enforce (queried again after startup)"],
+  ]);
   t.equal(asked.length, ASKED_MAX);
   t.notOk(asked.includes('10.0.0.3'), 'nobody who may not be asked');
 });
@@ -200,7 +204,9 @@ t.test('nobody whose datagrams can be made up takes the place of one that DNS li
   await clock.pass(1_800);
   listed.push('10.0.2.1');
   await clock.pass(LATE_EVERY_MS + 200);
-  t.strictSame(begun.slice(1), [['label', 'peers', 'the fences of the first peers are 1 at label, asked late']]);
+  t.strictSame(begun.slice(1), [
+    ['label', 'peers', "based on the peers' fences: 1 at label (queried again after startup)"],
+  ]);
 });
 
 t.test('the late asking is bounded, and ends with the starter', async (t) => {
@@ -226,7 +232,7 @@ t.test('an outsider that nothing names and any datagram can make up does not sta
   t.equal(clock.planned(), 0);
   seen('10.0.0.1');
   await clock.pass(100);
-  matches(t, begun, [['enforce', 'peers', 'the fences of the first peers are 1 at enforce']]);
+  matches(t, begun, [['enforce', 'peers', "based on the peers' fences: 1 at enforce"]]);
 });
 
 t.test('a peer that hangs for longer than frames wait does not hide the answers of the others', async (t) => {
@@ -234,5 +240,5 @@ t.test('a peer that hangs for longer than frames wait does not hide the answers 
   const { clock, begun, seen } = starterWith({ '10.0.0.2': 'late', '10.0.0.3': 'enforce' }, { listed });
   seen('10.0.0.1');
   await clock.pass(2_000);
-  t.strictSame(begun, [['enforce', 'peers', 'the fences of the first peers are 1 at enforce']]);
+  t.strictSame(begun, [['enforce', 'peers', "based on the peers' fences: 1 at enforce"]]);
 });

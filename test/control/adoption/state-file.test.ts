@@ -118,20 +118,24 @@ t.test('files that are none', async (t) => {
     ['empty', '', /it is not JSON/],
     ['cut short', text({ traces: entry() }).slice(0, -10), /it is not JSON/],
     ['bytes', Buffer.from([0, 255, 254]), /it is not JSON/],
-    ['null', 'null', /it holds no object/],
-    ['a list', '[]', /it holds no object/],
-    ['a newer version', '{"version":3,"fences":{}}', /a newer release wrote it \(version 3, and this one knows 2\)/],
+    ['null', 'null', /it is not a JSON object/],
+    ['a list', '[]', /it is not a JSON object/],
+    [
+      'a newer version',
+      '{"version":3,"fences":{}}',
+      /a newer release wrote it \(version 3, and this release supports 2\)/,
+    ],
     ['somebody else’s', '{"name":"ringfence","version":"0.1.0"}', /it is not a state file/],
     ['no version', '{"fences":{}}', /it is not a state file/],
-    ['no fences', '{"version":2}', /its fences are not an object/],
-    ['a stage that does not exist', text({ traces: entry({ stage: 'strict' }) }), /its fence 1 is no/],
-    ['a stage of the prototype', text({ traces: entry({ stage: 'toString' }) }), /its fence 1 is no/],
-    ['a label that is no hex', text({ traces: entry({ label: 'blue' }) }), /its fence 1 is no/],
-    ['a label too long', text({ traces: entry({ label: '00'.repeat(256) }) }), /its fence 1 is no/],
-    ['no entry', text({ traces: 7 }), /its fence 1 is no/],
+    ['no fences', '{"version":2}', /fences" field is not an object/],
+    ['a stage that does not exist', text({ traces: entry({ stage: 'strict' }) }), /fence entry 1 is no/],
+    ['a stage of the prototype', text({ traces: entry({ stage: 'toString' }) }), /fence entry 1 is no/],
+    ['a label that is no hex', text({ traces: entry({ label: 'blue' }) }), /fence entry 1 is no/],
+    ['a label too long', text({ traces: entry({ label: '00'.repeat(256) }) }), /fence entry 1 is no/],
+    ['no entry', text({ traces: 7 }), /fence entry 1 is no/],
     ['too many', text(Object.fromEntries(Array.from({ length: 81 }, (_, i) => [`f${i}`, entry()]))), /more than 80/],
     ['too long', `${text({ traces: entry() })}${' '.repeat(STATE_FILE_MAX_BYTES)}`, /more than 4194304 bytes/],
-    ['__proto__', '{"version":1,"fences":{"__proto__":{"stage":"label"}}}', /its fence 1 is no/],
+    ['__proto__', '{"version":1,"fences":{"__proto__":{"stage":"label"}}}', /fence entry 1 is no/],
   ];
   for (const [name, content, why] of contents) {
     const file = join(dir, 'state.json');
@@ -206,7 +210,7 @@ t.test('no remembered time lies in the future after the wall clock was set back'
   t.strictSame(second.ringOf('traces', BLUE).addresses, addresses);
 });
 
-t.test('a ring that is damaged costs no stage', async (t) => {
+t.test('a ring that is corrupt costs no stage', async (t) => {
   const rows: readonly unknown[] = [
     7,
     member(1, { address: 'localhost' }),
@@ -229,7 +233,12 @@ t.test('a ring that is damaged costs no stage', async (t) => {
   for (const ring of rings) {
     writeFileSync(file, text({ logs: entry(), traces: entry({ ring }) }));
     const { state, said } = await opened(file);
-    matches(t, said, [/the ring of its fence 2 is damaged: only the stages are taken from it/], JSON.stringify(ring));
+    matches(
+      t,
+      said,
+      [/ring data in fence entry 2 is corrupt; only the stages are restored from it/],
+      JSON.stringify(ring),
+    );
     t.strictSame([state.stageOf('traces', BLUE), state.ringOf('traces', BLUE).addresses], ['label', []]);
   }
 });
@@ -258,7 +267,7 @@ t.test('places that cannot be written: said once, tried again, right once they c
   const { state, said, clock } = await opened(file);
   await state.save('traces', BLUE, 'accept');
   await state.save('traces', BLUE, 'label');
-  matches(t, said, [/its directory does not exist: the stage is not kept/]);
+  matches(t, said, [/its directory does not exist; the stage will not survive/]);
   t.equal(said.length, 1);
   await clock.pass(RETRY_MS);
   await state.save('traces', BLUE, 'label');
@@ -282,7 +291,7 @@ t.test('read-only: its stage is taken, and that the next is not kept is said', a
     const { state, said } = await opened(file);
     t.equal(state.stageOf('traces', BLUE), 'label');
     await state.save('traces', BLUE, 'enforce');
-    matches(t, said, [/it cannot be written: permission denied: the stage is not kept/]);
+    matches(t, said, [/it cannot be written: permission denied; the stage will not survive/]);
     await state.stop();
     t.equal((await opened(file)).state.stageOf('traces', BLUE), 'label', 'it is as it was');
   } finally {
@@ -302,5 +311,5 @@ t.test('joins are kept in a file of the same version, and damaged ones are repor
   t.strictSame((await opened(file)).state.ringOf('traces', BLUE).joins, joins);
   t.equal(JSON.parse(readFileSync(file, 'utf8')).version, 2);
   writeFileSync(file, readFileSync(file, 'utf8').replace('10.0.1.254', 'x'));
-  matches(t, (await opened(file)).said, [/is damaged/]);
+  matches(t, (await opened(file)).said, [/is corrupt/]);
 });

@@ -21,7 +21,7 @@ t.test('the state file: kept at every change, taken at the next start, not for a
   mkdirSync(join(where.dir, 'state'));
   where.write(AT_ONCE, { stateFile });
   const first = await run(t, where);
-  await said(first, /^stage observe from nowhere else, the lowest$/);
+  await said(first, /^stage observe from the default \(the lowest possible stage\)$/);
   t.equal(await force(where, 'accept'), 200);
   const kept = () => JSON.parse(readFileSync(stateFile, 'utf8')) as { fences: { traces: { stage: string } } };
   await eventually('it is written', async () => kept().fences.traces.stage === 'accept');
@@ -37,7 +37,7 @@ t.test('the state file: kept at every change, taken at the next start, not for a
 
   where.write({ ...AT_ONCE, cluster: 'green' }, { stateFile });
   const other = await run(t, where);
-  await said(other, /^stage observe from nowhere else/);
+  await said(other, /^stage observe from the default/);
   other.child.kill('SIGKILL');
   await other.finished;
 
@@ -53,7 +53,7 @@ t.test('a forced opening outlasts a restart, until a step up by hand', async (t)
   matches(t, await stage('observe'), { code: 0 });
   first.child.kill('SIGKILL');
   await first.finished;
-  await said(await run(t, where), /^auto waits: accept: this fence was forced to observe by hand/);
+  await said(await run(t, where), /^auto is waiting to enter accept: this fence was manually forced to observe/);
   matches(t, await stage('accept'), { code: 0, stdout: /^traces \(here\): observe -> accept$/m });
   const { fences } = JSON.parse(readFileSync(join(where.dir, 'stages.json'), 'utf8'));
   t.strictSame([fences.traces.stage, fences.traces.heldFrom], ['accept', undefined]);
@@ -65,8 +65,8 @@ t.test('a state file that is corrupt, or that cannot be written', async (t) => {
   writeFileSync(stateFile, '{"version":1,"fences":{"traces":{"stage":"enf');
   where.write(AT_ONCE, { stateFile });
   const corrupt = await run(t, where);
-  await said(corrupt, /^the state file: .*stages\.json: it is not JSON: no stage is taken from it$/);
-  await said(corrupt, /^stage observe from nowhere else/);
+  await said(corrupt, /^the state file: .*stages\.json: it is not JSON; no stage is restored from it$/);
+  await said(corrupt, /^stage observe from the default/);
   await eventually('it is replaced', async () => JSON.parse(readFileSync(stateFile, 'utf8')) as unknown);
   corrupt.child.kill('SIGKILL');
   await corrupt.finished;
@@ -74,10 +74,10 @@ t.test('a state file that is corrupt, or that cannot be written', async (t) => {
   mkdirSync(join(where.dir, 'directory'));
   where.write(AT_ONCE, { stateFile: join(where.dir, 'directory') });
   const unwritable = await run(t, where);
-  await said(unwritable, /the stage is not kept over a restart$/);
+  await said(unwritable, /the stage will not survive a restart$/);
   t.equal(await force(where, 'accept'), 200, 'it goes on all the same');
   matches(t, await get(where, '/api/v1/status'), {
-    fences: [{ stage: 'accept', notes: including(/it is a directory: the stage is not kept/) }],
+    fences: [{ stage: 'accept', notes: including(/it is a directory; the stage will not survive/) }],
   });
 });
 
@@ -128,7 +128,7 @@ t.test('auto starts where the fences of the first peers are, and its first frame
   const labelled = await pushPull(where, '127.0.9.2');
   t.ok(labelled.length > 0, 'a labelled frame passed');
   matches(t, await adoption(where), { stage: 'enforce', origin: 'peers', starting: false });
-  await said(fence, /^stage enforce: the fences of the first peers are 1 at enforce$/);
+  await said(fence, /^stage enforce: based on the peers' fences: 1 at enforce$/);
   t.equal(
     await unlabelled,
     undefined,
@@ -152,7 +152,7 @@ t.test('nobody to ask: the frames go on at the lowest stage after the wait', asy
   const tookMs = Date.now() - atMs;
   t.ok(tookMs > 600, `it waited ${tookMs} ms`);
   // On a busy machine the frame goes on before the stage is decided, and who sent it is asked once the app answers it.
-  await said(fence, /^stage observe: (?:no peer was there to ask|none of 1 peers that were asked has a fence .*)$/);
+  await said(fence, /^stage observe: (?:there were no peers to query|no peer has a reachable fence \(1 queried\))$/);
   matches(t, await adoption(where), { stage: 'observe', origin: 'default', starting: false });
 });
 
@@ -163,11 +163,14 @@ t.test('nobody is kept out, and a neighbour that falls back: both are in the log
   t.teardown(() => app.close());
   const fence = await run(t, where);
   t.equal(await force(where, 'accept'), 200);
-  await said(fence, /^stage changed from observe up to accept by 127\.0\.0\.1, forced; readiness: /);
-  await said(fence, /^NO ADMISSION RULES at stage accept: everyone is admitted$/);
+  await said(fence, /^stage advanced from observe to accept by 127\.0\.0\.1, forced; readiness: /);
+  await said(fence, /^NO ALLOWLIST at stage accept: /);
   t.ok((await pushPull(where)).length > 0, 'a neighbour that labels');
   t.ok((await pushPull(where, '127.0.0.1', Buffer.alloc(0))).length > 0, 'and does not any more');
-  await said(fence, /^FALL-BACK: (?:\S+ )?127\.0\.0\.1 sent the label and now sends frames without it$/);
+  await said(
+    fence,
+    /^LABEL LOST: (?:\S+ )?127\.0\.0\.1 stopped sending the cluster label, and now sends unlabelled gossip$/,
+  );
 });
 
 t.test('an app that seals its gossip, and no keys: label is not known to be safe', async (t) => {

@@ -82,25 +82,25 @@ for (const [name, setup] of Object.entries({ plain: {}, encrypted: { isEncrypted
     t.strictSame(verdict, {
       kind: 'unsure',
       code: 'gossip_past_fence',
-      head: 'Gossip of blue goes past its fence',
-      text: `The app advertises ${advertised}. Let it advertise ${wanted}, or use a transparent fence (docs/install/hosts.md).`,
-      short: 'Gossip goes past the fence',
+      head: 'Gossip in blue bypasses the fence',
+      text: `The app advertises ${advertised}. Configure it to advertise ${wanted}, or use transparent mode (docs/install/hosts.md).`,
+      short: 'Gossip bypasses the fence',
     });
     matches(t, rings[0]?.problems, [/^traces: PORT NOT FENCED: .* Consul /]);
     const { stdout } = await ringfence(['status', '--admin', where.admin]);
-    matches(t, stdout, /^Gossip of blue goes past its fence/);
+    matches(t, stdout, /^Gossip in blue bypasses the fence/);
     matches(t, stdout, new RegExp(`advertises ${advertised}`));
 
     app.advertises = where.port;
     await pushPull();
     await eventually('the problem ends', async () => (await overview()).rings[0]?.problems.length === 0);
-    lacks(t, (await overview()).verdict.head, /past its fence/);
+    lacks(t, (await overview()).verdict.head, /bypasses the fence/);
   });
 }
 
 t.test('without the keys the fence cannot tell, and does not call the ring isolated', async (t) => {
   const { overview } = await joined(t, { isEncrypted: true });
-  await eventually('the warm-up ends', async () => !(await overview()).verdict.head.startsWith('Still looking'));
+  await eventually('the warm-up ends', async () => (await overview()).verdict.code !== 'still_looking');
   matches(t, (await overview()).verdict, { kind: 'unsure', head: 'The members of blue are not known' });
 });
 

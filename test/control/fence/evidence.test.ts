@@ -138,7 +138,7 @@ t.test('pods are not said to be in DNS', async (t) => {
     .evidence.step('label')
     .against.map(({ text }) => text);
   t.ok(texts.includes('the API server has listed no pods of a yet'));
-  t.ok(texts.includes('a pod of the ring, never seen'));
+  t.ok(texts.includes('is a pod of the ring, but has never appeared in gossip'));
 });
 
 t.test('who is dead is not pinged, until it is back', async (t) => {

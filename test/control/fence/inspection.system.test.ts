@@ -102,12 +102,12 @@ t.test('members, a rejected table, and a merge', async (t) => {
   matches(
     t,
     (await ring()).alarms.rows[0]?.text,
-    /belongs to cluster "green": brought by an alive message of 127\.0\.0\.1:/,
+    /belongs to cluster "green"\. It was introduced by an alive message from 127\.0\.0\.1:/,
   );
-  await eventually('and a line in the log', async () => running.output().includes('RINGS MERGE: b-'));
+  await eventually('and a line in the log', async () => running.output().includes('RINGS MERGED: b-'));
   const { stdout } = await ringfence(['status', '--verbose', '--admin', admin]);
   matches(t, stdout, /members {8}alive 3, suspect 0, dead 0, left 0; foreign sightings 1/);
-  matches(t, stdout, /merge alarms {3}1\n.*RINGS MERGE: b-/);
+  matches(t, stdout, /merge alarms {3}1\n.*RINGS MERGED: b-/);
   lacks(t, stdout + running.output(), '\u001b[31m', 'nothing that others chose reaches the terminal');
 });
 
@@ -134,7 +134,7 @@ t.test('keys that open nothing are said in metric, status and log, until the rig
     });
   await gossipUntil(1);
   const { stdout } = await ringfence(['status', '--verbose', '--admin', admin]);
-  matches(t, stdout, /WRONG GOSSIP KEYS: no key of encryption\.keyFiles decrypts/);
+  matches(t, stdout, /WRONG GOSSIP KEYS: no key in encryption\.keyFiles decrypts/);
   writeFileSync(keyFile, `${right.toString('hex')}\n`);
   await gossipUntil(0);
   matches(t, (await ring()).members.rows, [{ name: 'a-1' }]);

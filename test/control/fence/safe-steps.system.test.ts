@@ -70,7 +70,7 @@ t.test("a member's second address holds the ring back until a reload admits it; 
   await exchange(where, table([TWO]), MEMBER);
   await acceptIs(where, 'safe');
   await exchange(where, table([TWO]), '127.0.8.2');
-  const text = /^1 frame from its other address 127\.0\.8\.2 .*admit\.cidrs$/;
+  const text = /^1 packet or connection from its other address 127\.0\.8\.2 .*admit\.cidrs$/;
   matches(t, await acceptIs(where, 'unsafe'), [{ code: 'would_reject', name: 'two', address: MEMBER, text }]);
   where.write({ ...SETTINGS, admit: { cidrs: ['127.0.7.0/24', '127.0.8.2'] } });
   fence.child.kill('SIGHUP');
@@ -96,7 +96,7 @@ t.test('one reload may turn quarantine on and go to accept', async (t) => {
   await acceptIs(where, 'unsafe');
   where.write({ ...SETTINGS, quarantine: true, stage: 'accept' });
   fence.child.kill('SIGHUP');
-  await t.resolves(said(fence, /^stage changed from observe up to accept by the configuration/));
+  await t.resolves(said(fence, /^stage advanced from observe to accept by the configuration/));
 });
 
 const LONE = { stage: 'auto', admit: SETTINGS.admit, memory: { window: '2s' }, limits: { settle: '0s' } };
@@ -117,9 +117,9 @@ t.test('a ring of one climbs once its app listens, and then follows the fence of
   matches(t, await adoption(where), { stage: 'observe', starting: true }, 'without an app nothing is known');
   const app = await echoApp(where.appPort);
   t.teardown(() => app.close());
-  await said(fence, /^stage changed from label up to enforce by auto/);
+  await said(fence, /^stage advanced from label to enforce by auto/);
   await ask(where, Buffer.concat([OWN, PING]), MEMBER);
-  await said(fence, /^stage accept: the fences of the first peers are 1 at accept/);
+  await said(fence, /^stage accept: based on the peers' fences: 1 at accept/);
 });
 
 const departed = Array.from({ length: 50 }, (_, i) => row(`gone-${i}`, 'left', '127.0.7.3'));

@@ -61,14 +61,14 @@ t.test('each half gets the living members of the other, and every listed member 
   there.push(node(2, { State: NODE_STATE.dead }), node(9, { State: NODE_STATE.dead }));
   t.strictSame(await play([here, there]), {
     sent: ['10.0.0.2: m2 dead', '10.0.0.3: m1,m2', '10.0.0.1: m3,m4'],
-    said: ['m3 joined undefined', 'm4 joined undefined', 'undefined failed it does not answer a push/pull'],
+    said: ['m3 joined undefined', 'm4 joined undefined', 'undefined failed it did not respond to a push/pull'],
   });
 });
 
 t.test('a half with an unproven member is told nothing, and a third half is joined', async (t) => {
   const { sent, said } = await play([...twoAndTwo(), [node(5)]], { proves: async ({ name }) => name !== 'm4' });
   t.strictSame(sent, ['10.0.0.5: m1,m2', '10.0.0.1: m5']);
-  matches(t, said, [/^m3 refused its half has the member m4/, /^m4 refused/, /^m5 joined/]);
+  matches(t, said, [/^m3 refused the other half has the member m4/, /^m4 refused/, /^m5 joined/]);
 });
 
 t.test('what an address shows does not prove a member on another port there', async (t) => {
@@ -76,7 +76,7 @@ t.test('what an address shows does not prove a member on another port there', as
   there.push(node(4, { Name: 'neighbour', Port: 7947, State: NODE_STATE.suspect }));
   const { sent, said } = await play([here, there]);
   t.strictSame(sent, []);
-  matches(t, said[0], /refused its half has the member neighbour/);
+  matches(t, said[0], /refused the other half has the member neighbour/);
 });
 
 t.test('an address that gets a new owner after its proof is not joined', async (t) => {
@@ -87,7 +87,7 @@ t.test('an address that gets a new owner after its proof is not joined', async (
   };
   const { sent, said } = await play([here, there], { proves });
   t.strictSame(sent, []);
-  matches(t, said[0], /refused its half has the member new-owner/);
+  matches(t, said[0], /refused the other half has the member new-owner/);
 });
 
 t.test('a half that does not take the members is not called joined', async (t) => {
@@ -97,7 +97,7 @@ t.test('a half that does not take the members is not called joined', async (t) =
     instances: [],
   });
   matches(t, (await play(twoAndTwo(), { toPeer })).said[0], /^m3 failed .* not accepted all members/);
-  t.strictSame((await play([])).said, ["the fence's own app does not answer a push/pull"]);
+  t.strictSame((await play([])).said, ["the fence's own app did not respond to a push/pull"]);
 });
 
 t.test('a half whose stage would cut ours off is told nothing', async (t) => {

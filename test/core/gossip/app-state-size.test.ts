@@ -44,10 +44,10 @@ t.test('each limit that applies is named', async (t) => {
   t.strictSame(settingsOf(1, 50 * MIB, MIB), ['userStateBytes', 'decompressedBytes']);
   t.equal(
     oversizeStateText({ bytes: 35.25 * MIB, uses: usesOf(1, 35.25 * MIB, 33 * MIB) }),
-    "every push/pull with the app's state, which at 35.3 MiB exceeds a limit: raise limits.userStateBytes (now 20 MiB) and limits.holdBytes (now 32 MiB) on every fence of the ring, and restart the fences",
+    "every push/pull would be rejected, because the app's state (35.3 MiB) exceeds a limit: raise limits.userStateBytes (now 20 MiB) and limits.holdBytes (now 32 MiB) on every fence of the ring, and restart the fences",
   );
   t.equal(
     oversizeStateText({ bytes: 2_048, uses: [{ setting: 'userStateBytes', bytes: 2_048, limitBytes: 1_024 }] }),
-    "every push/pull with the app's state, which at 2 KiB exceeds a limit: raise limits.userStateBytes (now 1 KiB) on every fence of the ring",
+    "every push/pull would be rejected, because the app's state (2 KiB) exceeds a limit: raise limits.userStateBytes (now 1 KiB) on every fence of the ring",
   );
 });

@@ -47,10 +47,10 @@ t.test('the app changes to a key that the fence lacks, while peers still use the
     fit.note(PEER, true);
   }
   t.strictSame(told, [true]);
-  t.equal(fit.fittingPeer(START_MS), PEER.peer.address, 'so the app is the odd one');
+  t.equal(fit.fittingPeer(START_MS), PEER.peer.address, 'so the app has the wrong key');
   t.equal(fit.fittingPeer(START_MS + MISS_VALID_MS + 1), undefined);
-  matches(t, mismatchText('10.0.0.2'), /^the app is the odd one/);
-  matches(t, mismatchText(undefined), /^no key of/);
+  matches(t, mismatchText('10.0.0.2'), /^the app has the wrong key/);
+  matches(t, mismatchText(undefined), /^no key in/);
   fit.note({ ...PEER, answer: true }, true);
   t.equal(fit.fittingPeer(START_MS), undefined);
   t.strictSame(told, [true, false]);

@@ -116,20 +116,16 @@ t.test('who could not decrypt, whether the frames had the label, and the possibl
   };
   const blind = { keys: 0, reseal: false };
   const text = apartText(peer, blind);
-  matches(
-    t,
-    text,
-    /could not decrypt what 10\.0\.0\.5 encrypted, and 10\.0\.0\.5 could not decrypt what the app encrypted/,
-  );
-  matches(t, text, /its encrypted frames come with and without a label: it has another key, or/);
-  lacks(t, apartText({ ...peer, frames: undefined }, blind), /stand/);
-  matches(t, apartText({ ...peer, frames: 'unlabelled', byPeer: 'unknown' }, blind), /come without a label/);
+  matches(t, text, /could not decrypt gossip from 10\.0\.0\.5, and 10\.0\.0\.5 could not decrypt gossip from the app/);
+  matches(t, text, /its encrypted gossip arrives with and without a label: either the peer has a different key, or/);
+  lacks(t, apartText({ ...peer, frames: undefined }, blind), /arrives/);
+  matches(t, apartText({ ...peer, frames: 'unlabelled', byPeer: 'unknown' }, blind), /arrives without a label/);
   matches(
     t,
     apartText({ ...peer, frames: 'labelled', byApp: 'opened' }, blind),
     /^encrypted gossip: 10\.0\.0\.5 could not/,
   );
-  matches(t, whyText(blind), /this fence has no keys/);
+  matches(t, whyText(blind), /this fence needs the keys/);
   matches(t, whyText({ keys: 1, reseal: false }), /encryption\.reseal is off/);
-  matches(t, whyText({ keys: 1, reseal: true }), /another key than this fence and its app$/);
+  matches(t, whyText({ keys: 1, reseal: true }), /differs from the key of this fence and its app$/);
 });

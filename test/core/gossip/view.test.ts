@@ -59,11 +59,11 @@ t.test("the app's label against the settings", async (t) => {
     ring.frame(other, undefined);
   t.equal(ring.appLabel(), undefined, 'only whole frames of the app count');
   ring.frame(appFrame(), undefined);
-  matches(t, said(), ['undefined', containing('the app sends no label')]);
+  matches(t, said(), ['undefined', containing('the app sends no cluster label')]);
   ring.frame(appFrame(own), undefined);
-  matches(t, said(), [containing('the app sends the label itself'), 'undefined']);
+  matches(t, said(), [containing('the app sends the cluster label itself'), 'undefined']);
   ring.frame(appFrame({ labelState: 'foreign', label: Buffer.from('b\n') }), undefined);
-  matches(t, said(), [/label "b\\x0a".* set cluster to it, and app.sends/, /set cluster to it$/]);
+  matches(t, said(), [/label "b\\x0a".* set cluster to that label, and app.sends/, /set cluster to that label$/]);
 });
 
 t.test('what a member showed itself', async (t) => {
@@ -354,7 +354,7 @@ t.test('an instance that was in another ring before is warned of at once', async
   );
   t.equal(warnings.length, 1);
   matches(t, warnings.map(warningText), [
-    /b-1 at .*outside of admit.cidrs; it was in another ring before; if it is not yours/,
+    /b-1 at .*not in admit.cidrs; it was in another ring before; if it is not yours/,
   ]);
 });
 
@@ -446,7 +446,7 @@ t.test('members on ports that pass no fence', async (t) => {
   matches(
     t,
     otherPortsText(ring.onOtherPorts(START_MS), [7950]),
-    /to pinged 10.0.0.5:7947, named 10.0.0.3:7948 do not .* transparent.peerPorts: \[7947, 7948, 7950\]/,
+    /to pinged 10.0.0.5:7947, named 10.0.0.3:7948 bypass .* transparent.peerPorts: \[7947, 7948, 7950\]/,
   );
   ring.message(frame(), dead('named'));
   t.strictSame(names(START_MS + PINGED_MS + 1), []);

@@ -29,7 +29,7 @@ t.test('a Service on a port that passes no fence is named', async (t) => {
   const other = { ...SERVICE, port: 8000 };
   t.strictSame(unfencedServicesNote([SERVICE, other], 7946, [8000]), []);
   matches(t, unfencedServicesNote([SERVICE, other], 7946, []), [
-    /default\/join 10.96.0.5:8000 does not .* add 8000 to/,
+    /default\/join 10.96.0.5:8000 bypasses .* add 8000 to/,
   ]);
-  matches(t, unfencedServicesNote([other, other], 7946, []), [/:8000 and 1 more does not/]);
+  matches(t, unfencedServicesNote([other, other], 7946, []), [/:8000 and 1 more bypasses/]);
 });

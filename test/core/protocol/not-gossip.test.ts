@@ -14,7 +14,7 @@ const CASES: [sent: string, said: string][] = [
   [`GET ${'/api'.repeat(5_000)}`, 'HTTP request GET /api/api/api/api/api/...'],
   ['PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', 'HTTP/2 without TLS, probably from a gRPC client or probe'],
   ['SSH-2.0-OpenSSH_9.2\r\n', 'SSH client'],
-  ['\r\n\r\n\0\r\nQUIT\n\x21\x11', 'PROXY protocol v2 header of a load balancer'],
+  ['\r\n\r\n\0\r\nQUIT\n\x21\x11', 'PROXY protocol v2 header from a load balancer'],
   ['*2\r\n$4\r\nAUTH\r\n$6\r\nsecret\r\n', 'Redis command'],
   ['PING\r\n', 'text "PING", probably from a health probe'],
   ['\n', 'empty line, probably from a health probe'],

@@ -112,7 +112,7 @@ const BAD: readonly (readonly [text: string, ...lines: string[]])[] = [
   ],
   [
     'gateway:\n  stage: observe\n  rings:\n    - { ring: "*" }\n    - { ring: loki.*, app: { sends: own } }',
-    'g.yaml:5: gateway.rings[1].stage: observe is not possible: the app (sends own, takes none) and the wire (none) use different label modes, and observe translates nothing; start at accept',
+    'g.yaml:5: gateway.rings[1].stage: observe is not possible: the app (sends own, takes none) and the wire (none) use different label modes, and observe does not add or strip the cluster label; start at accept',
   ],
   [
     'gateway:\n  encryption: { reseal: on }',

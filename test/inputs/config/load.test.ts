@@ -667,7 +667,7 @@ const RULES: readonly Case[] = [
   one(
     'observe with a label mode to translate',
     fence(...TRANSPARENT, 'stage: observe', 'wire: own'),
-    'f.yaml:5: fences[0].stage: observe is not possible: the app (sends none, takes none) and the wire (own) use different label modes, and observe translates nothing; start at accept',
+    'f.yaml:5: fences[0].stage: observe is not possible: the app (sends none, takes none) and the wire (own) use different label modes, and observe does not add or strip the cluster label; start at accept',
   ),
   one(
     'two fences of one name',

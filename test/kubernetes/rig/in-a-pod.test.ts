@@ -107,5 +107,5 @@ t.test('a selector and a Role are enough', { skip }, async (t) => {
   });
 
   await server.kill();
-  await says('the server is away', /cannot be watched .* stay admitted/);
+  await says('the server is away', /cannot be watched .* The allowlist keeps/);
 });

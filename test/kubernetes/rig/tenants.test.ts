@@ -188,7 +188,7 @@ t.test('a ring among neighbours', { skip }, async (t) => {
 
   await t.test('a ring of the same name in another cluster stays out, and is named', async (t) => {
     t.equal(await stranger.join(first), false);
-    await until('the object names it', statusOf, RegExp(`refused from ${namesake.ipv4}, .* spec.admit.cidrs`));
+    await until('the object names it', statusOf, RegExp(`Rejected gossip from ${namesake.ipv4}: .* spec.admit.cidrs`));
     t.strictSame((await first.known()).toSorted(), ['loki-0', 'loki-1', 'loki-2']);
     t.not((await statusOf()).verdict, 'CutOff');
   });
@@ -207,7 +207,7 @@ t.test('a ring among neighbours', { skip }, async (t) => {
     // From here on the gateways know as little as after an upgrade.
     await call('DELETE', `${podsOf('default')}/late?gracePeriodSeconds=0`);
     await writeName(null);
-    await until('the ring is told', statusOf, RegExp(`has or had members at ${namesake.ipv4} `));
+    await until('the ring is told', statusOf, RegExp(`has or had members at ${namesake.ipv4},`));
     const former = gateway.process();
     await startNext(3);
     await former.kill('SIGTERM');

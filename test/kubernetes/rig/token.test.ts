@@ -39,7 +39,7 @@ t.test('a token that comes late, and is then rendered anew several times', { ski
 
   await server.kill();
   const stage = ['stage', 'observe', '--admin', fresh.url];
-  matches(t, stale.exec(...stage), /no pod of this node has a fence/, 'a stale RINGFENCE_TOKEN does no harm');
+  matches(t, stale.exec(...stage), /no pod on this node has a fence/, 'a stale RINGFENCE_TOKEN does no harm');
   matches(t, stale.exec(...stage, '--token', tokenOf(1)), /wrong token/, '--token is used alone');
   const headers = { authorization: `Bearer ${tokenOf(4)}`, 'content-type': 'application/json' };
   for (const { url, log } of all) {

@@ -101,7 +101,7 @@ t.test('SIGHUP takes the file at once; what is wrong with it leaves everything a
   // As editors do it: a new file in the old one's place, and no signal.
   writeFileSync(`${where.file}~`, where.text({ stage: 'observe' }));
   renameSync(`${where.file}~`, where.file);
-  await said(fence, /^stage changed from accept down to observe by the configuration/);
+  await said(fence, /^stage lowered from accept to observe by the configuration/);
   t.ok(fence.child.exitCode === null);
 });
 
@@ -119,7 +119,7 @@ t.test('a ConfigMap: the directory behind a symlink is swapped', async (t) => {
   symlinkSync('..2', join(where.dir, '..data_tmp'));
   renameSync(join(where.dir, '..data_tmp'), join(where.dir, '..data'));
   rmSync(join(where.dir, '..1'), { recursive: true });
-  await said(fence, /^stage changed from accept down to observe by the configuration/);
+  await said(fence, /^stage lowered from accept to observe by the configuration/);
   matches(t, await adoption(where), { stage: 'observe', origin: 'config' });
   t.equal(await metric(where, 'stage_changes_total{fence="traces",to="observe",origin="config"}'), 1);
   t.equal(await successful(where), 1);
@@ -141,7 +141,7 @@ t.test(
     fence.child.kill('SIGHUP');
     await said(
       fence,
-      /^the new configuration is not in force yet: traces: accept is not known to be safe yet \(wait about \d+ s\): no full member table/,
+      /^the new configuration is not in force yet: traces: accept is not known to be safe yet \(wait about \d+ s\): waiting for the next push\/pull/,
     );
     t.equal(await metric(where, 'ready_to_advance{fence="traces",to="accept"}'), 0);
     t.equal(await successful(where), 0);
@@ -149,7 +149,7 @@ t.test(
       fences: [{ stage: 'observe', notes: including(/the new configuration waits/) }],
     });
     t.ok((await pushPull(where)).length > 0, 'a member table passes');
-    await said(fence, /^stage changed from observe up to accept by the configuration; readiness: safe/);
+    await said(fence, /^stage advanced from observe to accept by the configuration; readiness: safe/);
     await eventually('and says so', async () => (await successful(where)) === 1);
     matches(t, await adoption(where), { stage: 'accept', origin: 'config' });
 

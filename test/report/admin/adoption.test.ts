@@ -101,7 +101,7 @@ t.test('in full: every other stage with who stands against it, and what is known
       name: 'b',
       address: '10.0.0.2',
       port: 7946,
-      text: 'not asked by a labelled ping yet',
+      text: 'has not been probed with a labelled ping yet',
     },
   );
   t.strictSame(fence?.dns, [
@@ -182,14 +182,14 @@ t.test('the status has the next step, and says loudly what is not protected', as
     dns: [],
   });
   t.strictSame(status?.adoption.next?.against, [
-    '10.0.0.9: in DNS, never seen',
-    'b 10.0.0.2: not asked by a labelled ping yet',
+    '10.0.0.9: is in DNS, but has never appeared in gossip',
+    'b 10.0.0.2: has not been probed with a labelled ping yet',
     'tempo-\\x1b1 10.0.0.1: drops labelled pings on UDP',
   ]);
   matches(t, status?.notes, [
-    /^NOT PROTECTED YET: at accept unlabelled frames/,
-    'HALF-LABELLED RING: 1 of 2 other members sent the label in the last 10 min.',
-    /^Replies on TCP carry no label/,
+    /^NOT PROTECTED YET: stage accept/,
+    'PARTLY LABELLED RING: 1 of 2 other members sent the cluster label in the last 10 min.',
+    /TCP replies carry no cluster label/,
     /^Inspection is off/,
   ]);
   const safe = await statusOf(knownFence({}, { situation: situation([row()]) }));
@@ -201,15 +201,11 @@ t.test('at enforce: who is kept out although admitted, by name and address', asy
   const rows = Array.from({ length: 7 }, (_, i) => row({ name: `bare-${i}`, address: `10.0.0.${i}`, unlabelled }));
   const status = await statusOf(knownFence({}, { situation: situation([...rows, row()], { stage: 'enforce' }) }));
   t.equal(status?.adoption.next, null);
-  matches(
-    t,
-    status?.notes[0],
-    /^KEPT OUT: bare-0 10\.0\.0\.0 is admitted and sent 3 frames without the label in the last 20 s: /,
-  );
-  matches(t, status?.notes[4], /^KEPT OUT: .* The same goes for 2 more admitted addresses\.$/);
+  matches(t, status?.notes[0], /^UNLABELLED GOSSIP REJECTED: bare-0 10\.0\.0\.0 .* sent 3 .* in the last 20 s\./);
+  matches(t, status?.notes[4], /^UNLABELLED GOSSIP REJECTED: .* The same applies to 2 more addresses\.$/);
   const earlier = [row({ unlabelled: { count: 3, sinceMs: 1, lastMs: 2 } })];
   const after = await statusOf(knownFence({}, { situation: situation(earlier, { stage: 'enforce' }) }));
-  t.notOk(after?.notes.join().includes('KEPT OUT'), 'not a member that sent them before the step');
+  t.notOk(after?.notes.join().includes('UNLABELLED GOSSIP REJECTED'), 'not a member that sent them before the step');
 });
 
 t.test('members whose fence answers are fenced', async (t) => {

@@ -92,8 +92,11 @@ t.test('a stage for the only ring of the node, or for one that is named', async 
       { fence: 'b', stage: 'accept' },
     ],
   });
-  matches(t, await post([a, b, c], { stage: 'label' }), { status: 400, error: 'say which ring (--ring): loki, tempo' });
-  matches(t, await post([], { stage: 'label' }), { status: 400, error: 'no pod of this node has a fence yet' });
+  matches(t, await post([a, b, c], { stage: 'label' }), {
+    status: 400,
+    error: 'specify a ring with --ring: loki, tempo',
+  });
+  matches(t, await post([], { stage: 'label' }), { status: 400, error: 'no pod on this node has a fence yet' });
   matches(t, await post([a, b, c], { stage: 'label', fence: 'a' }), { status: 200, fence: 'a', stage: 'label' });
   t.strictSame(
     [a, b, c].map((one) => one.stage()),

@@ -72,7 +72,7 @@ t.test('an unusable or deleted Secret is named, and changes nothing', async (t) 
     ['hidden', 'DELETED', 'is missing or empty'],
   ] as const) {
     await write(value, type);
-    t.equal(lines.at(-1), `the write token stays as it is, because the key k of the Secret ns/s ${why}`);
+    t.equal(lines.at(-1), `the write token is unchanged, because the key k of the Secret ns/s ${why}`);
   }
   t.strictSame(validTokens(token), ['first']);
   lacks(t, lines.join(), 'hidden');

@@ -49,7 +49,7 @@ t.test('members, foreigners, keys, instances, findings', async (t) => {
     outside: null,
     foreignLabel: null,
     belongs: 'unknown',
-    evidence: 'Nothing was seen of it lately.',
+    evidence: 'No recent traffic was seen from it.',
   });
   matches(t, ring.members.rows[2], {
     outside: 'address',
@@ -128,7 +128,7 @@ t.test('a fence without inspection has no ring, and says so', async (t) => {
   t.strictSame((await get('/api/v1/members', adminFence())).value, { fences: [{ name: 'traces', ring: null }] });
   const status = (await get('/api/v1/status', adminFence())).value as Status;
   t.equal(status.fences[0]?.ring, null);
-  matches(t, status.fences[0]?.notes, [/^NOT PROTECTED YET: at accept/, /^Replies on TCP/, /^Inspection is off/]);
+  matches(t, status.fences[0]?.notes, [/^NOT PROTECTED YET: stage accept/, /TCP replies/, /^Inspection is off/]);
 });
 
 t.test('the status counts and spells out', async (t) => {
@@ -147,13 +147,13 @@ t.test('the status counts and spells out', async (t) => {
       kvKeys: 1,
       instances: 1,
       mergeAlarms: { total: 1, shown: [{ since: '1970-01-01T00:16:42.000Z', text: /^RINGS MERGE/ }] },
-      mergeWarnings: { total: 1, shown: [{ text: /outside of admit.cidrs/ }] },
+      mergeWarnings: { total: 1, shown: [{ text: /not in admit.cidrs/ }] },
     },
     inspectionSkipped: { queue_full: 3 },
     quarantine: { on: true, foreigners: 1, stripped: 0, dropped: 0 },
     encryption: { keys: 2, reseal: true, problem: 'k: no such file' },
   });
-  t.notOk(fence?.notes.some((note) => /Merges cannot be detected/.test(note)));
+  t.notOk(fence?.notes.some((note) => /cannot detect merges/.test(note)));
 });
 
 t.test('what cannot be told is said', async (t) => {
@@ -165,6 +165,6 @@ t.test('what cannot be told is said', async (t) => {
   });
   const notes = async (nowMs: number) =>
     ((await get('/api/v1/status', merged(ring, nowMs))).value as Status).fences[0]?.notes ?? [];
-  matches(t, (await notes(START_MS)).slice(-2), [/^Merges cannot be detected here/, /^Warming up/]);
-  matches(t, (await notes(START_MS + 3_600_000)).slice(-1), [/^Merges cannot be detected here/]);
+  matches(t, (await notes(START_MS)).slice(-2), [/cannot detect merges/, /^Warming up/]);
+  matches(t, (await notes(START_MS + 3_600_000)).slice(-1), [/cannot detect merges/]);
 });

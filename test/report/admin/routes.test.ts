@@ -60,46 +60,42 @@ t.test('status', async (t) => {
 });
 
 const ANY = { address: '127.0.0.1', port: 0 };
-const LOUD = /^NOT PROTECTED YET: at accept unlabelled frames of admitted addresses pass/;
+const LOUD = /^NOT PROTECTED YET: stage accept allows unlabelled gossip/;
 
 t.test('the status says what a fence does not protect', async (t) => {
   const notes = async (change: Parameters<typeof adminFence>[0]) =>
     (JSON.parse((await get('/api/v1/status', processOf(adminFence(change)))).body) as Status).fences[0]?.notes;
-  matches(t, await notes({}), [
-    LOUD,
-    /^Replies on TCP carry no label, and a foreigner that skips verification replies to anyone/,
-    /^Inspection is off/,
-  ]);
+  matches(t, await notes({}), [LOUD, /TCP replies/, /^Inspection is off/]);
   matches(t, await notes({ context: { admission: () => createAdmission(NO_ADMISSION_RULES) } }), [
     LOUD,
-    /^No admission rules/,
-    /^Replies on TCP/,
+    /^No allowlist/,
+    /TCP replies/,
     /^Inspection is off/,
   ]);
   matches(t, await notes({ config: { labelWarning: 'SUSPICIOUS LABEL' } }), [
     'SUSPICIOUS LABEL',
     LOUD,
-    /^Replies on TCP/,
+    /TCP replies/,
     /^Inspection is off/,
   ]);
   const mode = { kind: 'listen', listen: ANY, app: ANY } as const;
   matches(t, await notes({ config: { mode, ceiling: { stage: 'accept', why: 'because' } } }), [
     LOUD,
-    /^A listen fence guards inbound gossip only/,
+    /only inbound gossip/,
     'because',
     /^Inspection is off/,
   ]);
   const why = 'a.crt: the certificate has expired';
   const tls = { notAfterMs: () => 1_000, problem: () => why };
-  matches(t, await notes({ tls }), [`TLS: ${why}.`, LOUD, /^Replies on TCP/, /^Inspection is off/]);
+  matches(t, await notes({ tls }), [`TLS: ${why}.`, LOUD, /TCP replies/, /^Inspection is off/]);
   const status = async (change: Parameters<typeof adminFence>[0]) =>
     (JSON.parse((await get('/api/v1/status', processOf(adminFence(change)))).body) as Status).fences[0]?.tls;
   t.strictSame(await status({ tls }), { notAfter: '1970-01-01T00:00:01.000Z', problem: why });
   t.equal(await status({}), null);
   const merged = { inspection: { gossip: mergedRing() }, context: { now: () => START_MS + 60_000 } };
   matches(t, await notes({ ...merged, adoption: { machine: { stage: () => 'observe' } } }), [
-    'NOT PROTECTED YET: at observe every frame passes, those with a foreign label too.',
-    /^To part the rings: /,
+    "NOT PROTECTED YET: observe allows all gossip, even with another cluster's label.",
+    /^To separate the rings, /,
   ]);
 });
 
@@ -138,16 +134,16 @@ t.test('rejections, with what their reasons mean', async (t) => {
       { name: 'traces', leftOut: 4, rejections: [{ peer: '10.0.0.9:50000', reason: 'label_foreign', count: 1 }] },
       { name: 'logs' },
     ],
-    reasons: { label_foreign: "The frame carries another cluster's label." },
+    reasons: { label_foreign: "The traffic has another cluster's label." },
   });
   const unlisted = adminFence({ rejections: { rejections: () => [{ ...REJECTION, unlisted: true }] } });
   matches(t, JSON.parse((await get('/api/v1/rejections', processOf(unlisted))).body), {
-    fences: [{ rejections: [{ why: 'DNS does not list it yet' }] }],
+    fences: [{ rejections: [{ why: 'not in DNS yet' }] }],
   });
   const one = JSON.parse((await get('/api/v1/rejections?fence=logs&limit=5', view)).body) as { fences: unknown[] };
   matches(t, one.fences, [{ name: 'logs' }]);
   t.equal(one.fences.length, 1);
-  matches(t, await get('/api/v1/rejections?fence=none'), { status: 404, body: /no fence of that name/ });
+  matches(t, await get('/api/v1/rejections?fence=none'), { status: 404, body: /no fence has that name/ });
   for (const limit of ['0', '501', '-1', 'x', '1e3', '']) {
     matches(
       t,

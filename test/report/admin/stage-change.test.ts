@@ -57,7 +57,7 @@ t.test('a jump needs force, up and down', async (t) => {
     const view = processOf(fence);
     const refused = await route(view, post({ stage: to }), '');
     t.equal(refused.status, 409);
-    matches(t, refused.body, new RegExp(`from ${from} to ${to} is \\d steps at once`));
+    matches(t, refused.body, new RegExp(`${to} is \\d stages from ${from}`));
     t.equal(fence.stage(), from, 'and nothing changed');
     matches(t, await route(view, post({ stage: to, force: true }), ''), { status: 200 });
     t.equal(fence.stage(), to);
@@ -107,7 +107,7 @@ t.test('what cannot be is refused, force or not', async (t) => {
   const translating = adminFence({ config: TRANSLATES });
   matches(t, await route(processOf(translating), post({ stage: 'observe', force: true }), ''), {
     status: 409,
-    body: /observe translates nothing/,
+    body: /observe does not add or strip/,
   });
   t.equal(translating.stage(), 'accept');
 });
@@ -115,10 +115,10 @@ t.test('what cannot be is refused, force or not', async (t) => {
 t.test('which fence', async (t) => {
   const fences = [adminFence(), adminFence({ config: { name: 'logs' } })];
   const view = processOf(...fences);
-  matches(t, await route(view, post({ stage: 'label' }), ''), { status: 400, body: /say which fence: traces, logs/ });
+  matches(t, await route(view, post({ stage: 'label' }), ''), { status: 400, body: /specify a fence: traces, logs/ });
   matches(t, await route(view, post({ stage: 'label', fence: 'x' }), ''), {
     status: 404,
-    body: /there are: traces, logs/,
+    body: /available fences: traces, logs/,
   });
   matches(t, await route(view, post({ stage: 'label', fence: 'logs' }), ''), { status: 200 });
   t.strictSame(
@@ -139,12 +139,12 @@ t.test('bodies that are none', async (t) => {
     [{ stage: 'auto' }, /stage must be one of/],
     [{ stage: 'ENFORCE' }, /stage must be one of/],
     [{ stage: ['label'] }, /stage must be one of/],
-    [{ stage: 'label', fence: 1 }, /fence must be text/],
-    [{ stage: 'label', label: 1 }, /label must be text/],
-    [{ stage: 'label', label: '00', fence: 'traces' }, /together with fence/],
+    [{ stage: 'label', fence: 1 }, /fence must be a string/],
+    [{ stage: 'label', label: 1 }, /label must be a string/],
+    [{ stage: 'label', label: '00', fence: 'traces' }, /combined with fence/],
     [{ stage: 'label', force: 'yes' }, /force must be true or false/],
     [{ stage: 'label', x: 1 }, /may hold fence, label, stage, force and check only/],
-    [{ stage: 'label', check: true }, /check must be true or false, and needs label/],
+    [{ stage: 'label', check: true }, /check must be true or false, and requires label/],
     [{ stage: 'label', label: '00', check: 'yes' }, /check must be true or false/],
   ];
   for (const [body, error] of bodies) {
@@ -234,7 +234,7 @@ t.test('all fences of a cluster at once, by its label', async (t) => {
     fences: [
       {
         ...{ fence: 'traces', cluster: 'blue', member: 'a-1', from: 'accept', stage: 'accept' },
-        ...{ error: 'the fences of a ring advance together, and another one refuses', final: false, ...NOBODY },
+        ...{ error: 'the fences of a ring change stage together, and another fence refused', final: false, ...NOBODY },
       },
       {
         ...{ fence: 'stuck', cluster: 'blue', member: 'a-1', from: 'accept', stage: 'accept' },
@@ -266,7 +266,7 @@ t.test('the fences of a ring advance together or not at all, and a check moves n
     const rows: { error?: string }[] = JSON.parse(String(body)).fences;
     return [fences.map(({ stage }) => stage()).join(' '), ...rows.flatMap(({ error }) => error ?? [])];
   };
-  const together = 'the fences of a ring advance together, and another one refuses';
+  const together = 'the fences of a ring change stage together, and another fence refused';
   const unknown = 'label is not known to be safe';
   const stage = 'label';
   t.strictSame(await ask('accept', 'unknown', { stage }), ['accept accept accept', together, together, unknown]);

@@ -47,31 +47,33 @@ t.test('who is kept out by DNS alone, until it is admitted', async (t) => {
     );
   };
   t.strictSame(notesAt(61_000, []), [
-    'Not admitted: 10.0.0.7, fd00::1, 10.0.0.8: DNS does not list it yet. DNS answers may be a minute old.',
+    'NOT ON THE ALLOWLIST: 10.0.0.7, fd00::1, 10.0.0.8: not in DNS yet. DNS results can be up to a minute old.',
   ]);
-  matches(t, notesAt(1_000, ['10.0.0.7', 'fd00::1']), [/^Not admitted: 10\.0\.0\.8: DNS/]);
+  matches(t, notesAt(1_000, ['10.0.0.7', 'fd00::1']), [/^NOT ON THE ALLOWLIST: 10\.0\.0\.8: not in DNS/]);
   t.strictSame(notesAt(1_000, ['10.0.0.7', 'fd00::1', '10.0.0.8']), []);
   t.strictSame(notesAt(61_001, []), []);
   const byPod: PeerText = ({ peer }) =>
     peer.address === '10.0.0.7' ? '10.0.0.7 is default/a of the ring b' : undefined;
-  t.strictSame(notesAt(61_000, ['10.0.0.8'], byPod), ['Not admitted: 10.0.0.7 is default/a of the ring b; fd00::1.']);
+  t.strictSame(notesAt(61_000, ['10.0.0.8'], byPod), [
+    'NOT ON THE ALLOWLIST: 10.0.0.7 is default/a of the ring b; fd00::1.',
+  ]);
 });
 
 t.test('a name that admits somebody is not worth a note', async (t) => {
   t.strictSame(notes({}), []);
   t.strictSame(notes({ addresses: 0, problem: 'no such name (NXDOMAIN)' }), [
-    'DNS name ring.test has no addresses (no such name (NXDOMAIN)): nobody is admitted by it once admit.grace is over.',
+    'DNS name ring.test has no addresses (no such name (NXDOMAIN)). Its previous addresses leave the allowlist after admit.grace.',
   ]);
 });
 
 t.test('a name that never answered, and one that fails', async (t) => {
   const never = { lastSuccessMs: 0, addresses: 0 };
-  t.strictSame(notes(never), ['DNS name ring.test has not answered yet: nobody is admitted by it.']);
+  t.strictSame(notes(never), ['DNS name ring.test has not resolved yet, so it adds no addresses to the allowlist.']);
   t.strictSame(notes({ ...never, problem: 'SERV"FAIL\n' }), [
-    'DNS name ring.test has not answered yet (SERV\\x22FAIL\\x0a): nobody is admitted by it.',
+    'DNS name ring.test has not resolved yet (SERV\\x22FAIL\\x0a), so it adds no addresses to the allowlist.',
   ]);
   t.strictSame(notes({ problem: 'SERVFAIL' }), [
-    'DNS name ring.test cannot be looked up (SERVFAIL): its last good answer stays, 2 addresses of 1970-01-01T00:00:01.000Z.',
+    'DNS name ring.test cannot be resolved (SERVFAIL). The allowlist keeps the 2 addresses from 1970-01-01T00:00:01.000Z.',
   ]);
 });
 
@@ -87,9 +89,9 @@ t.test('the status says whom the app sends to although they left', async (t) => 
   };
   t.strictSame(await of(0), []);
   t.strictSame(await of(1), [
-    'STALE DESTINATION: the app still sends to a\\x0a 10.0.0.1, which left DNS 4 s ago; the address may have a new owner by now.',
+    'STALE DESTINATION: the app still sends to a\\x0a 10.0.0.1, which was removed from DNS 4 s ago. The address may have been reassigned.',
   ]);
-  matches(t, await of(7), { length: 5, 4: /The same goes for 2 more addresses\.$/ });
+  matches(t, await of(7), { length: 5, 4: /The same applies to 2 more addresses\.$/ });
   const fence = adminFence({
     config: { sources: [{ kind: 'pods', name: 'blue' }] },
     adoption: {
@@ -101,14 +103,14 @@ t.test('the status says whom the app sends to although they left', async (t) => 
   matches(
     t,
     said.join('\n'),
-    /^STALE DESTINATION: the app still sends to a\\x0a 10\.0\.0\.1, which was last listed as a pod 4 s ago;/m,
+    /^STALE DESTINATION: the app still sends to a\\x0a 10\.0\.0\.1, which was last listed as a pod 4 s ago\./m,
   );
-  matches(t, said.join('\n'), /^No pods of blue are known: nobody is admitted/m);
+  matches(t, said.join('\n'), /^No pods of blue were found, so none/m);
 });
 
 t.test('the status has the notes on DNS', async (t) => {
   const status = await statusOf(processOf(withName({ addresses: 0 })));
-  const note = 'DNS name ring.test has no addresses: nobody is admitted by it once admit.grace is over.';
+  const note = 'DNS name ring.test has no addresses. Its previous addresses leave the allowlist after admit.grace.';
   t.ok(status.fences[0]?.notes.includes(note));
 });
 
@@ -131,7 +133,7 @@ t.test('counts, and the peers that are apart in words', async (t) => {
   const status = statusWith([APART, ...others]);
   matches(t, status, { keys: 0, reseal: false, problem: null, peers: { together: 2, apart: 1, unknown: 1 } });
   matches(t, status.apart, [
-    /^encrypted gossip: the app could not decrypt what 10\.0\.0\.5 encrypted; .* this fence has no keys/,
+    /^encrypted gossip: the app could not decrypt gossip from 10\.0\.0\.5; .* this fence needs the keys/,
   ]);
   t.equal(statusWith(Array.from({ length: 50 }, () => APART)).apart.length, 20, 'bounded');
   matches(t, statusWith([], 2, true, 'k: no such file'), {
@@ -145,18 +147,16 @@ t.test('notes: nothing while all is well, what is known as known, and the rest a
   t.strictSame(encryptionNotes(sealing([])), []);
   t.strictSame(encryptionNotes(sealing([peer({ state: 'together' })])), []);
   matches(t, encryptionNotes(sealing([APART])), [
-    /^1 peer cannot exchange encrypted gossip with the app\. The reason is that it has another key, or .* this fence has no keys/,
+    /^1 peer cannot exchange encrypted gossip with the app\. Either the peer has a different key, or .* this fence needs the keys/,
   ]);
   matches(t, encryptionNotes(sealing([APART, APART], 1)), [
     /^2 peers cannot exchange .* \(encryption\.reseal is off\)\.$/,
   ]);
-  matches(t, encryptionNotes(sealing([APART], 1, true)), [/another key than this fence and its app\.$/]);
-  matches(t, encryptionNotes(sealing([peer({})])), [
-    /^Whether the app and 1 peers? can decrypt .* is unknown: no answer has shown it/,
-  ]);
+  matches(t, encryptionNotes(sealing([APART], 1, true)), [/differs from the key of this fence and its app\.$/]);
+  matches(t, encryptionNotes(sealing([peer({})])), [/not known yet whether the app and 1 peer can decrypt/]);
   t.strictSame(encryptionNotes(sealing([peer({})], 1)), [], 'the keys tell');
   matches(t, encryptionNotes(sealing([], 1, false, 'k: no such file')), [
-    /read before stay in use: k: no such file\.$/,
+    /previous keys stay in use: k: no such file\.$/,
   ]);
 });
 
@@ -173,15 +173,15 @@ t.test("a fence that cannot follow a change of its app's label says why", async 
       adoption: { evidence: { situation: () => ({ ...situation([]), sealedWithoutKeys }) } },
     });
   const why = (...args: Parameters<typeof fenceWith>) =>
-    /because (.*?)\. From accept on/.exec(fixedLabelNote(fenceWith(...args)).join())?.[1];
+    /because (.*?)\. At accept or higher/.exec(fixedLabelNote(fenceWith(...args)).join())?.[1];
   t.equal(why({}), undefined);
   t.equal(why({ wire: 'none' }), undefined);
   t.equal(why({}, true), 'gossip is encrypted and the fence has no keys (encryption.keyFiles)');
-  t.equal(why({ app: { sends: 'none' } }), 'app.sends is written');
-  t.equal(why({ app: { takes: 'none' } }), 'app.takes is written');
+  t.equal(why({ app: { sends: 'none' } }), 'app.sends is set explicitly');
+  t.equal(why({ app: { takes: 'none' } }), 'app.takes is set explicitly');
   t.equal(why({ limits: { inspectBytesPerSecond: 0 } }), 'inspection is off');
   const listen = { transparent: undefined, listen: '127.0.0.1:7946', app: { address: '127.0.0.1:7947' } };
-  t.equal(why(listen), 'it does not see what the app dials');
+  t.equal(why(listen), "it does not see the app's outbound connections");
   const [note = ''] = fixedLabelNote(fenceWith({}, true));
   t.ok((await statusOf(processOf(fenceWith({}, true)))).fences[0]?.notes.includes(note));
 });

@@ -49,7 +49,7 @@ t.test('an unreachable member is reported with who, from where, the protocol, si
   matches(t, object, { verdict: 'MemberUnreachable', findings: { kind: 'unsure', text } });
   matches(t, object.conditions[0], { type: 'Ready', status: 'False' });
   const { verdict } = await ringOf({ members: ['flapping'] });
-  matches(t, verdict.text, /^peer-0 \(10\.0\.1\.0\) was suspected 11 times by prod-1 since /);
+  matches(t, verdict.text, /^peer-0 \(10\.0\.1\.0\) was marked suspect 11 times by prod-1 since /);
 });
 
 t.test('a ring behind allowed host ports is told how far it can be protected', async (t) => {
@@ -62,7 +62,7 @@ t.test('a ring behind allowed host ports is told how far it can be protected', a
   matches(
     t,
     ring?.notes.join(),
-    /peer-0 \(192\.168\.0\.0:7946\) through a host port.*beyond accept cannot be confirmed/,
+    /peer-0 \(192\.168\.0\.0:7946\) through a host port.*above accept cannot be confirmed/,
   );
 });
 
@@ -96,7 +96,7 @@ t.test('for any mix of situations, the status is consistent', async (t) => {
 
     // No member is in both halves of a split.
     const [, here = '', apart = ''] =
-      /In one half: (.*)\. Running, but not in that half: (.*)\. The/.exec(textOf('split')) ?? [];
+      /One half has (.*)\. Running, but not in that half: (.*)\. To join/.exec(textOf('split')) ?? [];
     for (const member of apart.split(/, | and /).filter(Boolean)) {
       const sameHere = here.split(/, | and /).filter((one) => one === member || member.startsWith(`${one} (`));
       assert.deepEqual(sameHere, [], textOf('split'));

@@ -43,12 +43,15 @@ t.test('a step that only another node objects to is not safe on the page', async
       },
     },
   });
-  t.equal(there?.rings[0]?.ladder.advice.text, 'It would cut off vm-1.');
+  t.equal(there?.rings[0]?.ladder.advice.text, 'Advancing would cut off vm-1.');
 });
 
 t.test("the page names the label that gets in, also if that is not the ring's name", async (t) => {
   const { rings } = await overviewAt(processOf(changed(well(), { config: { label: Buffer.from('tempo') } })));
-  t.strictSame([rings[0]?.id, rings[0]?.ladder.advice.text], [RING, 'Only frames with the label tempo get in.']);
+  t.strictSame(
+    [rings[0]?.id, rings[0]?.ladder.advice.text],
+    [RING, 'Only gossip with the cluster label tempo is allowed.'],
+  );
 });
 
 t.test('a ring that has opted out is not in doubt, and one that merely lacks its fences is', async (t) => {
@@ -58,7 +61,7 @@ t.test('a ring that has opted out is not in doubt, and one that merely lacks its
     return [other.verdict, overview?.verdict.head];
   };
   t.strictSame(await beside(true), ['OptedOut', 'Gossip in tempo.prod is healthy and protected']);
-  t.strictSame(await beside(false), ['Unsure', '1 of 2 rings is in doubt']);
+  t.strictSame(await beside(false), ['Unsure', '1 of 2 rings needs attention']);
 });
 
 t.test('replicas that run without gossip are no finding, once every node says so', async (t) => {

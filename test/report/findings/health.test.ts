@@ -87,16 +87,16 @@ async function withKeys(
 }
 
 t.test("the requests that forget an instance cover all of its hash rings, at the app's own paths", async (t) => {
-  const requestOf = async (...keys: string[]) => /send "(.*)"(.*)/.exec((await withKeys(keys, keys))[0]?.text ?? '');
+  const requestOf = async (...keys: string[]) => /run "(.*)"(.*)/.exec((await withKeys(keys, keys))[0]?.text ?? '');
   const curl = (path: string) => `curl -d forget=prod-7 http://HOST:HTTP_PORT${path}`;
   const ofLoki = await requestOf('collectors/ring', 'collectors/pattern-ring', 'rulers/rulers');
   t.equal(ofLoki?.[1], ['/ring', '/pattern/ring', '/ruler/ring'].map(curl).join('; '));
   t.equal((await requestOf('collectors/segment-writer-ring'))?.[1], curl('/ring-segment-writer'));
   const ofAnyApp = await requestOf('collectors/ring', 'collectors/distributor');
   t.equal(ofAnyApp?.[1], ['/distributor/ring', '/ingester/ring'].map(curl).join('; '));
-  matches(t, ofAnyApp?.[2], /some apps call \/ring\.$/);
+  matches(t, ofAnyApp?.[2], /\(\/ring in some apps\)\.$/);
   const withUnknownKey = await requestOf('collectors/ring', 'collectors/novel');
-  matches(t, withUnknownKey?.[2], /No page is known for collectors\/novel/);
+  matches(t, withUnknownKey?.[2], /Ringfence does not know the URL for collectors\/novel/);
 });
 
 t.test('an instance in a key that no component uses is a note, also at an address that is not allowed', async (t) => {

@@ -23,8 +23,10 @@ async function saidAfter(change: Partial<Rejection>, namespace = 'prod'): Promis
 }
 
 t.test('a release that is refused in its own namespace is told how to join', async (t) => {
-  matches(t, await saidAfter({}), [/pods of new.prod with ringfence.dev\/cluster=tempo.prod/]);
-  matches(t, await saidAfter({ direction: 'outbound' }), [/pods of tempo.prod with ringfence.dev\/cluster=new.prod/]);
+  matches(t, await saidAfter({}), [/ringfence.dev\/cluster=tempo.prod to the pod template of new.prod/]);
+  matches(t, await saidAfter({ direction: 'outbound' }), [
+    /ringfence.dev\/cluster=new.prod to the pod template of tempo.prod/,
+  ]);
   t.strictSame(await saidAfter({}, 'dev'), [], 'another namespace');
   t.strictSame(await saidAfter({ atMs: START_MS - 3_600_000 }), [], 'over an hour ago');
   t.strictSame(await saidAfter({ kind: 'packet' }), [], 'no join');
@@ -40,7 +42,7 @@ t.test('the remedy of a merge parts both rings, and names the other way out and 
     podAt: (address) => (address === '10.9.0.1' ? { name: 'dev-0', rings: ['tempo.dev'] } : undefined),
   });
   const remedy = (await overviewAt({ ...processOf(fence), gateway })).rings[0]?.merge?.remedy;
-  matches(t, remedy?.text, /Data that was written .* give both one ringfence.dev\/cluster/);
+  matches(t, remedy?.text, /Data written .* give both the same ringfence.dev\/cluster/);
   matches(
     t,
     remedy?.steps.flatMap(({ code }) => code ?? []),

@@ -159,7 +159,7 @@ const PANEL = {
   cut_off: 'A member is cut off',
   merged: 'No: merged',
   split: 'No: split',
-  unsure: 'In doubt',
+  unsure: 'Needs attention',
   no_merge_seen: 'No merge seen',
   own: 'Yes',
 };

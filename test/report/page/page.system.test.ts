@@ -47,10 +47,10 @@ t.test('the demo tells its story, and a merge shows as it happens', { skip }, as
   await sees('h1', /merged/);
   await sees('.story', 'The two rings are one');
   await page.click('.rings button:has(b:text("tempo-blue"))');
-  await sees('#arrivals', /green-0.*From tempo-green. Brought by/);
+  await sees('#arrivals', /green-0.*From tempo-green. Introduced by/);
   await sees('#knocks', /another cluster's label.*green-0.*labelled tempo-green/);
   await sees('#members tr', /green-1.*foreign/);
-  await sees('figcaption', /[34] of another cluster, inside/);
+  await sees('figcaption', /[34] foreign, in the ring/);
   await eventually('the tab says so too', async () => /merged/.test(await page.title()));
   t.equal(await page.locator('form').count(), 0, 'without admin.writeToken there is nothing to change');
   t.equal(await page.locator(':is(h1, h2)', { hasText: 'has merged with' }).count(), 1, 'the headline stands once');
@@ -73,7 +73,7 @@ t.test('the demo tells its story, and a merge shows as it happens', { skip }, as
     .locator('#knocks .excerpt', { hasText: /^ping\s*$/ })
     .first()
     .waitFor({ state: 'attached' });
-  const senders = await page.locator('#outsiders td:first-child').allTextContents();
+  const senders = await page.locator('#unexpected-senders td:first-child').allTextContents();
   t.strictSame(senders, ['127.0.61.11', '127.0.61.12', '127.0.61.23'], 'a ring of three counts as three senders');
   await audit('demo-separated');
 });
@@ -84,7 +84,7 @@ t.test('a merge offers one command at a time', { skip }, async (t) => {
   await sees('#remedy', 'advance every fence to accept');
   matches(t, await commands(), [/quarantine: true/]);
   t.equal(await occurrences('Safe to advance'), 0);
-  t.equal(await occurrences('came in from'), 0, 'the banner is not repeated');
+  t.equal(await occurrences('joined from'), 0, 'the banner is not repeated');
   await audit('merge');
   await page.locator('#remedy li', { hasText: 'advance every fence' }).getByText('Show how').press('Enter');
   await sees('#remedy code', 'ringfence stage accept');
@@ -106,7 +106,11 @@ t.test('the table of rings has column heads and a next action for each ring', { 
   t.strictSame(heads, ['Ring', 'Status', 'Foreign traffic', 'Stage', 'Next action']);
   const actions = await page.locator('.rings td:last-child').allTextContents();
   matches(t, actions, ['Advance to accept', /^Before enforce, wait about \d+ min$/, 'None']);
-  t.equal(await occurrences('1 member of tempo.dev knocked once'), 1, 'foreign traffic is summarised once');
+  t.equal(
+    await occurrences('1 packet or connection from 1 member of tempo.dev'),
+    1,
+    'foreign traffic is summarised once',
+  );
   await audit('rings');
 
   await page.getByRole('button', { name: 'loki.prod' }).click();
@@ -140,7 +144,7 @@ t.test('a split ring shows its halves, and the command that joins them', { skip 
   const starting = fedFence({ members: 0, settings: { name: 'logs', cluster: 'loki.prod' } });
   const { sees, audit } = await open(t, await serve(t, processOf(half, starting)));
   await sees('.banner', /tempo.prod is split.*prod-0 and prod-1.*prod-3 \(10.0.0.3\).*ringfence rejoin/);
-  await sees('.rings tr', /loki.prod.*Still looking/);
+  await sees('.rings tr', /loki.prod.*Discovering members/);
   await audit('split');
 });
 
@@ -157,7 +161,7 @@ t.test('a climb: who is in the way, the refusal of the guard, and the step with 
   const { page, sees, commands, audit } = await open(t, (await proxyTo(t, fences.url)).url);
   const stage = async () => /"stage": "(\w+)"/.exec(await (await fetch(`${fences.url}api/v1/status`)).text())?.[1];
   const enter = async (token: string) => {
-    await page.getByLabel('Write token').fill(token);
+    await page.getByLabel('write token').fill(token);
     await page.keyboard.press('Enter');
   };
   await sees('.ladder', /querier-0.*would be cut off/);
@@ -180,7 +184,7 @@ t.test('a climb: who is in the way, the refusal of the guard, and the step with 
   await sees('#stages h2', /^Safe/);
   await enter(TOKEN);
   await sees('[aria-current=step] b', 'accept');
-  await sees('.advance', 'Went to accept');
+  await sees('.advance', 'Advanced to accept');
   t.equal(await stage(), 'accept');
   const kept = await page.evaluate<string>('JSON.stringify([localStorage, sessionStorage, document.cookie, location])');
   lacks(t, kept + (await page.content()), TOKEN, 'the token is kept nowhere');
@@ -217,9 +221,9 @@ t.test('it is live behind a prefix, but not while paused or hidden, and says whe
   await until('it has one again', () => proxy.streams() === 1);
 
   proxy.become('cut');
-  await sees('.banner', /does not answer.*may be wrong by now/);
+  await sees('.banner', /not responding.*may be stale/);
   proxy.become('refusing');
-  await sees('.banner', 'Too many pages');
+  await sees('.banner', 'Too many browser tabs');
   await knock();
   proxy.become('open');
   await sees('.drawing', 'rejected 3×');
@@ -233,7 +237,7 @@ t.test('it is live behind a prefix, but not while paused or hidden, and says whe
   process.kill(fences.pid, 'SIGSTOP');
   await eventually('a stream that hangs counts as lost', async () => {
     await page.clock.fastForward(20_000);
-    return (await page.innerText('h1')).includes('does not answer');
+    return (await page.innerText('h1')).includes('not responding');
   });
   await page.clock.resume();
   await audit('lost');
@@ -253,7 +257,7 @@ t.test('1,000 members are drawn, sorted and searched, and an update keeps focus 
   await page.evaluate(`getSelection().selectAllChildren(document.querySelector('#knocks bdi:last-child'))`);
   await fences.tell('mimir.prod', [...own, ...outsiders]);
   await sees('.drawing', '1,000');
-  await sees('figcaption', '120 of another cluster');
+  await sees('figcaption', '120 foreign');
   t.equal(await page.locator('[data-member]').count(), 1_000);
   t.equal(await page.evaluate('String(getSelection())'), '127.63.0.1');
   await audit('crowd');
@@ -344,26 +348,27 @@ t.test('a gateway shows its pods, also before it has a ring', { skip }, async (t
   rings.add(fenceOf('c', 'tempo', [['d', '10.0.0.4']], false));
   await sees('#stages h2', 'Do not advance');
   await page.getByText('How to advance to accept').click();
-  await page.getByLabel('Write token').fill(TOKEN);
+  await page.getByLabel('write token').fill(TOKEN);
   await page.keyboard.press('Enter');
-  await sees('.advance', /Refused by 2 of 2:\sdefault\/a: .*\sdefault\/c: accept is not safe/);
+  await sees('.advance', /Refused by 2 of 2 fences:\sdefault\/a: .*\sdefault\/c: accept is not safe/);
   await audit('gateway');
 });
 
 t.test('that fences were away is said once, and missing marks stand beside the step', { skip }, async (t) => {
   for (const [name, state, head] of [
-    ['away-sidecar', heldSidecar({ ms: 11_000, count: 3 }), 'The fence was away 3 times, for 11 s in all'],
-    ['away-gateway', heldGateway({ ms: 125_000 }), '60 fences were away for 125 s'],
+    ['away-sidecar', heldSidecar({ ms: 11_000, count: 3 }), 'The fence was down 3 times, for 11 s in total'],
+    ['away-gateway', heldGateway({ ms: 125_000 }), '60 fences were down for 125 s'],
   ] as const) {
     const { page, sees, audit } = await open(t, await serve(t, state));
     await sees('#away h2', head);
-    await sees(
-      '#away p',
-      /^That ended \d+ (s|min) ago\..* passed [\d,]+ datagrams and connections unread, and dropped \d/,
-    );
+    await sees('#away p', /^This ended \d+ (s|min) ago\..* forwarded [\d,]+ .* dropped \d/);
     await sees('.ladder li:has(b:text-is("label"))', 'No DSCP marks arrive from prod-1');
     const text = await page.innerText('main');
-    t.strictSame([text.split('short of CPU').length, text.split('NO DSCP MARKS').length], [2, 2], `${name}: each once`);
+    t.strictSame(
+      [text.split('starved of CPU').length, text.split('NO DSCP MARKS').length],
+      [2, 2],
+      `${name}: each once`,
+    );
     await audit(name);
   }
 });

@@ -55,7 +55,7 @@ function urgencyOf({ verdict, merge, problems, ladder }: RingOverview): number {
 export function awayLines(away: AwayOverview | null | undefined, nowMs: number): Block[] {
   if (away === null || away === undefined) return [];
   const ago = agoText(away.until, nowMs);
-  return [paragraph('', [toned('warn', 'WAS AWAY'), `: ${away.head}, until ${ago}. ${away.text}`], 2)];
+  return [paragraph('', [toned('warn', 'FENCE DOWNTIME'), `: ${away.head}, until ${ago}. ${away.text}`], 2)];
 }
 
 function agoText(time: string, nowMs: number): string {

@@ -41,5 +41,5 @@ function rowsOf({ members }: IndirectJoin, evidence: readonly Evidence[]): reado
 /** One escaped line, without the address. */
 export function joinText({ direction, members: [member] }: IndirectJoin): string {
   const who = direction === 'inbound' && member !== undefined ? escapeText(member.name) : 'the app';
-  return `${who} joined through this address, which would be rejected at its next start (peer_not_admitted): ${REMEDIES.peer_not_admitted}, or start ${who} again without it`;
+  return `${who} joined through this address, so its join would be rejected after a restart (peer_not_admitted): ${REMEDIES.peer_not_admitted}, or restart ${who} without that join address`;
 }

@@ -37,33 +37,34 @@ function againstSettings({ inspects }: Situation, facts: KernelPathFacts): strin
   if (!facts.dscpMarks || facts.whenDown === 'closed')
     return 'the fence sends no DSCP marks (transparent.dscpMarks, transparent.whenDown)';
   if (!inspects) return 'inspection is off';
-  if (!facts.isAppUp) return 'the app does not run';
-  if (!facts.isDskit) return "the app has not gossiped by dskit's transport without TLS";
-  return facts.isAdvancing ? 'the ring waits to advance, and the fence gathers evidence for that' : undefined;
+  if (!facts.isAppUp) return 'the app is not running';
+  if (!facts.isDskit) return "the app has not used dskit's TCP transport without TLS";
+  return facts.isAdvancing ? 'the fence must inspect all traffic to check that the next stage is safe' : undefined;
 }
 
 function againstLabels({ stage, labelModes, isLabelShared }: Situation, facts: KernelPathFacts): string | undefined {
   const { sends, takes, wire, appLabel, takesAny } = labelModes;
   if (stage === 'observe') return 'the stage is observe';
   if (wireLabelMode(stage, wire) !== sends || appLabel !== undefined || (sends === 'none' && takes === 'own'))
-    return 'the fence adds, strips or replaces the label for the app';
-  if (facts.hasSecondLabel) return "the ring's label is changing";
-  if (sends === 'own' && (takes !== 'own' || takesAny)) return 'the app does not verify the label, so the fence has to';
-  return isLabelShared ? 'another ring may have the same label' : undefined;
+    return 'the fence adds, strips or replaces the cluster label for the app';
+  if (facts.hasSecondLabel) return "the ring's cluster label is changing";
+  if (sends === 'own' && (takes !== 'own' || takesAny))
+    return 'the app does not verify the cluster label, so the fence has to';
+  return isLabelShared ? 'another ring may use the same cluster label' : undefined;
 }
 
 function againstRing(situation: Situation, facts: KernelPathFacts): string | undefined {
   const { nowMs, tableMs, evidence } = situation;
   if (!lately(tableMs, situation) || nowMs - tableMs > TABLE_MAX_AGE_MS)
-    return 'the fence has not read a member table lately';
+    return 'the fence has not read the member list recently';
   const living = evidence.filter(isLiving);
   if (facts.hasMergeFindings || living.some(isAtForeignAddress)) return 'foreign members may be in the ring';
   if (facts.rejectedMs > 0 && nowMs - facts.rejectedMs < CLOSED_AFTER_REJECTION_MS)
-    return 'the fence has rejected a frame, or stripped foreigners from one, within the last minute';
+    return 'the fence rejected traffic or removed foreign members from gossip in the last minute';
   // A sample does not show who comes and goes, so the sources have to.
   const unlisted = living.filter(({ listed }) => !listed);
-  if (unlisted.length > 0) return `neither DNS nor the list of pods has ${membersText(unlisted)}`;
+  if (unlisted.length > 0) return `neither DNS nor the pod list includes ${membersText(unlisted)}`;
   const taken = new Set(living.map(({ address }) => address));
   const missing = evidence.filter(({ listed, address }) => listed && !taken.has(address));
-  return missing.length > 0 ? `the ring lacks ${membersText(missing)}` : undefined;
+  return missing.length > 0 ? `the ring is missing ${membersText(missing)}` : undefined;
 }

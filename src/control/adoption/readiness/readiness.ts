@@ -117,7 +117,7 @@ const NOTED_MAX = 5;
 const PUSH_PULL_MS = 30_000;
 
 export const NO_RULES_NOTE =
-  'No admission rules: every unlabelled peer counts as a member, so foreigners are not kept out before enforce.';
+  'No allowlist (admit) is configured, so every unlabelled peer counts as a member, and foreign members can join until the ring reaches enforce.';
 
 /** Whether the fence can go to `to` from where it is. Several steps at once must meet the conditions of each. */
 export function readiness(to: Stage, situation: Situation): Step {
@@ -214,7 +214,8 @@ function unknown(code: ObjectionCode, text: string): Objection {
   return { code, cuts: false, name: undefined, address: undefined, port: undefined, text };
 }
 
-const WRITTEN_MODES_TEXT = 'the app sets the label itself, but app.takes or wire is written as none: remove that';
+const WRITTEN_MODES_TEXT =
+  'the app sets the cluster label itself, but app.takes or wire is set to none: remove that setting';
 
 /** What keeps `steps`, all of them up, from being safe although no single member does. */
 function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[] {
@@ -230,7 +231,7 @@ function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[]
     rows.push(
       unknown(
         'sealed_without_keys',
-        'gossip is encrypted and there are no keys: no member can be asked by a labelled ping',
+        'gossip is encrypted and the fence has no keys (encryption.keyFiles), so it cannot probe members with labelled pings',
       ),
     );
   }
@@ -239,7 +240,7 @@ function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[]
   const missingMs = watchedSinceMs + (isShort ? QUIET_MS : windowMs) - nowMs;
   if (missingMs > 0) {
     const span = isShort ? spanText(QUIET_MS) : `${spanText(windowMs)} (memory.window)`;
-    const text = `the fence has to watch for ${span}, ${spanText(missingMs)} more`;
+    const text = `the fence must monitor traffic for ${span}, with ${spanText(missingMs)} to go`;
     rows.push({ ...unknown('window_short', text), waitMs: missingMs });
   }
   if (lately(situation.peersEvictedMs, situation)) {
@@ -276,7 +277,9 @@ function memberTableAgainst(situation: Situation): Objection[] {
   const { inspects, tableMs, windowMs, membersEvictedMs, dnsUnknown } = situation;
   const rows: Objection[] = [];
   if (!inspects) {
-    rows.push(unknown('members_unknown', 'inspection is off (limits.inspectBytesPerSecond: 0): members are unknown'));
+    rows.push(
+      unknown('members_unknown', 'inspection is off (limits.inspectBytesPerSecond: 0), so the members are unknown'),
+    );
   } else if (!lately(tableMs, situation) && !situation.alone) {
     rows.push(missingTable(situation));
   }
@@ -286,7 +289,7 @@ function memberTableAgainst(situation: Situation): Objection[] {
   }
   for (const { kind, name } of dnsUnknown) {
     const text =
-      kind === 'pods' ? `the API server has listed no pods of ${name} yet` : `DNS has not answered for ${name} yet`;
+      kind === 'pods' ? `the API server has listed no pods of ${name} yet` : `DNS name ${name} has not resolved yet`;
     rows.push(unknown('dns_unknown', text));
   }
   return rows;
@@ -297,18 +300,18 @@ function missingTable(situation: Situation): Objection {
   const unreadable = whyUnreadable(situation);
   if (unreadable !== undefined) return unknown('members_unknown', unreadable);
   if (tableMs === 0 && lately(watchedSinceMs, situation)) {
-    const text = 'no full member table was seen yet: it comes with the next push/pull';
+    const text = 'waiting for the next push/pull to provide the full member list';
     return endingAt(watchedSinceMs + PUSH_PULL_MS, unknown('members_unknown', text), situation);
   }
-  const advice = 'check that the app runs, reaches a peer, and gossips through this fence';
-  return unknown('members_unknown', `no full member table was seen in the last ${spanText(windowMs)}: ${advice}`);
+  const advice = 'check that the app is running, can reach a peer, and gossips through this fence';
+  return unknown('members_unknown', `no full member list was seen in the last ${spanText(windowMs)}: ${advice}`);
 }
 
 /** Going down, unknown members matter only where our unlabelled frames may meet one that takes none. */
 function downRingAgainst(to: Stage, situation: Situation): Objection[] {
   if (to === 'observe' && situation.labelModes.appLabel !== undefined) {
     const text =
-      "the app sets another label than the ring's, which observe does not replace: open all fences at once, with --fleet --force";
+      "the app's cluster label differs from the ring's, and observe does not replace it: lower all fences at once with --fleet --force";
     return [{ ...unknown('app_label', text), cuts: true }];
   }
   const cutsNobody = to === 'label' || situation.labelModes.wire === 'own';
@@ -336,13 +339,13 @@ function upNotes(
 ): string[] {
   const foreigners = situation.evidence.flatMap((row) => {
     if (row.foreignLabel === undefined) {
-      return row.quarantined ? [`${whoText(row)} is quarantined as a foreigner: the step cuts it off`] : [];
+      return row.quarantined ? [`${whoText(row)} is quarantined as a foreign member: advancing cuts it off`] : [];
     }
     const stays = to === 'accept' && row.admitted && row.unlabelled !== undefined;
     const what = stays
-      ? 'its unlabelled frames are admitted, so it is cut off only from label on'
-      : 'the step cuts it off, as it should';
-    return [`foreign ${whoText(row)} ${quotedLabel(row.foreignLabel)}: ${what}`];
+      ? 'its address is on the allowlist, so its unlabelled gossip is allowed until stage label'
+      : 'advancing cuts it off, as intended';
+    return [`foreign member ${whoText(row)} (${quotedLabel(row.foreignLabel)}): ${what}`];
   });
   const dead = Array.from(superseded, (row) => `${whoText(row)} is dead, and another member has its address now`);
   const notes = [...(situation.hasRules ? [] : [NO_RULES_NOTE]), ...few(foreigners), ...few(dead)];
@@ -351,12 +354,14 @@ function upNotes(
   const labelled = members.filter(({ ownMs }) => lately(ownMs, situation)).length;
   if (labelled > 0 && labelled < members.length) {
     notes.push(
-      `Half-labelled ring: ${labelled} of ${members.length} members sent the label in the last ${spanText(situation.windowMs)}.`,
+      `Partly labelled ring: ${labelled} of ${members.length} members sent the cluster label in the last ${spanText(situation.windowMs)}.`,
     );
   }
   const silent = members.filter(({ fence }) => fence?.outcome === 'none').length;
   if (silent > 0)
-    notes.push(`${silent} members answer at no admin API: they have no fence, or their fences cannot be asked.`);
+    notes.push(
+      `No fence responds for ${silent} of ${members.length} members: either there is no fence, or its admin API is unreachable.`,
+    );
   return notes;
 }
 
@@ -365,13 +370,13 @@ export function unmarkedNote(members: readonly Evidence[]): string[] {
   if (members.length === 0) return [];
   const them = members.length === 1 ? 'that member' : 'those members';
   return [
-    `No DSCP marks arrive from ${membersText(members)}. From label on, gossip with ${them} would stop while the fence at either end is away, because the app cannot speak the label. That does not block the step.`,
+    `No DSCP marks arrive from ${membersText(members)}. At stage label or higher, gossip with ${them} would stop while the fence at either end is down, because the app does not support the cluster label. This does not block the stage change.`,
   ];
 }
 
 function few(lines: readonly string[]): string[] {
   const more = lines.length - NOTED_MAX;
-  return more > 0 ? [...lines.slice(0, NOTED_MAX), `and ${more} more like the last`] : [...lines];
+  return more > 0 ? [...lines.slice(0, NOTED_MAX), `and ${more} more of the same kind`] : [...lines];
 }
 
 /** The stages that a fence can advance to. */
@@ -420,20 +425,20 @@ function isMember({ state, listed }: Evidence): boolean {
 
 function listingWords({ listing = 'dns' }: Situation): { readonly listed: string; readonly left: string } {
   return {
-    dns: { listed: 'in DNS', left: 'left DNS' },
-    pods: { listed: 'a pod of the ring', left: 'is not listed as a pod of the ring' },
-    both: { listed: 'in DNS or a pod of the ring', left: 'is neither in DNS nor a pod of the ring' },
+    dns: { listed: 'is in DNS', left: 'is no longer in DNS' },
+    pods: { listed: 'is a pod of the ring', left: 'is not listed as a pod of the ring' },
+    both: { listed: 'is in DNS or is a pod of the ring', left: 'is neither in DNS nor a pod of the ring' },
   }[listing];
 }
 
 function namedByRules(row: Evidence, situation: Situation): Objection | undefined {
   if (row.leaving && isLiving(row) && !lately(row.ownMs, situation)) {
     const { left } = listingWords(situation);
-    return against(row, 'not_admitted', false, `${left}, and is admitted only for the grace period (admit.grace)`);
+    return against(row, 'not_admitted', false, `${left}, and is allowed only for the grace period (admit.grace)`);
   }
   if (row.admitted || !isMember(row)) return undefined;
   const text =
-    'not named by the admission rules: its unlabelled frames, and what the app sends it, would be rejected unless its fence vouches for it';
+    'is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that it belongs to this ring';
   // The label that it showed admits a member while that is remembered.
   return against(row, 'not_admitted', !lately(row.ownMs, situation), text);
 }
@@ -451,13 +456,18 @@ function takesLabelled(row: Evidence, situation: Situation): Objection | undefin
   const silent = legs.filter(({ silentSinceMs }) => silentSinceMs > 0);
   const suffix = fenceSuffix(row, situation.nowMs);
   if (silent.length === 0 && row.fence !== undefined && dropsUnasked(row, situation)) {
-    const text = 'its fence is at observe and hands labelled frames to an app that drops them';
+    const text = 'its fence is at observe and forwards labelled gossip unchanged, which its app drops';
     return against(row, 'fence_behind', true, withAge(text, row.fence, situation.nowMs));
   }
   if (silent.length === 0) {
     const lastMs = Math.max(0, ...legs.map(({ answeredMs }) => answeredMs));
     const last = lastMs === 0 ? '' : `, last answered ${spanText(situation.nowMs - lastMs)} ago`;
-    const objection = against(row, 'not_asked_yet', false, `not asked by a labelled ping yet${last}${suffix}`);
+    const objection = against(
+      row,
+      'not_asked_yet',
+      false,
+      `has not been probed with a labelled ping yet${last}${suffix}`,
+    );
     // A fence at observe sends no pings.
     return situation.stage === 'observe' ? objection : endingWithAnswer(objection, situation);
   }
@@ -498,13 +508,13 @@ function notThere(row: Evidence, situation: Situation): Objection {
   const unused = unusedFenceOf(row);
   if (unused !== undefined && !canJoinAt(situation.stage, unused))
     return against(row, 'fence_behind', false, `does not gossip, but its fence is at ${unused.stage}`);
-  if (row.state === undefined) return against(row, 'never_seen', false, `${listed}, never seen`);
-  if (row.state === 'left') return against(row, 'never_seen', false, `${listed}, though it left the ring`);
+  if (row.state === undefined) return against(row, 'never_seen', false, `${listed}, but has never appeared in gossip`);
+  if (row.state === 'left') return against(row, 'never_seen', false, `${listed}, but has left the ring`);
   return against(
     row,
     'not_asked_yet',
     false,
-    'gossip lists it as dead, so it cannot be asked: it may come back unready for this stage',
+    'is marked dead, so it cannot be probed, and it may not be ready for this stage when it returns',
   );
 }
 
@@ -525,7 +535,7 @@ function sendsLabelled(row: Evidence, situation: Situation): Objection | undefin
 function changedSince(row: Evidence): Objection | undefined {
   const silent = legsOf(row).map(({ silentSinceMs }) => silentSinceMs);
   if (!isLiving(row) || silent.includes(0) || Math.max(0, ...silent) <= row.ownMs) return undefined;
-  return against(row, 'drops_labelled', false, 'sent the label, and has dropped labelled pings since');
+  return against(row, 'drops_labelled', false, 'sent the cluster label earlier, but now drops labelled pings');
 }
 
 function sentUnlabelled(
@@ -537,7 +547,7 @@ function sentUnlabelled(
   const { fence } = row;
   const sent = `${count} unlabelled ${count === 1 ? 'packet' : 'packets'} in the last ${spanText(nowMs - sinceMs)}`;
   if (row.ambiguous && row.name !== undefined) {
-    return against(row, 'ambiguous', false, `shares its address with others, and that address sent ${sent}`);
+    return against(row, 'ambiguous', false, `shares its address with other members, and that address sent ${sent}`);
   }
   const labels = fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] >= STAGE_INDEX.label;
   const changed = row.ownMs > lastMs || (labels && fence.atMs > lastMs);
@@ -551,17 +561,17 @@ function sentUnlabelled(
 
 function notHeard(row: Evidence, situation: Situation): Objection {
   const { windowMs, nowMs } = situation;
-  const text = `sent nothing with the label in the last ${spanText(windowMs)}`;
+  const text = `sent no labelled gossip in the last ${spanText(windowMs)}`;
   if (!isLiving(row))
     return row.state === 'dead'
-      ? against(row, 'not_heard', false, `dead by gossip, ${text}`)
+      ? against(row, 'not_heard', false, `is marked dead, and ${text}`)
       : notThere(row, situation);
   if (row.ambiguous) {
     return against(
       row,
       'ambiguous',
       false,
-      'shares its address with others, so that what is seen there proves nothing',
+      'shares its address with other members, so its traffic cannot be identified',
     );
   }
   const objection = against(row, 'not_heard', false, `${text}${fenceSuffix(row, nowMs)}`);
@@ -576,15 +586,15 @@ function fenceUnknown(row: Evidence): Objection | undefined {
   if (fence?.outcome === 'none' || (fence?.outcome === 'fence' && !fence.starting)) return undefined;
   if (fence?.outcome === 'fence') return against(row, 'fence_unknown', false, 'its fence is starting');
   const why = fence === undefined ? undefined : FENCE_PROBLEM_TEXTS[fence.problem];
-  const asked = admitted ? 'it was not asked yet' : 'it is not admitted, so it is not asked';
-  return against(row, 'fence_unknown', false, `its fence is unknown: ${why ?? asked}`);
+  const asked = admitted ? 'it has not been queried yet' : 'its address is not on the allowlist, so it is not queried';
+  return against(row, 'fence_unknown', false, `cannot verify its fence: ${why ?? asked}`);
 }
 
 function downRow(to: Stage, row: Evidence, situation: Situation): Objection | undefined {
   const { labelModes, nowMs } = situation;
   const { fence, unlabelled } = row;
   if (to === 'observe' && labelModes.takes === 'own' && unlabelled !== undefined) {
-    const text = `sent unlabelled packets, the last ${spanText(nowMs - unlabelled.lastMs)} ago: the app itself drops them`;
+    const text = `sent unlabelled packets ${spanText(nowMs - unlabelled.lastMs)} ago, which the app drops at observe`;
     return against(row, 'sends_unlabelled', true, text);
   }
   if (fence?.outcome === 'fence' && !fence.starting) {
@@ -601,16 +611,22 @@ function downRow(to: Stage, row: Evidence, situation: Situation): Objection | un
 /** For a member at whose address no fence answers: it has none, or one whose admin API cannot be reached. */
 function bareRow(row: Evidence, situation: Situation): Objection | undefined {
   const { stage, labelModes, windowMs } = situation;
-  if (row.fenced) return against(row, 'fence_unknown', false, 'its fence is unknown: its admin API cannot be reached');
+  if (row.fenced)
+    return against(row, 'fence_unknown', false, 'cannot verify its fence: its admin API cannot be reached');
   // At accept the fence sends no label yet, and an app that takes both kinds loses nothing at observe.
   if (stage === 'accept' && labelModes.takes === 'any') return undefined;
   if (lately(row.ownMs, situation)) {
     const text =
-      'sends the label and has no fence that answers: it may drop unlabelled frames, and the app may drop its labelled ones';
+      'sends the cluster label and has no reachable fence: it may drop unlabelled gossip, and the app may drop its labelled gossip';
     return against(row, 'bare_labelled', true, text);
   }
   if (row.unlabelled !== undefined) return undefined;
-  return against(row, 'not_heard', false, `not heard in the last ${spanText(windowMs)}: it may drop unlabelled frames`);
+  return against(
+    row,
+    'not_heard',
+    false,
+    `sent no gossip in the last ${spanText(windowMs)}, so it is unknown whether it accepts unlabelled gossip`,
+  );
 }
 
 /** Whether two fences that admit each other, ours and theirs, would lose frames at these stages. */
@@ -630,10 +646,11 @@ export interface Removable {
 export function removable(situation: Situation): Removable {
   const { stage, labelModes } = situation;
   const no = (why: string) => ({ yes: false, why });
-  if (labelModes.sends !== 'own') return no('the app does not send the label itself (app.sends)');
-  if (labelModes.appLabel !== undefined) return no("the app sets another label than the ring's");
-  if (situation.isLabelShared) return no('another ring may have the label too, and only the fences keep the two apart');
-  if (labelModes.takes === 'none') return no('the app does not take the label itself (app.takes)');
+  if (labelModes.sends !== 'own') return no('the app does not send the cluster label itself (app.sends)');
+  if (labelModes.appLabel !== undefined) return no("the app's cluster label differs from the ring's");
+  if (situation.isLabelShared)
+    return no('another ring may use the same cluster label, and only the fences keep the two apart');
+  if (labelModes.takes === 'none') return no('the app does not accept the cluster label itself (app.takes)');
   if (stage !== 'enforce' && labelModes.wire !== 'own') return no(`the fence is at ${stage}, and not at enforce yet`);
   // A fence that goes from accept to enforce meets what the bare app would meet: its own label out, and nothing else in.
   // The other fences may be taken away too, so that the ring does not count as fully fenced.
@@ -642,11 +659,11 @@ export function removable(situation: Situation): Removable {
   const [first] = against;
   if (first !== undefined) {
     const more = againstTotal > 1 ? `, and ${againstTotal - 1} more` : '';
-    return no(`not every member is known to speak the label: ${objectionText(first)}${more}`);
+    return no(`not every member is known to use the cluster label: ${objectionText(first)}${more}`);
   }
   return {
     yes: true,
-    why: 'the app and every member speak the label themselves; without the fence, only its shield and its metrics are lost',
+    why: 'every member uses the cluster label itself, so removing the fence loses only its malformed-message filter (shield) and its metrics',
   };
 }
 

@@ -23,12 +23,13 @@ import type { DatagramSizes } from '../../../core/protocol/label.ts';
 import { MALFORMED_REASONS } from '../../../core/protocol/reason.ts';
 import type { Evidence, PeerShown } from './evidence.ts';
 import { isForeigner } from './standing.ts';
+import { trafficText } from './texts.ts';
 
 /** `label_over_mtu`: the fence would pass the datagram, in fragments, which many networks drop. */
 type Reason = RejectReason | 'label_over_mtu';
 
 const NO_SHIELD = 'set shield: false';
-const FIX_SENDER = 'no setting lets such a frame pass, so correct its sender';
+const FIX_SENDER = 'fix the sender, because no setting allows this traffic';
 const raise = (limit: string): string => `raise limits.${limit}, or ${NO_SHIELD}`;
 
 /** The limits behind the shield's reasons, as far as a reload can change them. */
@@ -46,7 +47,7 @@ function limitOf(reason: Reason, limits: StreamShieldLimits | undefined): number
 
 /** The remedy for each reason. Undefined where a rejection says nothing about what a later stage does to a member. */
 export const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
-  label_over_mtu: "shorten the cluster label, lower the app's packet size, raise the MTU, or force the step",
+  label_over_mtu: "shorten the cluster label, lower the app's packet size, raise the MTU, or force the stage change",
   peer_not_admitted: 'add that address to admit.cidrs',
   peer_foreign: 'stop the other cluster from sending from the same address',
   tls_unterminated: 'set app.transport and the certificates under tls, or tls.unterminated: pass',
@@ -184,7 +185,7 @@ const JOIN_MS = 10_000;
 export const SHARED_ADDRESS_MS = 60_000;
 
 /** The usual cause of `peer_foreign` is a recycled address, which needs no remedy. */
-const RECYCLED_ADDRESS_TEXT = `another cluster used the address. This clears ${SHARED_ADDRESS_MS / 1_000} s after the last such frame; if it keeps recurring,`;
+const RECYCLED_ADDRESS_TEXT = `another cluster used the address. This clears ${SHARED_ADDRESS_MS / 1_000} s after the last occurrence; if it keeps recurring,`;
 
 export function rejectedTraffic(sources: TrafficSources): RejectedTraffic[] {
   if (sources.rejected.length === 0) return [];
@@ -271,20 +272,20 @@ export function rejectedText(traffic: RejectedTraffic, ago: string): string {
   const { address, direction, reason, count, sizes } = frames;
   if (sizes !== undefined) {
     const { bytes, labelBytes, mtu, roomBytes } = sizes;
-    const over = `the label's ${labelBytes} bytes would push datagrams of ${bytes} bytes to it over the ${roomBytes} that the MTU of ${mtu} holds`;
+    const over = `the ${labelBytes}-byte cluster label would fragment ${bytes}-byte UDP packets sent to it, because MTU ${mtu} allows only ${roomBytes} bytes`;
     const fate =
       lossAt('label', traffic) === 'lost'
-        ? 'fragments do not reach it:'
-        : 'no ping has shown yet that fragments reach it: if they do not,';
-    return `${over} (the last ${ago} ago), and ${fate} ${REMEDIES[reason]}`;
+        ? 'Fragments do not reach it:'
+        : 'No ping has confirmed yet that fragments reach it. If they do not,';
+    return `${over} (last seen ${ago} ago). ${fate} ${REMEDIES[reason]}`;
   }
-  const what = `${count} ${count === 1 ? 'frame' : 'frames'} ${direction === 'inbound' ? 'from' : 'to'}`;
+  const what = `${trafficText(count)} ${direction === 'inbound' ? 'from' : 'to'}`;
   const whose =
     member.address !== address
       ? `its other address ${address}`
       : member.port === undefined
-        ? "this address, which sends this ring's member table,"
+        ? "this address, which sends this ring's member list,"
         : 'it';
   const advice = reason === 'peer_foreign' ? `${RECYCLED_ADDRESS_TEXT} ${REMEDIES[reason]}` : REMEDIES[reason];
-  return `${what} ${whose} would be rejected (${reason}, the last ${ago} ago): ${advice}`;
+  return `${what} ${whose} would be rejected (${reason}, last seen ${ago} ago): ${advice}`;
 }

@@ -89,11 +89,11 @@ export function whyUnreadable({
   tlsWithoutCertificates,
 }: Situation): string | undefined {
   if (tlsWithoutCertificates?.())
-    return 'gossip uses TLS, and the fence needs certificates to read the members: set app.transport, tls.certFile, tls.keyFile and tls.caFile (docs/operate/encryption.md)';
+    return 'gossip uses TLS, and the fence needs certificates to read the member list: set app.transport, tls.certFile, tls.keyFile and tls.caFile (docs/operate/encryption.md)';
   if (sealedWithoutKeys)
-    return 'gossip is encrypted, and the fence needs the gossip key to read the members: set encryption.keyFiles (docs/operate/encryption.md)';
+    return 'gossip is encrypted, and the fence needs the gossip key to read the member list: set encryption.keyFiles (docs/operate/encryption.md)';
   return hasWrongKeys
-    ? "no key in encryption.keyFiles decrypts the gossip, and the fence needs the app's key to read the members"
+    ? "no key in encryption.keyFiles decrypts the gossip, and the fence needs the app's key to read the member list"
     : undefined;
 }
 

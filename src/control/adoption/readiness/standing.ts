@@ -95,17 +95,17 @@ export interface Belonging {
 }
 
 const SENTENCES = {
-  app: 'It is behind this fence.',
-  fence: 'Its fence guards it for this ring.',
-  label: "It lately sent this ring's label.",
+  app: "It is this fence's own app.",
+  fence: 'Its fence belongs to this ring.',
+  label: "It recently sent this ring's cluster label.",
   pod: "It has the name and the address of another ring's pod.",
-  former: 'It was a member of this ring, and its address is no longer listed.',
-  address: 'Its address is outside of the admission rules.',
-  name: 'Its name matches none of admit.names.',
-  unseen: 'Nothing was seen of it lately.',
-  unproven: "It has shown neither this ring's label nor a fence.",
-  shared_address: 'It shares its address with others, so what is seen there proves nothing.',
-  other_fence: 'The fence at its address guards another cluster.',
+  former: 'It was a member of this ring, but its address is no longer in DNS or the pod list.',
+  address: 'Its address is not on the allowlist.',
+  name: 'Its name does not match admit.names.',
+  unseen: 'No recent traffic was seen from it.',
+  unproven: "It has not sent this ring's cluster label, and no fence was found for it.",
+  shared_address: 'It shares its address with other members, so its traffic cannot be identified.',
+  other_fence: 'The fence at its address belongs to another cluster.',
 } as const;
 
 /** `belongs` is `foreign` only by the signs that raise the merge alarm. */
@@ -115,7 +115,7 @@ export function belongingOf(standing: Standing): Belonging {
       return { belongs: 'own', evidence: SENTENCES[standing.by] };
     case 'foreign': {
       if (standing.by === 'pod') return { belongs: 'unknown', evidence: SENTENCES.pod };
-      const how = standing.by === 'fence' ? 'Its fence guards it for' : 'It was seen under the label of';
+      const how = standing.by === 'fence' ? 'Its fence belongs to' : 'It appeared in gossip labelled';
       return { belongs: 'foreign', evidence: `${how} ${escapeBytes(standing.label)}.` };
     }
     case 'former':

@@ -19,6 +19,11 @@ export function waitText(waitMs: number): string {
   return `wait about ${spanText(waitMs)}`;
 }
 
+/** A number of frames, in words for users: "1 packet or connection", "3 packets or connections". */
+export function trafficText(count: number, figure: (count: number) => string = String): string {
+  return `${figure(count)} ${count === 1 ? 'packet or connection' : 'packets or connections'}`;
+}
+
 /** "tempo-ingester-3 10.0.3.7", or the address alone. Escaped. */
 export function whoText({ name, address }: Pick<Evidence, 'name' | 'address'>): string {
   return name === undefined ? address : `${escapeText(name)} ${address}`;
@@ -38,26 +43,26 @@ export function quotedLabel(label: Uint8Array): string {
   return `label "${escapeBytes(label)}"`;
 }
 
-/** Why nothing is known of a fence; stands after "its fence is unknown: ". */
+/** Why nothing is known of a fence; stands after "cannot verify its fence: ". */
 export const FENCE_PROBLEM_TEXTS = {
-  timeout: 'its admin API does not answer in time',
+  timeout: 'its admin API timed out',
   unreachable: 'its admin API cannot be reached',
-  too_large: 'the answer from its admin port is too large to come from a fence',
-  redirected: 'its admin API redirects',
-  http_error: 'its admin API answers with an error',
-  not_json: 'what answers at its admin port is not JSON',
-  not_a_fence: 'what answers at its admin port is no fence',
-  other_cluster: 'the fence at its address guards another cluster',
-  other_member: 'the fence at its address guards a member of another name',
-  member_unknown: 'the fence at its address does not know its member yet',
+  too_large: 'the response from its admin port is too large to come from a fence',
+  redirected: 'its admin API returned a redirect',
+  http_error: 'its admin API returned an error',
+  not_json: 'the response from its admin port is not JSON',
+  not_a_fence: 'the service on its admin port is not a fence',
+  other_cluster: 'the fence at its address belongs to another cluster',
+  other_member: 'the fence at its address belongs to a member with a different name',
+  member_unknown: 'the fence at its address has not identified its member yet',
 } as const satisfies Record<FenceProblem, string>;
 
 /** For so long, ms, what a fence said is told without its age. */
 const SAID_FRESH_MS = 5 * SECOND_MS;
 
-/** "said 40 s ago"; undefined for what was said just now. */
+/** "reported 40 s ago"; undefined for what was said just now. */
 function saidText({ atMs }: { readonly atMs: number }, nowMs: number): string | undefined {
-  return nowMs - atMs > SAID_FRESH_MS ? `said ${spanText(nowMs - atMs)} ago` : undefined;
+  return nowMs - atMs > SAID_FRESH_MS ? `reported ${spanText(nowMs - atMs)} ago` : undefined;
 }
 
 /** `text` tells what a fence said. */
@@ -67,10 +72,10 @@ export function withAge(text: string, fence: { readonly atMs: number }, nowMs: n
 }
 
 export function outdatedText({ stage }: { readonly stage: Stage }): string {
-  return `its fence was at ${stage} before this fence's last step, and has not reported since`;
+  return `its fence was at ${stage} before this fence last changed stage, and has not reported since`;
 }
 
-/** " (its fence is at accept, said 40 s ago)"; empty where the stage is not known. */
+/** " (its fence is at accept, reported 40 s ago)"; empty where the stage is not known. */
 export function fenceSuffix({ fence }: Pick<Evidence, 'fence'>, nowMs: number): string {
   if (fence?.outcome !== 'fence') return '';
   if (fence.isOutdated) return ` (${outdatedText(fence)})`;

@@ -120,9 +120,9 @@ function formatted(sink: DestinationStream, options: LogOptions): DestinationStr
 function writeSample(logger: Logger, line: SampleLine, ownLabel: Uint8Array | undefined, peerText: PeerText): void {
   const { fence, rejection, reason, wouldRejectAt, count, first } = line;
   const stage = wouldRejectAt === undefined ? {} : { wouldRejectAt };
-  const what = wouldRejectAt === undefined ? 'rejected' : 'passed, but would be rejected at the next stage';
+  const what = wouldRejectAt === undefined ? 'rejected' : 'allowed, but would be rejected at the next stage';
   if (rejection === undefined) {
-    logger.warn({ fence, reason, ...stage, count }, `${what}, many peers counted together`);
+    logger.warn({ fence, reason, ...stage, count }, `${what} (total for many peers)`);
     return;
   }
   const { peer, direction, transport, kind, labelState } = rejection;
@@ -141,7 +141,7 @@ function writeSample(logger: Logger, line: SampleLine, ownLabel: Uint8Array | un
       ownLabel: escapeBytes(ownLabel ?? new Uint8Array(0)),
       count,
     },
-    `${what}${first ? '' : ' again since the last summary'}${who === undefined ? '' : `: ${who}`}`,
+    `${what}${first ? '' : ' (repeated since the last summary)'}${who === undefined ? '' : `: ${who}`}`,
   );
 }
 
@@ -169,7 +169,7 @@ function createFaultLog(logger: Pick<Logger, 'warn'>): FaultLog {
     },
     flush() {
       for (const { fence, code, message, count } of faults.values()) {
-        if (count > 0) logger.warn({ fence, code, count }, `${message} (the last of ${count} more)`);
+        if (count > 0) logger.warn({ fence, code, count }, `${message} (${count} more since the last log line)`);
       }
       faults.clear();
     },

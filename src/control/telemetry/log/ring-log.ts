@@ -119,15 +119,15 @@ function compare<Finding>(
 function logAlarms(log: Levels, fence: string, { shown, more, gone }: Changes<MergeAlarm>): void {
   const fields = { fence, finding: 'merge_alarm' };
   for (const alarm of shown) log.error(fields, alarmText(alarm));
-  if (more > 0) log.error({ ...fields, more }, `RINGS MERGE: ${more} more members of other clusters`);
-  if (gone > 0) log.info({ fence, gone }, `${gone} merge alarms ended`);
+  if (more > 0) log.error({ ...fields, more }, `RINGS MERGED: ${more} more members belong to other clusters`);
+  if (gone > 0) log.info({ fence, gone }, `${gone} merge ${gone === 1 ? 'alarm' : 'alarms'} cleared`);
 }
 
 function logWarnings(log: Levels, fence: string, { shown, more, gone }: Changes<MergeWarning>): void {
   const fields = { fence, finding: 'merge_warning' };
   for (const warning of shown) log.warn({ ...fields, kind: warning.kind }, warningText(warning));
-  if (more > 0) log.warn({ ...fields, more }, `${more} more members or instances outside the rules`);
-  if (gone > 0) log.info({ fence, gone }, `${gone} merge warnings ended`);
+  if (more > 0) log.warn({ ...fields, more }, `${more} more members or instances may belong to another cluster`);
+  if (gone > 0) log.info({ fence, gone }, `${gone} merge ${gone === 1 ? 'warning' : 'warnings'} cleared`);
 }
 
 /** Peers that are logged at a time. If a whole cluster is rolled back, its first members show it. */
@@ -149,7 +149,7 @@ interface LoggedPeer {
   readonly lastMs: number;
 }
 
-/** The words of the line, `FALL-BACK: WHO sent the label …`, for one peer and for several. */
+/** The words of the line, `LABEL LOST: WHO stopped sending …`, for one peer and for several. */
 interface PeerWords {
   readonly title: string;
   readonly one: string;
@@ -157,27 +157,27 @@ interface PeerWords {
 }
 
 export const FELL_BACK: PeerWords = {
-  title: 'FALL-BACK',
-  one: 'sent the label and now sends frames without it',
-  many: 'sent the label and now send frames without it',
+  title: 'LABEL LOST',
+  one: 'stopped sending the cluster label, and now sends unlabelled gossip',
+  many: 'stopped sending the cluster label, and now send unlabelled gossip',
 };
 
 /** For peers that are no longer listed as members. */
 export const LEFT: Readonly<Record<Listing, PeerWords>> = {
   dns: {
     title: 'STALE DESTINATION',
-    one: 'left DNS, and the app goes on sending to it; the address may have a new owner by now',
-    many: 'left DNS, and the app goes on sending to them',
+    one: 'is no longer in DNS, but the app still sends to it; the address may have been reassigned',
+    many: 'are no longer in DNS, but the app still sends to them',
   },
   pods: {
     title: 'STALE DESTINATION',
-    one: 'is an address that no pod of the ring has any more, and the app goes on sending to it; another pod may have it by now',
-    many: 'have addresses that no pod of the ring has any more, and the app goes on sending to them',
+    one: 'is no longer a pod of the ring, but the app still sends to it; another pod may have the address now',
+    many: 'are no longer pods of the ring, but the app still sends to them',
   },
   both: {
     title: 'STALE DESTINATION',
-    one: "left DNS or the ring's pods, and the app goes on sending to it; the address may have a new owner by now",
-    many: "left DNS or the ring's pods, and the app goes on sending to them",
+    one: 'is no longer in DNS or the pod list, but the app still sends to it; the address may have been reassigned',
+    many: 'are no longer in DNS or the pod list, but the app still sends to them',
   },
 };
 

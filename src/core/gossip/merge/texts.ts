@@ -8,23 +8,22 @@ import type { MergeWarning } from './warnings.ts';
 
 /** What to do after an alarm. */
 export const PART_RINGS_TEXT =
-  'To part the rings: define who belongs (admit), set quarantine: true at every fence of both rings, and advance to accept, or to label if both rings share a network (docs/oncall/merged-rings.md).';
+  'To separate the rings, configure an allowlist (admit), set quarantine: true on every fence of both rings, and advance to accept. If the rings share a network, advance to label (docs/oncall/merged-rings.md).';
 
-const MESSAGES = { alive: 'an alive message', frame: 'a frame' } as const;
+const MESSAGES = { alive: 'an alive message', frame: 'a message' } as const;
 
 /** The gossip port of a peer that dialled us may be unknown, and is 0 then. */
 function peerText(peer: Mention['peer']): string {
   return peer.port === 0 ? peer.address : formatEndpoint(peer);
 }
 
-/** As in `a push/pull answer of 10.0.0.9:7946 (stream that our app dialled, native)`. */
+/** For example `a push/pull response from 10.0.0.9:7946 (outbound connection, native transport)`. */
 export function mentionText({ message, by, peer, direction, transport, kind, answer, rejected }: Mention): string {
   if (message === 'fence') return `the fence at ${peer.address}`;
-  const what = message === 'pushPull' ? (answer ? 'a push/pull answer' : 'a push/pull') : MESSAGES[message];
-  const who = by === 'peer' ? `of ${peerText(peer)}` : `of our own app to ${peerText(peer)}`;
-  const dialled = direction === 'inbound' ? 'from outside' : 'from our app';
-  const frame = kind === 'stream' ? `stream dialled ${dialled}` : `packet ${dialled}`;
-  return `${what} ${who} (${frame}, ${transport}${rejected ? ', rejected' : ''})`;
+  const what = message === 'pushPull' ? (answer ? 'a push/pull response' : 'a push/pull') : MESSAGES[message];
+  const who = by === 'peer' ? `from ${peerText(peer)}` : `from the local app to ${peerText(peer)}`;
+  const frame = `${direction} ${kind === 'stream' ? 'connection' : 'packet'}`;
+  return `${what} ${who} (${frame}, ${transport} transport${rejected ? ', rejected' : ''})`;
 }
 
 export function alarmText({ name, address, port, broughtBy, foreign }: MergeAlarm): string {
@@ -32,16 +31,14 @@ export function alarmText({ name, address, port, broughtBy, foreign }: MergeAlar
   const label = escapeBytes(foreign.label);
   // The labelled frame may have been rejected at a later stage than the frame that brought the member, so make clear
   // that they are two frames.
-  const passed = foreign.broughtBy.rejected && !broughtBy.rejected ? ', which passed' : '';
-  const when = foreign.broughtBy.atMs < broughtBy.atMs ? 'earlier ' : '';
-  return `RINGS MERGE: ${who} is alive in this ring and belongs to cluster "${label}": brought by ${mentionText(broughtBy)}${passed}; ${when}shown under that label by ${mentionText(foreign.broughtBy)}`;
+  const passed = foreign.broughtBy.rejected && !broughtBy.rejected ? ', which was allowed' : '';
+  const when = foreign.broughtBy.atMs < broughtBy.atMs ? 'previously ' : '';
+  return `RINGS MERGED: ${who} is alive in this ring but belongs to cluster "${label}". It was introduced by ${mentionText(broughtBy)}${passed}. Its cluster was ${when}identified by ${mentionText(foreign.broughtBy)}`;
 }
 
 function whyText({ outside, addressRules }: MergeWarning): string {
-  if (outside === 'name') return 'its name matches none of admit.names';
-  return outside === 'address'
-    ? `its address is outside of ${addressRules}`
-    : 'no member of the gossip is at its address';
+  if (outside === 'name') return 'its name does not match admit.names';
+  return outside === 'address' ? `its address is not in ${addressRules}` : 'no ring member has its address';
 }
 
 export function warningText(warning: MergeWarning): string {
@@ -50,14 +47,14 @@ export function warningText(warning: MergeWarning): string {
   const why = whyText(warning);
   if (kind === 'member') {
     const { broughtBy } = warning;
-    const how = `; ${broughtBy && peerText(broughtBy)} brought it, in the member table of a ring that knew none of your members`;
-    return `${who} is a member of this ring, and ${why}${broughtBy === undefined ? '' : how}`;
+    const how = `; it was introduced by ${broughtBy && peerText(broughtBy)}, whose member list contained none of your members`;
+    return `${who} is a member of this ring, but ${why}${broughtBy === undefined ? '' : how}`;
   }
   const end = leaving
     ? 'quarantine removes it within minutes of its last heartbeat'
     : `if it is not yours, separate the rings, then forget ${escapeText(name)} on the ring page of one of your members${pagesText(key)}`;
   const whence = warning.fromOtherRing === true ? '; it was in another ring before' : '';
-  return `${who} is an instance of the ring "${escapeText(key)}", and ${why}${whence}; ${end}`;
+  return `${who} is an instance in the hash ring "${escapeText(key)}", but ${why}${whence}; ${end}`;
 }
 
 /** As in `: /ingester/ring (Tempo, Mimir, Cortex) or /ring (Loki, Pyroscope)`. Empty for an unknown key. */

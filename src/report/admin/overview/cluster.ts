@@ -14,9 +14,9 @@ import type { JudgedRing } from './verdict.ts';
 
 const ROWS_MAX = 200;
 const STALLED_MAX = 20;
-const UNCONFIRMED = 'not every node has confirmed the step to the elected gateway yet';
+const UNCONFIRMED = 'the leader is still waiting for some nodes to confirm that the next stage is safe';
 const OUTDATED =
-  "The fences on this node have just changed their stage. The leader's next report shows the other nodes.";
+  "The fences on this node have just changed their stage. The other nodes will appear in the leader's next report.";
 const HEALTHY_KINDS: readonly string[] = ['own', 'no_merge_seen'];
 const NO_KNOCKS: Knocks = { kind: 'none', head: '', text: '', short: '' };
 
@@ -75,7 +75,7 @@ export function clusterOverview(local: readonly RingOverview[], cluster: Cluster
   if ('why' in cluster) {
     return {
       leader: null,
-      note: `This shows only this node, and each fence judges alone: ${cluster.why}.`,
+      note: `There is no leader, so only this node is shown and each fence decides independently: ${cluster.why}.`,
       rings: { total: 0, rows: [] },
     };
   }
@@ -103,7 +103,7 @@ export function clusterProblems(gateway: GatewayState): readonly ShownFinding[] 
     const { code = '' } = findings?.find((one) => rowOf(one).object?.effect === 'stalled') ?? {};
     return isStalled && !isOutdated ? { ...problem(code, `${shortName(id)}: ${progress}`), ring: id } : [];
   });
-  const silence = `No answer from ${nameList(silent)}, so no ring with pods there advances.`;
+  const silence = `No answer from ${nameList(silent)}, so rings with pods there cannot advance.`;
   return [...(silent.length === 0 ? [] : [problem('node_silent', silence)]), ...stalled.slice(0, STALLED_MAX)];
 }
 

@@ -27,8 +27,8 @@ export function factsOf(fences: readonly FenceState[], marks: Marks | undefined)
     fact(fences.length === 1 ? 'Fence' : 'Fences', ({ config }) => [config.name]),
     appFact(fences),
     fact('Mode', ({ config, path }) => [`${config.mode.kind}, ${path.engine} engine`]),
-    fact('Admitted addresses', admittedAddresses),
-    fact('Admitted names', ({ config: { names } }) =>
+    fact('Allowed addresses', admittedAddresses),
+    fact('Allowed names', ({ config: { names } }) =>
       names.length === 0 ? ['any'] : names.map((name) => escapeText(name)),
     ),
     fact('Quarantine', ({ config }) => [config.quarantine ? 'on' : 'off']),
@@ -42,10 +42,10 @@ function holdFacts(fences: readonly FenceState[], marks: Marks | undefined): Rin
   const arriving = marks?.arriving.length ?? 0;
   const members = arriving + (marks?.missing.length ?? 0);
   return [
-    ...(away === undefined ? [] : [{ name: 'Away in the last hour', value: lengthText(away) }]),
+    ...(away === undefined ? [] : [{ name: 'Down in the last hour', value: lengthText(away) }]),
     ...(members === 0
       ? []
-      : [{ name: 'DSCP marks', value: `arrive from ${figure(arriving)} of ${some(members, 'member')}` }]),
+      : [{ name: 'DSCP marks', value: `received from ${figure(arriving)} of ${some(members, 'member')}` }]),
   ];
 }
 
@@ -56,10 +56,10 @@ export function aboutAbsences(fences: readonly FenceState[]): AwayOverview | nul
   if (away === undefined || clock === undefined) return null;
   return {
     isLong: isLong(away),
-    head: capitalised(`${whoWasText(away, fences.length)} away ${lengthText(away)}`),
+    head: capitalised(`${whoWasText(away, fences.length)} down ${lengthText(away)}`),
     text: sentences(
-      `The process was down, frozen or short of CPU. Meanwhile ${kernelText(away, figure)}.`,
-      isLong(away) && 'Look for restarts, and for limits on memory and CPU.',
+      `The process was stopped, frozen or starved of CPU. Meanwhile ${kernelText(away, figure)}.`,
+      isLong(away) && 'Check for restarts, and check the memory and CPU limits.',
     ),
     until: time(clock, away.endMs),
   };
@@ -69,11 +69,11 @@ function appFact(fences: readonly FenceState[]): RingOverview['facts'][number] {
   const up = fences.map(({ path }) => path.appUp());
   const idle = fences.filter(({ adoption }) => adoption.unusedPort.isIdle()).length;
   if (up.length > 1) {
-    const answering = `${up.filter(Boolean).length} of ${up.length} answer`;
+    const answering = `${up.filter(Boolean).length} of ${up.length} reachable`;
     return { name: 'Apps', value: idle === 0 ? answering : `${answering}, ${idle} idle` };
   }
   if (idle > 0) return { name: 'App', value: 'idle' };
-  return { name: 'App', value: up[0] === undefined ? 'not tried yet' : up[0] ? 'answers' : 'does not answer' };
+  return { name: 'App', value: up[0] === undefined ? 'not checked yet' : up[0] ? 'reachable' : 'unreachable' };
 }
 
 function admittedAddresses({ config, adoption }: FenceState): string[] {
@@ -81,7 +81,7 @@ function admittedAddresses({ config, adoption }: FenceState): string[] {
     .sources()
     .map(
       ({ kind, name, addresses }) =>
-        `${some(addresses, 'address', 'addresses')} of ${kind === 'pods' ? "the ring's pods" : escapeText(name)}`,
+        `${some(addresses, 'address', 'addresses')} from ${kind === 'pods' ? "the ring's pods" : escapeText(name)}`,
     );
   const rules = [...listed, ...config.cidrs.map(({ address, prefix }) => `${address}/${prefix}`)];
   return rules.length === 0 ? ['any'] : rules;

@@ -2,6 +2,7 @@
 
 import type { Clock } from '../../../base/process/clock.ts';
 import { groups } from '../../../base/process/group-by.ts';
+import { trafficText } from '../../../control/adoption/readiness/texts.ts';
 import { isKnock, KNOCKS_WINDOW_MS, type Knocker } from '../../../control/telemetry/knock-counts.ts';
 import { isLiving } from '../../../core/gossip/members.ts';
 import { escapeBytes } from '../../../core/protocol/codec/text.ts';
@@ -96,33 +97,33 @@ function answerOf(ring: RingReading, outside: readonly Cluster[], members: reado
   if (rejected + letIn === 0) return nobody(ring);
   const isObserving = ring.lowest.stage === 'observe';
   const isLetIn = letIn > 0 && (rejected === 0 || isObserving);
-  const outcome = isLetIn ? 'let in' : 'turned away';
+  const outcome = isLetIn ? 'allowed' : 'rejected';
   const inRing = members.length === 0 ? [] : [`${some(members.length, 'member')} of this ring`];
   const labels = outside.map(({ label }) => label).filter((label) => label !== '');
   const who = andList([...outsidersText(outside), ...inRing]);
   const name = labels.length > 0 ? nameList(labels) : who;
-  const isOne = (labels.length || sum(outside, (cluster) => cluster.members) + members.length) === 1;
   const atLeast = ring.fences.every(({ knocks }) => knocks.isComplete) ? '' : 'at least ';
-  const times = rejected + letIn === 1 ? 'once' : `${figure(rejected + letIn)} times`;
+  const traffic = `${atLeast}${trafficText(rejected + letIn, figure)} from ${who} ${periodOf(ring)}`;
+  const why = isObserving ? 'because observe does not filter' : 'while the ring was at observe';
+  const allowed =
+    rejected === 0
+      ? `Allowed ${traffic}, ${why}.`
+      : `Received ${traffic}, and allowed ${figure(letIn)} of them ${why}.`;
   return {
     kind: isLetIn ? 'let_in' : 'rejected',
-    head: `${name} knocked and ${isOne ? 'was' : 'were'} ${outcome}`,
-    text: sentences(
-      `${who} knocked ${atLeast}${times} ${periodOf(ring)}.`,
-      letIn > 0 &&
-        `${some(letIn, 'frame')} passed${isObserving ? ', because observe rejects nobody' : ' while the ring was at observe'}.`,
-    ),
+    head: `Traffic from ${name} was ${outcome}`,
+    text: letIn === 0 ? `Rejected ${traffic}.` : allowed,
     short: `${name}, ${outcome}`,
   };
 }
 
 function nobody(ring: RingReading): Knocks {
   if (foreignersIn(ring).length > 0) {
-    const head = 'Nobody was turned away';
+    const head = 'No senders rejected';
     return {
       kind: 'none',
       head,
-      text: `Foreign members are in the ring, and none was rejected here ${periodOf(ring)}.`,
+      text: `Foreign members are in the ring, and none of their traffic was rejected here ${periodOf(ring)}.`,
       short: head,
     };
   }
@@ -134,14 +135,14 @@ function nobody(ring: RingReading): Knocks {
     .filter(({ reason }) => reason === 'peer_not_admitted' || reason === 'peer_foreign')
     .map(({ peer: { address } }) => ring.otherRingAt(address) ?? address);
   const text = sentences(
-    `Nobody knocked ${periodOf(ring)}.`,
-    dialled.length > 0 && `Gossip from this ring to ${nameList(dialled.sort())} was stopped.`,
-    others.length > dialled.length && 'Some frames were rejected for other reasons.',
+    `No unexpected senders ${periodOf(ring)}.`,
+    dialled.length > 0 && `Gossip from this ring to ${nameList(dialled.sort())} was blocked.`,
+    others.length > dialled.length && 'Some traffic was rejected for other reasons.',
   );
-  return { kind: 'none', head: 'Nobody knocks', text, short: 'Nobody knocks' };
+  return { kind: 'none', head: 'No unexpected senders', text, short: 'None' };
 }
 
-/** "3 members of tempo.dev", "2 addresses without a label". */
+/** "3 members of tempo.dev", "2 unlabelled senders". */
 function outsidersText(outside: readonly Cluster[]): string[] {
   const labelled = outside.filter(({ label }) => label !== '');
   const bare = outside.filter(({ label }) => label === '');
@@ -154,11 +155,10 @@ function outsidersText(outside: readonly Cluster[]): string[] {
           )} of ${figure(labelled.length)} other clusters`,
         ]
       : labelled.map(({ label, members }) => `${some(members, 'member')} of ${shortName(label)}`)),
-    ...bare.map(({ members }) => `${some(members, 'address', 'addresses')} without a label`),
+    ...bare.map(({ members }) => some(members, 'unlabelled sender')),
   ];
 }
 
-function periodOf({ nowMs, startedMs, fences }: RingReading): string {
-  if (nowMs - startedMs >= KNOCKS_WINDOW_MS) return 'in the last hour';
-  return `since the ${fences.length === 1 ? 'fence' : 'fences'} started`;
+function periodOf({ nowMs, startedMs }: RingReading): string {
+  return nowMs - startedMs >= KNOCKS_WINDOW_MS ? 'in the last hour' : 'since startup';
 }

@@ -20,16 +20,17 @@ import type { Arrival, Merge, NextStep, RemedyStep } from './model.ts';
 const ROWS_MAX = 10;
 
 const DATA_TEXT =
-  "Data that was written during the merge stays where it went: what the other ring's ingesters took is in that ring's storage, and your queries no longer find it.";
+  "Data written during the merge is not moved back: anything that the other ring's ingesters received stays in that ring's storage, where your queries cannot find it.";
 
-const BEHIND_TEXT = 'Otherwise a dskit app there keeps your instances as dead ingesters, and its writes fail.';
+const BEHIND_TEXT =
+  'Otherwise that ring keeps your instances as dead ingesters, and its writes fail (Loki, Tempo, Mimir).';
 
 const DOUBT_REMEDY: Merge['remedy'] = {
   head: 'Find out which cluster they belong to',
-  text: 'A warning is a suspicion, and no proof of a merge.',
+  text: 'A merge is suspected, but not confirmed.',
   steps: [
-    { text: 'If they are yours, name them in the admission rules (admit).', code: null },
-    { text: 'If they are not, part the rings as docs/oncall/merged-rings.md says.', code: null },
+    { text: 'If they are yours, add them to the allowlist (admit).', code: null },
+    { text: 'If they are not, separate the rings (docs/oncall/merged-rings.md).', code: null },
   ],
 };
 
@@ -47,16 +48,17 @@ export function mergeOf(ring: RingReading, next: NextStep | null, gateway: Gatew
   const instances = foreignAmong(ring.oddInstances);
   if (foreigners.length === 0 && instances.length > 0) {
     const pages = pagesOf([...new Set(instances.map(({ key }) => key))].flatMap((key) => hashRingRows(key)));
-    const where = pages.length === 0 ? '' : ` Depending on the app and the hash ring, that is ${pages.join(' or ')}.`;
-    const forget = { text: `Forget those that remain on the app's ring page.${where}`, code: null };
+    const where =
+      pages.length === 0 ? '' : ` Depending on the app and the hash ring, the page is ${pages.join(' or ')}.`;
+    const forget = { text: `Forget any remaining foreign instances on the app's ring page.${where}`, code: null };
     return {
       certain: true,
-      head: `${some(instances.length, 'foreign instance')} came in from ${clustersOfInstances(ring, instances)}`,
+      head: `${some(instances.length, 'foreign instance')} joined from ${clustersOfInstances(ring, instances)}`,
       arrivals,
       warnings,
       remedy: {
         head: 'Remove the foreign instances',
-        text: `Their members are gone from this ring, as after the other ring has parted from it. From accept on, quarantine removes the instances within minutes. ${DATA_TEXT}`,
+        text: `The foreign members have left this ring, but their instances are still in its hash rings. At accept or higher, quarantine removes the instances within minutes. ${DATA_TEXT}`,
         steps: [quarantineStep(ring, isGateway), ...advanceStep(next), forget],
       },
     };
@@ -69,12 +71,12 @@ export function mergeOf(ring: RingReading, next: NextStep | null, gateway: Gatew
   const needsQuarantine = foreigners.some(({ member }) => ring.otherRingAt(member.address) === undefined);
   return {
     certain: true,
-    head: `${some(foreigners.length, 'foreign member')} came in from ${clustersOf(foreigners)}`,
+    head: `${some(foreigners.length, 'foreign member')} joined from ${clustersOf(foreigners)}`,
     arrivals,
     warnings,
     remedy: {
-      head: 'Part the rings again',
-      text: `No app is restarted. Your members list the foreigners as failed within a minute or two. ${DATA_TEXT} If the two were joined on purpose, give both one ${isGateway ? `${ANNOTATION_PREFIX}cluster` : 'cluster label'} instead.`,
+      head: 'Separate the rings',
+      text: `No app needs a restart. Your members mark the foreign members as failed within a minute or two. ${DATA_TEXT} If the rings were joined on purpose, give both the same ${isGateway ? `${ANNOTATION_PREFIX}cluster annotation` : 'cluster label'} instead.`,
       steps: [
         ...(specSteps(ring.id, all, needsQuarantine) ?? [quarantineStep(ring, isGateway), ...advanceStep(next)]),
         ...otherRingSteps(ring, next, all),
@@ -90,7 +92,7 @@ function showArrival(alarms: readonly [MergeAlarm, ...MergeAlarm[]], clock: Cloc
     cluster: escapeBytes(foreign.label),
     members: bounded(alarms, ROWS_MAX, ({ name, address }) => ({ name: escapeText(name), address })),
     at: time(clock, broughtBy.atMs),
-    text: `Brought by ${mentionText(broughtBy)}.`,
+    text: `Introduced by ${mentionText(broughtBy)}.`,
   };
 }
 
@@ -105,26 +107,29 @@ function specSteps(
   const patch = `{"spec": {"stage": "enforce"${needsQuarantine ? ', "quarantine": true' : ''}}}`;
   const code = `kubectl patch gossipring -n ${ring.object.namespace} ${ring.object.name} --type=merge -p '${patch}'`;
   const held = ring.findings?.find((one) => one.code === 'held_down');
-  return [{ text: sentences(`Write a stage into the spec of ${ring.id}.`, held?.text ?? false), code }];
+  return [{ text: sentences(`Set the stage in the GossipRing of ${ring.id}.`, held?.text ?? false), code }];
 }
 
 function quarantineStep({ cluster, fences, lowest, members }: RingReading, isGateway: boolean): RemedyStep {
   if (fences.every(({ config }) => config.quarantine)) {
-    return { text: `Quarantine is on here. See that it is on at every other fence of ${cluster}.`, code: null };
+    return { text: `Quarantine is on here. Check that it is also on for every other fence of ${cluster}.`, code: null };
   }
   if (isGateway) {
-    const text = `Turn quarantine on: put this annotation on the pods of ${cluster}, or on their namespace (kubectl annotate).`;
+    const text = `Turn on quarantine: add this annotation to the pods of ${cluster}, or to their namespace (kubectl annotate).`;
     return { text, code: `${ANNOTATION_PREFIX}quarantine=on` };
   }
-  const add = `Add this to the configuration of every fence of ${cluster}, which reads it again by itself.`;
+  const add = `Add this to the configuration of every fence of ${cluster}. Fences reload the file automatically.`;
   const namesOf = (isForeign: boolean) =>
     members.filter(({ belongs }) => (belongs === 'foreign') === isForeign).map(({ member }) => member.name);
   const pattern = lowest.config.names.length > 0 ? undefined : namePattern(namesOf(false), namesOf(true));
   if (pattern === undefined) {
-    return { text: `${add} See that admit.cidrs or admit.names fits your members alone.`, code: 'quarantine: true' };
+    return {
+      text: `${add} Check that admit.cidrs or admit.names matches only your members.`,
+      code: 'quarantine: true',
+    };
   }
   return {
-    text: `${add} If the file already has an admit section, add names to that section. Check first that the pattern fits every name that you use.`,
+    text: `${add} If the file already has an admit section, add names to that section. Check first that the pattern matches all of your member names.`,
     code: `admit:\n  names: ["${pattern}"]\nquarantine: true`,
   };
 }
@@ -145,7 +150,7 @@ function advanceStep(next: NextStep | null): RemedyStep[] {
   if (next === null || next.to === 'enforce') return [];
   const text = sentences(
     `Then advance every fence to ${next.to}.`,
-    next.to === 'accept' && 'When all are there, do the same for label.',
+    next.to === 'accept' && 'When all of them are at accept, advance them to label.',
   );
   return [{ text, code: next.command }];
 }
@@ -160,7 +165,7 @@ function otherRingSteps(ring: RingReading, next: NextStep | null, all: readonly 
     if (bySpec !== undefined) return bySpec.map((step) => ({ ...step, text: `${step.text} ${BEHIND_TEXT}` }));
     const hasCommand = name !== undefined && next?.to === 'accept' && next.command.includes(ours);
     return {
-      text: `Do the same for ${name ?? clustersOf(members)} at its own fences, or have its team forget your instances on its ring page. Otherwise a dskit app there keeps them as dead ingesters, and its writes fail.`,
+      text: `Do the same for ${name ?? clustersOf(members)} on its own fences, or ask its team to forget your instances on its ring page. ${BEHIND_TEXT}`,
       code: hasCommand ? next.command.replace(ours, () => `--ring ${shellWord(name)}`) : null,
     };
   });
@@ -174,7 +179,7 @@ function causeStep({ members }: RingReading, alarms: readonly MergeAlarm[]): Rem
     .map(({ broughtBy }) => broughtBy.peer.address);
   const text =
     bringers.length > 0
-      ? `Fence the members that brought them, or raise their stage: ${nameList(bringers)}.`
-      : 'Find who let them in: the fence with the oldest alarm saw it.';
+      ? `Add a fence to the members that introduced the foreign members, or advance their stage: ${nameList(bringers)}.`
+      : 'Find out where the foreign members first joined: check the fence with the oldest merge alarm.';
   return { text, code: null };
 }

@@ -69,7 +69,7 @@ export interface Answer<Kind extends string> {
   readonly kind: Kind;
   /** A heading, without a full stop: "Gossip in tempo.prod is healthy and protected". */
   readonly head: string;
-  /** The sentences that follow it: "3 members of tempo.dev knocked 42 times in the last hour." May be empty. */
+  /** The sentences that follow it: "No unexpected senders in the last hour." May be empty. */
   readonly text: string;
   /** A few words, for a row in a list of rings. */
   readonly short: string;
@@ -160,7 +160,7 @@ export interface MemberRow {
   /** Null: no frame of its own was seen. */
   readonly labelState: ShownLabel | null;
   readonly belongs: Belongs;
-  /** Why, as a sentence: "It lately sent this ring's label." */
+  /** Why, as a sentence: "It recently sent this ring's cluster label." */
   readonly evidence: string;
   /** The label of a foreigner's cluster. */
   readonly cluster: string | null;

@@ -93,7 +93,7 @@ function ringOverview(
 }
 
 function titleOf({ gateway, fences }: ProcessState, [ring, ...others]: readonly RingOverview[]): string {
-  if (gateway !== undefined) return `gateway of ${gateway.node}`;
+  if (gateway !== undefined) return `gateway on ${gateway.node}`;
   const count = some(fences.length, 'fence');
   if (ring === undefined) return count;
   if (others.length > 0) return `${count} in ${others.length + 1} rings`;

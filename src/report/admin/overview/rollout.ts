@@ -22,10 +22,10 @@ import type { Advice, Ladder, NextStep, Obstacle, Rung } from './model.ts';
 const ROWS_MAX = 20;
 
 const DOES: Readonly<Record<Stage, string>> = {
-  observe: 'Counts, and rejects nobody.',
-  accept: 'Rejects other labels and addresses that are not admitted.',
-  label: "Adds the ring's label to every outbound frame.",
-  enforce: "Rejects every frame without the ring's label.",
+  observe: 'Monitors gossip without filtering it.',
+  accept: "Rejects other clusters' labels, and addresses not on the allowlist.",
+  label: 'Adds the cluster label to all outbound gossip.',
+  enforce: 'Rejects all gossip without the cluster label.',
 };
 
 /** What a command has to know of the process. */
@@ -60,32 +60,32 @@ function stagesOf({ fences, members }: RingReading): Rung[] {
 
 function topAdvice({ lowest: { stage, config, isIdle } }: RingReading): Advice {
   if (isIdle) {
-    const text = 'If the app starts to gossip, it joins at that stage.';
+    const text = "If the app starts to gossip, it joins at the ring's stage.";
     return { kind: 'top', head: "An idle fence follows its ring's stage", text, short: `${stage}, follows the ring` };
   }
   if (stage === 'enforce') {
-    const text = `Only frames with the label ${shortName(escapeBytes(config.label, config.label.length))} get in.`;
+    const text = `Only gossip with the cluster label ${shortName(escapeBytes(config.label, config.label.length))} is allowed.`;
     return { kind: 'top', head: 'At enforce, the last stage', text, short: 'enforce, the last stage' };
   }
-  const head = `This fence cannot go beyond ${stage}`;
+  const head = `This fence cannot advance beyond ${stage}`;
   return {
     kind: 'top',
     head,
     text: config.ceiling === undefined ? '' : asSentence(config.ceiling.why),
-    short: `${stage}, as far as it can go`,
+    short: `${stage}, the highest possible`,
   };
 }
 
 function stepAdvice(stage: Stage, { to, readiness: kind, against, againstTotal, waitMs }: RingStep): Advice {
   if (kind === 'safe') {
-    const text = 'It cuts off no member of yours.';
+    const text = 'None of your members would be cut off.';
     return { kind, head: `Safe to advance to ${to}`, text, short: `${stage}, safe to advance` };
   }
   if (kind === 'unknown') {
     const text =
       waitMs === undefined
-        ? 'Evidence is missing, and that never counts as safe.'
-        : `The missing evidence only needs time: ${waitText(waitMs)}.`;
+        ? 'The safety check does not have enough information.'
+        : `The safety check needs more time: ${waitText(waitMs)}.`;
     return { kind, head: `Not known yet whether ${to} is safe`, text, short: `${stage}, ${to} not known to be safe` };
   }
   const cut = against.map(({ objection }) => objection).filter(({ cuts }) => cuts);
@@ -94,8 +94,8 @@ function stepAdvice(stage: Stage, { to, readiness: kind, against, againstTotal, 
   const atLeast = cut.length === against.length && againstTotal > cut.length ? 'at least ' : '';
   const text =
     cut.length === 0
-      ? 'A fence on another node finds that it would cut off a member.'
-      : `It would cut off ${atLeast}${names}.`;
+      ? 'A fence on another node reports that advancing would cut off a member.'
+      : `Advancing would cut off ${atLeast}${names}.`;
   return { kind, head: `Do not advance to ${to} yet`, text, short: `${stage}, ${to} is not safe` };
 }
 
@@ -152,17 +152,17 @@ function localEndpoint({ address, port }: Endpoint): Endpoint {
 }
 
 function leadOf({ auto, readiness }: RingStep, isGateway: boolean, isFleet: boolean, { address }: Endpoint): string {
-  const once = isGateway ? "in any gateway's pod" : 'at one member';
-  const where = isFleet ? once : isGateway ? "in the gateway's pod on every node of the ring" : 'at every member';
+  const once = isGateway ? "in any gateway's pod" : 'on any one member';
+  const where = isFleet ? once : isGateway ? "in the gateway's pod on every node of the ring" : 'on every member';
   // A gateway's pod has the token in its environment.
   const needsToken = !isLoopback(address) || (isFleet && !isGateway);
   const needs = [
-    ...(address === '127.0.0.1' || address === '::1' ? [] : ['its own address']),
+    ...(address === '127.0.0.1' || address === '::1' ? [] : ["that fence's admin address"]),
     ...(needsToken ? ['the write token in RINGFENCE_TOKEN'] : []),
   ];
   const how = `this ${where}${needs.length > 0 ? `, with ${andList(needs)}` : ''}:`;
-  if (auto) return `The step is taken by itself once it is safe. To take it by hand, run ${how}`;
-  return readiness === 'safe' ? `Run ${how}` : `Once that is settled, run ${how}`;
+  if (auto) return `The ring advances automatically once that is safe. To advance manually, run ${how}`;
+  return readiness === 'safe' ? `Run ${how}` : `Once nothing blocks the next stage, run ${how}`;
 }
 
 /** A peer that gossip does not name may still be known as a pod. */

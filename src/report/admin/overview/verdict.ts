@@ -9,9 +9,9 @@ import type { GatewayOverview, Knocks, RingOverview, Verdict } from './model.ts'
 
 /** What a stage leaves open. */
 const OPEN = {
-  observe: 'Nothing keeps foreigners out yet.',
-  accept: 'Foreigners without a label could still come in.',
-  label: 'Foreigners without a label could still come in.',
+  observe: 'Foreign members are not blocked yet.',
+  accept: 'Unlabelled foreign members could still join.',
+  label: 'Unlabelled foreign members could still join.',
   enforce: '',
 } as const;
 
@@ -29,10 +29,10 @@ export function ringVerdict(findings: readonly Finding[], ring: RingReading, kno
   const verdict = headlineOf(findings);
   const { kind } = verdict;
   if (kind === 'cut_off' || kind === 'merged' || verdict.code === 'idle') return verdict;
-  const alarms = some(ring.alarms.length, 'merge alarm still stands', 'merge alarms still stand');
+  const alarms = some(ring.alarms.length, 'merge alarm is still active', 'merge alarms are still active');
   const text = sentences(
     verdict.text,
-    ring.alarms.length > 0 && `${alarms}, but no known foreigner is alive in the ring now.`,
+    ring.alarms.length > 0 && `${alarms}, but no known foreign member is alive in the ring now.`,
     (knocks.kind !== 'none' || kind === 'own') && knocks.text,
     kind === 'no_merge_seen' && knocks.kind !== 'let_in' && OPEN[ring.lowest.stage],
   );
@@ -51,8 +51,8 @@ export function overallVerdict(all: readonly JudgedRing[], gateway: GatewayOverv
   const { waiting = 0, alone = 0 } = gateway?.counts ?? {};
   const text = sentences(
     verdict.text,
-    waiting > 0 && `${some(waiting, 'pod waits', 'pods wait')} for a fence.`,
-    alone > 0 && `${some(alone, 'pod is', 'pods are')} left without a fence.`,
+    waiting > 0 && `${some(waiting, 'pod is', 'pods are')} waiting for a fence.`,
+    alone > 0 && `${some(alone, 'pod is', 'pods are')} skipped and left without a fence.`,
   );
   return { ...verdict, text };
 }
@@ -65,29 +65,29 @@ function severalRings(rings: readonly JudgedRing[]): Verdict {
   const { head, text } = {
     cut_off: (isOne ? worst[0]?.verdict : undefined) ?? {
       head: `Members of ${part} are cut off`,
-      text: `Look at ${names} first.`,
+      text: `Check ${names} first.`,
     },
     merged: (isOne ? worst[0]?.verdict : undefined) ?? {
-      head: `${part} have merged with another`,
-      text: `Look at ${names} first.`,
+      head: `${part} have merged with another ring`,
+      text: `Check ${names} first.`,
     },
-    split: (isOne ? worst[0]?.verdict : undefined) ?? { head: `${part} are split`, text: `Look at ${names} first.` },
+    split: (isOne ? worst[0]?.verdict : undefined) ?? { head: `${part} are split`, text: `Check ${names} first.` },
     unsure: (isOne && rowOf(worst[0]?.verdict ?? {}).level === 'problem' ? worst[0]?.verdict : undefined) ?? {
-      head: `${part} ${isOne ? 'is' : 'are'} in doubt`,
-      text: `Look at ${names} first.`,
+      head: `${part} ${isOne ? 'needs' : 'need'} attention`,
+      text: `Check ${names} first.`,
     },
     no_merge_seen: worst.every(({ verdict }) => verdict.code === 'still_looking')
-      ? { head: `Still looking at ${part}`, text: `The fences of ${names} have just started.` }
+      ? { head: `Discovering the members of ${part}`, text: `The fences of ${names} have just started.` }
       : {
           head: `No merge seen in ${rings.length} rings`,
-          text: `Not every member of ${names} is known to belong, or to be there.`,
+          text: `Some members of ${names} are missing, or are not confirmed as yours.`,
         },
     own: { head: allHealthy(rings), text: '' },
   }[kind];
   return {
     kind,
     head,
-    text: sentences(text, !isBroken(kind) && knocksAt(rings)) || 'Nobody knocks.',
+    text: sentences(text, !isBroken(kind) && knocksAt(rings)) || 'No unexpected senders.',
     short: head,
   };
 }
@@ -106,12 +106,12 @@ const TOLD_MAX = 2;
 function knocksAt(rings: readonly JudgedRing[]): string {
   const knocked = rings.filter(({ knocks }) => knocks.kind !== 'none');
   if (knocked.length <= TOLD_MAX)
-    return sentences(...knocked.map(({ cluster, knocks }) => `At ${cluster}, ${knocks.text}`));
+    return sentences(...knocked.map(({ cluster, knocks }) => `${cluster}: ${knocks.text}`));
   const at = (kind: Knocks['kind'], outcome: string) => {
     const names = knocked.filter(({ knocks }) => knocks.kind === kind).map(({ cluster }) => cluster);
-    return names.length > 0 && `Those who knocked at ${nameList(names)} were ${outcome}.`;
+    return names.length > 0 && `Traffic from unexpected senders was ${outcome} in ${nameList(names)}.`;
   };
-  return sentences(at('let_in', 'let in'), at('rejected', 'turned away'));
+  return sentences(at('let_in', 'allowed'), at('rejected', 'rejected'));
 }
 
 const KNOCKS_RANK = { let_in: 0, rejected: 1, none: 2 } as const;

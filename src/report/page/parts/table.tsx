@@ -33,7 +33,7 @@ export interface Search {
 }
 
 interface TableProps<Row> extends Search {
-  /** In lower case it is the id of the section. */
+  /** In lower case and with hyphens for spaces, it is the id of the section. */
   readonly title: string;
   /** Follows the title. The default is the number of rows. */
   readonly totalText?: string;
@@ -46,11 +46,11 @@ interface TableProps<Row> extends Search {
 export function Table<Row>({ title, totalText, hint, columns, list, keyOf, query, onQuery }: TableProps<Row>): VNode {
   const [order, setOrder] = useState<Order<Row>>();
   const [showsAll, setShowsAll] = useState(false);
-  const id = title.toLowerCase();
+  const name = title.toLowerCase();
   const used = columns.filter(({ text }) => list.rows.some((row) => text(row) !== ''));
   const rows = sorted(matching(list.rows, used, query), order);
   return (
-    <section class="table" id={id} aria-label={title}>
+    <section class="table" id={name.replaceAll(' ', '-')} aria-label={title}>
       <div class="bar">
         <h2>
           {title} <span class="soft">{totalText ?? number(list.total)}</span>
@@ -60,7 +60,7 @@ export function Table<Row>({ title, totalText, hint, columns, list, keyOf, query
         </span>
         <input
           type="search"
-          aria-label={`Search ${id}`}
+          aria-label={`Search ${name}`}
           placeholder={hint}
           spellcheck={false}
           value={query}
@@ -83,7 +83,7 @@ export function Table<Row>({ title, totalText, hint, columns, list, keyOf, query
         </button>
       )}
       {list.total > list.rows.length && (
-        <p class="aside soft">The page has the first {number(list.rows.length)} only, and searches those.</p>
+        <p class="aside soft">Only the first {number(list.rows.length)} rows are loaded and searched.</p>
       )}
     </section>
   );

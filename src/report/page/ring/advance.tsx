@@ -26,7 +26,7 @@ export function Advance({ next, isNextAction, takesToken, isLive }: AdvanceProps
   const onSubmit = async (event: Event) => {
     event.preventDefault();
     if (next === null || outcome?.kind === 'waiting') return;
-    setOutcome({ kind: 'waiting', text: 'Asking the fence…' });
+    setOutcome({ kind: 'waiting', text: 'Changing the stage…' });
     const answer = await requestStage(next, token.trim());
     // A second click must not take a second step.
     if (answer.kind === 'done') setToken('');
@@ -42,7 +42,7 @@ export function Advance({ next, isNextAction, takesToken, isLive }: AdvanceProps
           {takesToken && (
             <form onSubmit={onSubmit}>
               <label>
-                Write token, to take the step here
+                Or enter the write token to advance from here
                 <input
                   type="password"
                   autocomplete="off"
@@ -51,7 +51,7 @@ export function Advance({ next, isNextAction, takesToken, isLive }: AdvanceProps
                 />
               </label>
               <button type="submit" disabled={token.trim() === '' || !isLive}>
-                Go to {next.to}
+                Advance to {next.to}
               </button>
             </form>
           )}
@@ -71,7 +71,7 @@ interface StageAnswer {
 }
 
 async function requestStage({ to, request }: NextStep, token: string): Promise<Outcome> {
-  if (!/^[!-~]+$/.test(token)) return { kind: 'failed', text: 'A token is printable ASCII without spaces.' };
+  if (!/^[!-~]+$/.test(token)) return { kind: 'failed', text: 'The token must be printable ASCII without spaces.' };
   try {
     const response = await fetch('api/v1/stage', {
       method: 'POST',
@@ -81,21 +81,21 @@ async function requestStage({ to, request }: NextStep, token: string): Promise<O
     });
     const refusal = refusalOf(
       response,
-      await response.json().catch(() => ({ error: `HTTP ${response.status}, and no JSON` })),
+      await response.json().catch(() => ({ error: `HTTP ${response.status}, and the response is not JSON` })),
     );
     if (refusal !== undefined) return { kind: 'failed', text: refusal };
-    return { kind: 'done', text: `Went to ${to} here. Fences elsewhere were not asked.` };
+    return { kind: 'done', text: `Advanced to ${to} here. Fences on other nodes or hosts were not changed.` };
   } catch {
-    return { kind: 'failed', text: 'No answer came. The list of stages shows whether the stage has changed.' };
+    return { kind: 'failed', text: 'No response. Check the list of stages to see whether the stage has changed.' };
   }
 }
 
 function refusalOf({ ok, status }: Response, { error, fences }: StageAnswer): string | undefined {
   if (!ok || error !== undefined) return `Refused: ${error ?? `HTTP ${status}`}`;
   if (fences === undefined) return undefined;
-  if (fences.length === 0) return 'This ring has no fence here any more.';
+  if (fences.length === 0) return 'This ring no longer has a fence here.';
   const refusals = fences.flatMap((row) => (row.error === undefined ? [] : `${row.fence}: ${row.error}`));
   return refusals.length === 0
     ? undefined
-    : [`Refused by ${refusals.length} of ${fences.length}:`, ...refusals].join('\n');
+    : [`Refused by ${refusals.length} of ${fences.length} fences:`, ...refusals].join('\n');
 }

@@ -39,7 +39,7 @@ export function Drawing({ ring: { living, ladder, outsideClusters }, members }: 
       class="drawing"
       viewBox={`${-HALF} ${-HALF} ${2 * HALF} ${2 * HALF}`}
       role="img"
-      aria-label={`The ring of ${count(living.total, 'member')}. The table of members lists them.`}
+      aria-label={`A ring of ${count(living.total, 'member')}. The Members table lists them.`}
     >
       <path class="fence own" data-line={ladder.stage} d={fencePath(members.length, foreigners)} />
       <g stroke-width={dotRadius / 4}>{seated.map(({ member, seat }) => dotOf(member, seat, dotRadius))}</g>
@@ -101,7 +101,7 @@ function Corner({ outside, corner }: { readonly outside: OutsideCluster; readonl
       <text x={x} y={Math.cos(angle) > 0 ? 6 - HALF : HALF - 10} text-anchor={x > 0 ? 'end' : 'start'}>
         {keepStart(cluster ?? 'no label', CORNER.labelCharsMax)}
         <tspan x={x} dy={LINE_HEIGHT}>
-          {letIn > 0 ? `let in ${number(letIn)}×` : `rejected ${number(rejected)}×`}
+          {letIn > 0 ? `allowed ${number(letIn)}×` : `rejected ${number(rejected)}×`}
         </tspan>
       </text>
     </g>

@@ -60,7 +60,8 @@ function Legend({ ring, members }: { readonly ring: RingOverview; readonly membe
     { ...MARKS.unknown, meaning: 'suspect (hollow)', total: total(({ state }) => state === 'suspect') },
     {
       ...KNOCK_ICONS.rejected,
-      meaning: clusters > CORNERS ? `outside, of ${count(clusters, 'cluster')}` : 'outside, in the last hour',
+      meaning:
+        clusters > CORNERS ? `outside the ring, from ${count(clusters, 'cluster')}` : 'outside the ring (last hour)',
       total: ring.outsiders.total,
     },
     { ...KNOCK_ICONS.none, meaning: 'more, not drawn', total: ring.living.total - members.length },

@@ -35,7 +35,7 @@ export function Knocks({ ring: { knocks, rejections }, showsSummary }: KnocksPro
       })}
       {rejections.total > rows.length && (
         <p class="aside">
-          <a href="api/v1/rejections?limit=500">{number(rejections.total - rows.length)} older ones as JSON</a>
+          <a href="api/v1/rejections?limit=500">{number(rejections.total - rows.length)} older rejections as JSON</a>
         </p>
       )}
     </Section>
@@ -56,14 +56,14 @@ function Rejection({ row }: { readonly row: RejectionRow }): VNode {
       <Who {...row} />
       <Ago time={row.last} />
       <p>
-        {count(row.count, `${direction} ${kind}`)}
+        {count(row.count, `${direction} ${kind === 'stream' ? 'connection' : kind}`)}
         {label !== null && (
           <>
             {' labelled '}
             <Name text={label} />
           </>
         )}
-        {wouldRejectAt !== null && <span class="foreign"> passed; {wouldRejectAt} would reject that</span>}
+        {wouldRejectAt !== null && <span class="foreign"> allowed; would be rejected at {wouldRejectAt}</span>}
         {why !== null && `; ${why}`}
       </p>
       {excerpt !== '' && (

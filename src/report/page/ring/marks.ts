@@ -9,12 +9,12 @@ export interface Mark extends IconProps {
 }
 
 export const MARKS = {
-  foreign: { shape: 'diamond', tone: 'foreign', meaning: 'of another cluster, inside' },
-  doubtful: { shape: 'triangle', tone: 'foreign', meaning: 'in doubt' },
+  foreign: { shape: 'diamond', tone: 'foreign', meaning: 'foreign, in the ring' },
+  doubtful: { shape: 'triangle', tone: 'foreign', meaning: 'possibly foreign' },
   unreachable: { shape: 'cross', tone: 'foreign', meaning: 'unreachable' },
   inTheWay: { shape: 'square', meaning: 'blocking the next stage' },
-  unknown: { shape: 'circle', tone: 'soft', meaning: 'not known to be yours' },
-  own: { shape: 'circle', tone: 'own', meaning: 'known to be yours' },
+  unknown: { shape: 'circle', tone: 'soft', meaning: 'not confirmed as yours' },
+  own: { shape: 'circle', tone: 'own', meaning: 'confirmed as yours' },
 } as const satisfies Readonly<Record<string, Mark>>;
 
 export function markOf({ belongs, doubtful, unreachable, inTheWay }: MemberRow): Mark {

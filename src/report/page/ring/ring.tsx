@@ -74,7 +74,7 @@ function Shortcuts({ ring }: { readonly ring: RingOverview }): VNode {
     { to: '#stages', ...stageHeadingOf(ring) },
   ];
   return (
-    <nav class="shortcuts wrap" aria-label="In short">
+    <nav class="shortcuts wrap" aria-label="Summary">
       {links.map(({ to, icon, head }) => (
         <a key={to} href={to}>
           <Icon {...icon} />
@@ -88,10 +88,10 @@ function Shortcuts({ ring }: { readonly ring: RingOverview }): VNode {
 
 function Facts({ ring: { facts, since } }: { readonly ring: RingOverview }): VNode {
   return (
-    <section class="facts" aria-label="The fence">
-      <h2>The fence</h2>
+    <section class="facts" aria-label="Fence details">
+      <h2>Fence details</h2>
       <dl>
-        {[...facts, { name: 'Counting began', value: <Ago time={since} /> }].map(({ name, value }) => (
+        {[...facts, { name: 'Counters started', value: <Ago time={since} /> }].map(({ name, value }) => (
           <div key={name}>
             <dt>{name}</dt>
             <dd>{value}</dd>

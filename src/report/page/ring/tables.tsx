@@ -12,8 +12,8 @@ import { markOf, memberKey } from './marks.ts';
 /** The column is sorted as text: "never" comes before all times, and `lately` after them. */
 function heardColumn<Row>(timeOf: (row: Row) => LastTime): Column<Row> {
   const text = (row: Row) => timeOf(row) ?? '';
-  const cell = (row: Row) => (text(row) === 'lately' ? 'lately' : <Ago time={text(row)} />);
-  return { title: 'Heard', text, cell, isUnsearched: true };
+  const cell = (row: Row) => (text(row) === 'lately' ? 'recently' : <Ago time={text(row)} />);
+  return { title: 'Last seen', text, cell, isUnsearched: true };
 }
 
 function countColumn<Row>(title: string, countOf: (row: Row) => number): Column<Row> {
@@ -50,11 +50,11 @@ const MEMBER_COLUMNS: readonly Column<MemberRow>[] = [
   },
   { title: 'Zone', text: ({ zone }) => zone ?? '', isName: true },
   { title: 'State', text: ({ state, unreachable }) => (unreachable ? `${state}, unreachable` : state) },
-  { title: 'Label', text: ({ labelState }) => labelState ?? '' },
+  { title: 'Cluster label', text: ({ labelState }) => labelState ?? '' },
   { title: 'Fence', text: ({ fence }) => (fence === 'unknown' ? '' : fence), cell: fenceCell },
   heardColumn(({ heard }) => heard),
   {
-    title: 'Belongs',
+    title: 'Ownership',
     text: ({ belongs, cluster, evidence }) => `${belongs} ${cluster ?? ''} ${evidence}`,
     cell: ({ belongs, evidence }) => (
       <>
@@ -89,9 +89,9 @@ export function Members({ alive, ...props }: MembersProps): VNode {
 const OUTSIDER_COLUMNS: readonly Column<Outsider>[] = [
   { title: 'Address', text: ({ address }) => address, isName: true },
   { title: 'Name', text: ({ name }) => name ?? '', isName: true },
-  { title: 'Label', text: ({ cluster }) => cluster ?? '', isName: true },
+  { title: 'Cluster label', text: ({ cluster }) => cluster ?? '', isName: true },
   countColumn('Rejected', ({ rejected }) => rejected),
-  countColumn('Let in', ({ letIn }) => letIn),
+  countColumn('Allowed', ({ letIn }) => letIn),
   heardColumn(({ last }) => last),
 ];
 
@@ -100,7 +100,7 @@ export function Outsiders({ list }: { readonly list: Bounded<Outsider> }): VNode
   const keyOf = ({ address, cluster }: Outsider) => `${address} ${cluster}`;
   return (
     <Table
-      title="Outsiders"
+      title="Unexpected senders"
       hint="Address, name or label"
       columns={OUTSIDER_COLUMNS}
       {...{ list, keyOf, query, onQuery }}
@@ -111,8 +111,8 @@ export function Outsiders({ list }: { readonly list: Bounded<Outsider> }): VNode
 const PEER_COLUMNS: readonly Column<PeerRow>[] = [
   { title: 'Address', text: ({ address }) => address, isName: true },
   { title: 'Name', text: ({ name }) => name ?? '', isName: true },
-  { title: 'Shows', text: ({ labelState }) => labelWords(labelState) },
-  { title: 'Admission rules', text: ({ admitted }) => (admitted ? 'allow it' : 'exclude it') },
+  { title: 'Cluster label', text: ({ labelState }) => labelWords(labelState) },
+  { title: 'Allowlist', text: ({ admitted }) => (admitted ? 'allowed' : 'not listed') },
   heardColumn(({ heard }) => heard),
 ];
 

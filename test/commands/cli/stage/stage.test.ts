@@ -433,11 +433,11 @@ t.test('the command says when a restart would undo its step', async (t) => {
       .filter((line) => line.includes('warning'))
       .sort();
   matches(t, warningsOf(await openAll(t, port)), [
-    /a restart may undo this step, because no stateFile is set/,
-    /a restart undoes this step, because the configuration names the stage enforce: remove that stage, or change it to observe$/,
+    /a restart may undo this change, because no stateFile is set/,
+    /a restart will undo this change, because the configuration sets the stage to enforce: remove that setting, or change it to observe$/,
   ]);
   const step = (stage: Stage) => ringfence(['stage', stage, '--force', '--admin', `http://127.0.0.2:${port}`]);
-  matches(t, warningsOf(await step('accept')), [/a restart undoes this step/]);
+  matches(t, warningsOf(await step('accept')), [/a restart will undo/]);
   t.strictSame(warningsOf(await step('enforce')), []);
 });
 

@@ -57,7 +57,7 @@ t.test("without a leader the verdict is this node's, and says so", async (t) => 
   matches(
     t,
     await status(),
-    /^Gossip in tempo\.prod is healthy and protected\..*This shows only this node.*no gateway holds the Lease\./s,
+    /^Gossip in tempo\.prod is healthy and protected\..*only this node is shown.*no gateway holds the Lease\./s,
   );
   matches(t, await metrics(), /^ringfence_gateway_has_leader 0$/m);
 });
@@ -92,7 +92,7 @@ t.test('behind an elected gateway, merged rings are parted by their specs', asyn
       `kubectl patch gossipring -n prod tempo --type=merge -p '{"spec": {"stage": "enforce"}}'`,
       `kubectl patch gossipring -n dev tempo --type=merge -p '{"spec": {"stage": "enforce"}}'`,
     ]);
-    matches(t, text, /spec of tempo\.prod\. It is held\./);
+    matches(t, text, /GossipRing of tempo\.prod\. It is held\./);
     lacks(t, text, /quarantine=on/);
   }
   const unknown = await serve(t, { ...LED, rings }, '10.9.0.2');

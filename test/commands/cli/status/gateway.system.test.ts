@@ -40,7 +40,7 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
   );
   const { code, stdout } = await call('status', '--verbose');
   t.equal(code, 0);
-  matches(t, stdout, /^2 of 2 rings are in doubt\..*\n {2}verdict {3}The members of one /s);
+  matches(t, stdout, /^2 of 2 rings need attention\..*\n {2}verdict {3}The members of one /s);
   const lines = stdout
     .replace(/\d+ s ago/, 'N s ago')
     .replace(/http:\S+/, 'URL')
@@ -48,8 +48,8 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
     .split('\n')
     .slice(2);
   const notes = [
-    '  note      NOT PROTECTED YET: at observe every frame passes, those with a foreign label too.',
-    '  note      Inspection is off (limits.inspectBytesPerSecond: 0): members and merges are unknown.',
+    "  note      NOT PROTECTED YET: observe allows all gossip, even with another cluster's label.",
+    '  note      Inspection is off (limits.inspectBytesPerSecond: 0), so the fence cannot list members or detect merges.',
   ];
   t.strictSame(lines, [
     'node node-1: 3 of 4 pods fenced, in 2 rings',
@@ -62,7 +62,7 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
     '  default/x: has finished',
     '',
     "it's: observe (rejects nothing yet); 1 of 1 pod fenced",
-    '  next      accept is NOT SAFE: 10.0.0.3 is default/z of the ring z: not named by the admission rules: its unlabelled frames, and what the app sends it, would be rejected unless its fence vouches for it',
+    '  next      accept is NOT SAFE: 10.0.0.3 is default/z of the ring z: is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that it belongs to this ring',
     '  passes    10.0.0.9 is default/z of the ring z: 1 frame from it, peer_not_admitted; accept will reject it',
     ...notes,
     '',
@@ -115,14 +115,14 @@ t.test('every member of each ring once', async (t) => {
 t.test('all fences of a ring advance together, or none does', async (t) => {
   const [a, b, g] = [fenceOf('a', 'one', [B, C]), fenceOf('b', 'one', [A, C], false), fenceOf('g', 'two', [C])];
   const call = await serve(t, a, b, g);
-  matches(t, await call('stage', 'accept'), { code: 1, stderr: /say which ring \(--ring\): one, two\n$/ });
+  matches(t, await call('stage', 'accept'), { code: 1, stderr: /specify a ring with --ring: one, two\n$/ });
   const some = await call('stage', 'accept', '--ring', 'one');
   matches(t, some, { code: 1, stdout: '' });
-  const why = 'not named by the admission rules: .*';
+  const why = 'is not on the allowlist: .*';
   matches(
     t,
     some.stderr,
-    /^ringfence: one: 2 of 2 fences did not go to accept\n {2}default\/a: .* another one refuses\n {2}default\/b: accept is not safe\n/,
+    /^ringfence: one: 2 of 2 fences did not go to accept\n {2}default\/a: .* another fence refused\n {2}default\/b: accept is not safe\n/,
   );
   matches(
     t,

@@ -29,10 +29,10 @@ async function status(t: Test, state: ProcessState): Promise<string> {
 t.test('a sidecar', async (t) => {
   const state = heldSidecar({ ms: 125_000 });
   const text = await status(t, state);
-  matches(t, linesWith(text, /away/i), [
-    /^ {2}note +WAS AWAY: until 40 s ago, the fence was down, frozen or short of CPU for 125 s; meanwhile the kernel passed 1204 datagrams and connections unread, and dropped 17\.$/,
-    /^ {2}note +NO DSCP MARKS from prod-1 10\.0\.0\.1: gossip with that member would stop while this fence is away\./,
-    /^ +note +No DSCP marks arrive from prod-1 10\.0\.0\.1\. From label on/,
+  matches(t, linesWith(text, /away|downtime|is down/i), [
+    /^ {2}note +FENCE DOWNTIME: the fence was down.* for 125 s; .* forwarded 1204 .* dropped 17\. This ended 40 s ago\.$/,
+    /^ {2}note +NO DSCP MARKS from prod-1 10\.0\.0\.1: gossip with that member would stop while this fence is down\./,
+    /^ +note +No DSCP marks arrive from prod-1 10\.0\.0\.1\. At stage label/,
   ]);
   matches(t, text, /label is safe\n +note +No DSCP marks.*DSCP marks +arrive from 3 of 4 members/s);
   matches(t, (await statusOf(state)).fences[0], {
@@ -46,10 +46,10 @@ t.test('a sidecar', async (t) => {
 t.test('a gateway says each thing once for its 60 fences, and blames no pod', async (t) => {
   const state = heldGateway({ ms: 125_000, unmarked: [1, 2, 3, 4, 5] });
   const text = await status(t, state);
-  matches(t, linesWith(text, /away/i), [
-    /^WAS AWAY: until 40 s ago, 60 fences were down, frozen or short of CPU for 125 s; meanwhile the kernel passed 7770 .* dropped 1020\.$/,
-    /^ +No DSCP marks arrive from prod-1 .* and 2 more\. From label on/,
-    /^ {2}note +NO DSCP MARKS from prod-1 .* and 2 more: gossip with those members would stop while a fence here is away\./,
+  matches(t, linesWith(text, /away|downtime|is down/i), [
+    /^FENCE DOWNTIME: 60 fences were down.* for 125 s; .* forwarded 7770 .* dropped 1020\. This ended 40 s ago\.$/,
+    /^ +No DSCP marks arrive from prod-1 .* and 2 more\. At stage label/,
+    /^ {2}note +NO DSCP MARKS from prod-1 .* and 2 more: gossip with those members would stop while a fence here is down\./,
   ]);
   matches(t, text, /label is safe: .*\n +No DSCP marks/);
   lacks(t, text, 'with a problem');
@@ -78,32 +78,34 @@ t.test('neither changes the verdict, the advice or the problems of a ring', asyn
 
 t.test('a brief absence is told for minutes and then only counted, and a long one for the hour', async (t) => {
   const agoMs = BRIEF_TOLD_MS + 1_000;
-  matches(t, (await overview(heldSidecar({ ms: 3_500 }))).away, { isLong: false, head: 'The fence was away for 4 s' });
+  matches(t, (await overview(heldSidecar({ ms: 3_500 }))).away, { isLong: false, head: 'The fence was down for 4 s' });
   const past = heldSidecar({ ms: 3_500, agoMs, unmarked: [] });
-  matches(t, linesWith(await status(t, past), /away/i), [/^ {2}away +4 s in the last hour; the kernel passed 1204/]);
+  matches(t, linesWith(await status(t, past), /away|downtime/i), [
+    /^ {2}away +4 s in the last hour; the kernel passed 1204/,
+  ]);
   matches(t, await overview(past), { away: null, rings: [{ facts: including({ value: 'for 4 s' }) }] });
   matches(t, (await overview(heldSidecar({ ms: 35_000, count: 10, agoMs }))).away, {
     isLong: true,
-    head: 'The fence was away 10 times, for 35 s in all',
+    head: 'The fence was down 10 times, for 35 s in total',
   });
 });
 
 t.test('watch says it once on the screen, and in a pipe once for each absence', async (t) => {
   const first = await overview(heldGateway({ ms: 125_000 }));
-  const said = /60 fences were away for 125 s\. That ended at \d\d:\d\d:\d\d UTC\./;
+  const said = /60 fences were down for 125 s\. That ended at \d\d:\d\d:\d\d UTC\./;
   for (const view of ['ring', 'all'] as const) {
     const known = { overview: first, nowMs: 0, lost: undefined };
     const { lines } = frameOf(known, { ...START, view }, { columns: 200, rows: 100 });
-    matches(t, linesWith(lines.map((line) => draw(line)).join('\n'), /short of CPU/), [said], view);
+    matches(t, linesWith(lines.map((line) => draw(line)).join('\n'), /starved of CPU/), [said], view);
   }
   const changes = createChanges();
   const after = (next: Overview) =>
     changes({ kind: 'overview', overview: next })
       .map((line) => draw(line))
-      .filter((line) => line.includes('were away'));
+      .filter((line) => line.includes('were down'));
   matches(t, after(first), [said]);
   t.strictSame(after(first), []);
-  matches(t, after(await overview(heldGateway({ ms: 129_000, count: 2, agoMs: 0 }))), [/2 times, for 129 s in all/]);
+  matches(t, after(await overview(heldGateway({ ms: 129_000, count: 2, agoMs: 0 }))), [/2 times, for 129 s in total/]);
   const { away: _away, ...ofEarlierRelease } = first;
   t.strictSame(after(ofEarlierRelease as Overview), []);
 });

@@ -17,6 +17,7 @@ import {
 } from '../../../control/adoption/readiness/evidence-rows.ts';
 import { containing, matches } from '../../../matches.ts';
 import { adminFence, processOf } from '../../../report/admin/helpers.ts';
+import { matchesSnapshot } from '../../../snapshot.ts';
 import { freePort, ringfence } from '../fence-process.ts';
 
 const known = situation([
@@ -48,10 +49,14 @@ t.test('status: the next step and every line that stands against it', async (t) 
   t.equal(code, 0);
   matches(t, stdout, /^ {2}next {11}label is NOT SAFE$/m);
   matches(t, stdout, /^ {17}cuts {5}tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m);
-  matches(t, stdout, /^ {17}unknown {2}10\.0\.0\.9: in DNS, never seen$/m);
-  matches(t, stdout, /^ {17}note {5}foreign x 10\.0\.0\.3 label .*green.*: the step cuts it off, as it should$/m);
-  matches(t, stdout, /^ {2}removable {6}no: the app does not send the label itself/m);
-  matches(t, stdout, /^ {2}note {11}NOT PROTECTED YET: at accept/m);
+  matches(t, stdout, /^ {17}unknown {2}10\.0\.0\.9: is in DNS, but has never appeared in gossip$/m);
+  matches(
+    t,
+    stdout,
+    /^ {17}note {5}foreign member x 10\.0\.0\.3 \(label .*green.*: advancing cuts it off, as intended$/m,
+  );
+  matches(t, stdout, /^ {2}removable {6}no: the app does not send the cluster label itself/m);
+  matches(t, stdout, /^ {2}note {11}NOT PROTECTED YET: stage accept/m);
   matches(t, JSON.parse((await ringfence(['status', '--json', ...admin])).stdout), {
     fences: [{ adoption: { next: { to: 'label', readiness: 'unsafe' } } }],
   });
@@ -61,35 +66,14 @@ t.test('status --fleet: a table of every member', async (t) => {
   const admin = await openAdmin(t);
   const { code, stdout } = await ringfence(['status', '--verbose', '--fleet', ...admin]);
   t.equal(code, 0);
-  t.strictSame(
-    stdout
-      .split('\n')
-      .slice(2)
-      .map((line) => line.replace(/ {2,}/g, ' | ').trim()),
-    [
-      'traces: accept; label is unsafe',
-      '| cuts | tempo-ingester-3 10.0.3.7: drops labelled pings (its fence is at observe)',
-      '| unknown | 10.0.0.9: in DNS, never seen',
-      '| note | foreign x 10.0.0.3 label "green": the step cuts it off, as it should',
-      '| NAME | ADDRESS | STATE | BELONGS | FENCE',
-      '| b\\x1b[31m | 10.0.0.2:7946 | alive | - | label',
-      '| pings: answers; sent label: 1 s ago; sent without: never',
-      '| tempo-ingester-3 | 10.0.3.7:7946 | alive | - | observe',
-      '| pings: SILENT since 5 s; sent label: never; sent without: never',
-      '| x | 10.0.0.3:7946 | alive | - | label, 40 s ago',
-      '| pings: answers; sent label: FOREIGN green; sent without: never',
-      '| - | 10.0.0.9:7946 | in DNS only | - | not asked',
-      '| pings: not asked; sent label: never; sent without: 9 s ago',
-      '',
-    ],
-  );
+  matchesSnapshot(t, 'status/fleet-verbose', stdout.split('\n').slice(2).join('\n'));
   matches(t, JSON.parse((await ringfence(['status', '--fleet', '--json', ...admin])).stdout), {
     version: '1.2.3',
     fences: [{ name: 'traces', membersTotal: 4 }],
   });
   matches(t, await ringfence(['status', '--verbose', '--fleet', '--fence', 'other', ...admin]), {
     code: 1,
-    stderr: /no fence of that name/,
+    stderr: /no fence has that name/,
   });
 });
 
@@ -102,8 +86,8 @@ t.test('stage: a refusal names whom it would cut, force says whom it cuts', asyn
     refused.stderr,
     /^ {2}would cut: tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m,
   );
-  matches(t, refused.stderr, /^ {2}unknown: 10\.0\.0\.9: in DNS, never seen$/m);
-  const outsider = '  note: foreign x 10.0.0.3 label "green": the step cuts it off, as it should';
+  matches(t, refused.stderr, /^ {2}unknown: 10\.0\.0\.9: is in DNS, but has never appeared in gossip$/m);
+  const outsider = '  note: foreign member x 10.0.0.3 (label "green"): advancing cuts it off, as intended';
   matches(t, refused.stderr, containing(outsider), 'who does not stand against it');
   t.strictSame(await ringfence(['stage', 'label', '--force', ...admin]), {
     code: 0,
@@ -111,7 +95,7 @@ t.test('stage: a refusal names whom it would cut, force says whom it cuts', asyn
     stdout: [
       'traces: accept -> label',
       '  cuts: tempo-ingester-3 10.0.3.7: drops labelled pings (its fence is at observe)',
-      '  unknown: 10.0.0.9: in DNS, never seen',
+      '  unknown: 10.0.0.9: is in DNS, but has never appeared in gossip',
       outsider,
       '',
     ].join('\n'),

@@ -24,7 +24,7 @@ t.test('a merged ring of three fences has one alarm, and the remedy as its next 
     const text = await status(t, processOf(...fences), ...flags);
     matches(t, text, /^tempo\.prod has merged with tempo\.dev\./);
     t.equal(text.match(/has merged/g)?.length, 1);
-    matches(t, text.match(/^ {2}ALARM.*/gm), [/dev-0 came in from tempo\.dev at .* UTC\. Brought by/]);
+    matches(t, text.match(/^ {2}ALARM.*/gm), [/dev-0 came in from tempo\.dev at .* UTC\. Introduced by/]);
     matches(t, text, /^ {2}next {6}.* the rings.*^ +quarantine: true$/ms);
     matches(t, text, /^ {2}dev-0 +10\.9\.0\.1:7946 +alive +FOREIGN/m);
     lacks(t, text, /is safe/);
@@ -48,7 +48,7 @@ t.test('a healthy ring names the command for its next step', async (t) => {
 
 t.test('a fence that is not ready or was away is reported, and its step does not read as all is well', async (t) => {
   const text = await status(t, { ...heldSidecar({ ms: 125_000 }), notReady: () => ['the app is down'] });
-  matches(t, text.match(/^WAS AWAY.*/gm), [/The fence was away for 125 s, until .* ago\./]);
+  matches(t, text.match(/^FENCE DOWNTIME.*/gm), [/The fence was down for 125 s, until .* ago\./]);
   matches(t, text, /, NOT READY\n {2}PROBLEM {3}\S+: the app is down\.\n {2}next {6}Check the findings above\./);
   matches(t, text, /^Note: NO DSCP MARKS from prod-1/m);
   lacks(t, text, /is safe/);
@@ -70,7 +70,7 @@ t.test('members that block the step or have no fence are named, and the rest is 
 
 t.test('a gateway says each thing once for its 60 fences', async (t) => {
   const text = await status(t, heldGateway({ ms: 125_000, unmarked: [1, 2, 3, 4, 5] }));
-  t.strictSame(text.match(/WAS AWAY|NO DSCP MARKS/g), ['WAS AWAY', 'NO DSCP MARKS']);
+  t.strictSame(text.match(/FENCE DOWNTIME|NO DSCP MARKS/g), ['FENCE DOWNTIME', 'NO DSCP MARKS']);
   t.ok(lineCount(text) <= 24, text);
 });
 

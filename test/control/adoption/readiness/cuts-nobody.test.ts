@@ -84,7 +84,7 @@ t.test('whom quarantine strips stands against no step, unless it shows a sign of
     secondAddress: (address: string) => (address === second ? { member: tuple, atMs: NOW_MS } : undefined),
   });
   t.equal(accept({}).readiness, 'safe');
-  t.strictSame(accept({}).notes, ['other 10.9.0.1 is quarantined as a foreigner: the step cuts it off']);
+  t.strictSame(accept({}).notes, ['other 10.9.0.1 is quarantined as a foreign member: advancing cuts it off']);
   t.equal(accept(sendsFrom('10.9.0.7')).readiness, 'safe');
   t.equal(accept({ stripped: [] }).readiness, 'unsafe', 'quarantine is off');
   t.equal(accept(sendsFrom('10.0.0.7')).readiness, 'unsafe', 'it sends from an admitted address');

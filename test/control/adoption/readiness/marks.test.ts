@@ -64,7 +64,9 @@ t.test('the step to label has a note and stays safe', async (t) => {
     matches(t, readiness('label', withoutMarksOfB(whenDown)), {
       readiness: 'safe',
       againstTotal: 0,
-      notes: [/^No DSCP marks arrive from m-2 10\.0\.0\.2\. From label on, gossip with that member would stop/],
+      notes: [
+        /^No DSCP marks arrive from m-2 10\.0\.0\.2\. At stage label or higher, gossip with that member would stop/,
+      ],
     });
   }
   t.equal(readiness('enforce', withoutMarksOfB('hold')).unmarked?.length, 1, 'also in a step beyond it');

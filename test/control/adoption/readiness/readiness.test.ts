@@ -59,7 +59,7 @@ t.test('accept: whom the rules do not name', async (t) => {
     { stage: 'observe' },
   );
   const text =
-    'not named by the admission rules: its unlabelled frames, and what the app sends it, would be rejected unless its fence vouches for it';
+    'is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that it belongs to this ring';
   t.strictSame(said('accept', known), [
     'unsafe',
     ['not_admitted', true, `tempo-\\x0a1 10.0.0.1: ${text}`],
@@ -77,7 +77,7 @@ t.test('accept and label: who left DNS is admitted for the grace alone', async (
   const line = [
     'not_admitted',
     false,
-    'unready 10.0.0.1: left DNS, and is admitted only for the grace period (admit.grace)',
+    'unready 10.0.0.1: is no longer in DNS, and is allowed only for the grace period (admit.grace)',
   ];
   t.strictSame(said('accept', situation(rows, { stage: 'observe' })), ['unknown', line]);
   t.strictSame(said('label', situation(rows, { stage: 'accept' })).slice(0, 2), ['unknown', line]);
@@ -90,14 +90,14 @@ t.test('what a fence said is told with its age, once that is more than a few sec
     readiness(to, situation(rows, change)).against.map((one) => one.text);
   t.strictSame(text('label', silent(5 * SECOND_MS)), ['drops labelled pings (its fence is at observe)']);
   t.strictSame(text('label', silent(40 * SECOND_MS)), [
-    'drops labelled pings (its fence is at observe, said 40 s ago)',
+    'drops labelled pings (its fence is at observe, reported 40 s ago)',
   ]);
   const old = { fence: at('observe', 40 * SECOND_MS) };
-  matches(t, text('label', [row(old)]), [/its fence is at observe, two stages below \(said 40 s ago\)$/]);
-  matches(t, text('label', [row({ ...old, probe: undefined })]), [/ an app that drops them \(said 40 s ago\)$/]);
-  t.strictSame(text('enforce', [row(old)], { stage: 'label' }), ['its fence is at observe (said 40 s ago)']);
+  matches(t, text('label', [row(old)]), [/its fence is at observe, two stages below \(reported 40 s ago\)$/]);
+  matches(t, text('label', [row({ ...old, probe: undefined })]), [/ which its app drops \(reported 40 s ago\)$/]);
+  t.strictSame(text('enforce', [row(old)], { stage: 'label' }), ['its fence is at observe (reported 40 s ago)']);
   const ahead = [row({ fence: at('enforce', 40 * SECOND_MS) })];
-  matches(t, text('accept', ahead, { stage: 'label' }), [/more than one stage above accept \(said 40 s ago\)$/]);
+  matches(t, text('accept', ahead, { stage: 'label' }), [/more than one stage above accept \(reported 40 s ago\)$/]);
 });
 
 t.test('label: who does not take the label', async (t) => {
@@ -119,18 +119,22 @@ t.test('label: who does not take the label', async (t) => {
     [
       'unsafe',
       ['drops_labelled', true, 'a 10.0.0.1: drops labelled pings (its fence is at observe)'],
-      ['fence_behind', true, 'i 10.0.0.1: its fence is at observe and hands labelled frames to an app that drops them'],
-      ['never_seen', false, '10.0.0.9: in DNS, never seen'],
+      [
+        'fence_behind',
+        true,
+        'i 10.0.0.1: its fence is at observe and forwards labelled gossip unchanged, which its app drops',
+      ],
+      ['never_seen', false, '10.0.0.9: is in DNS, but has never appeared in gossip'],
       ['drops_labelled', false, 'b 10.0.0.1: drops labelled pings on UDP'],
       ['drops_labelled', false, 'c 10.0.0.1: drops labelled pings on TCP'],
-      ['not_asked_yet', false, 'd 10.0.0.1: not asked by a labelled ping yet (its fence is starting)'],
-      ['not_asked_yet', false, 'e 10.0.0.1: not asked by a labelled ping yet, last answered 2 min ago'],
+      ['not_asked_yet', false, 'd 10.0.0.1: has not been probed with a labelled ping yet (its fence is starting)'],
+      ['not_asked_yet', false, 'e 10.0.0.1: has not been probed with a labelled ping yet, last answered 2 min ago'],
       [
         'not_asked_yet',
         false,
-        'f 10.0.0.7: gossip lists it as dead, so it cannot be asked: it may come back unready for this stage',
+        'f 10.0.0.7: is marked dead, so it cannot be probed, and it may not be ready for this stage when it returns',
       ],
-      ['never_seen', false, 'g 10.0.0.1: in DNS, though it left the ring'],
+      ['never_seen', false, 'g 10.0.0.1: is in DNS, but has left the ring'],
       ['fence_behind', false, 'h 10.0.0.1: answers labelled pings, but its fence is at observe, two stages below'],
     ].toSorted(byCertainty),
   );
@@ -139,7 +143,7 @@ t.test('label: who does not take the label', async (t) => {
     [
       'sealed_without_keys',
       false,
-      'gossip is encrypted and there are no keys: no member can be asked by a labelled ping',
+      'gossip is encrypted and the fence has no keys (encryption.keyFiles), so it cannot probe members with labelled pings',
     ],
   ]);
 });
@@ -178,7 +182,7 @@ t.test('enforce: who does not send the label', async (t) => {
     ['sends_unlabelled', true, '10.0.3.9: sent 14 unlabelled packets in the last 10 min'],
     ['sends_unlabelled', true, 'b 10.0.0.1: sent 1 unlabelled packet in the last 1 s (its fence is at accept)'],
     ['fence_behind', true, 'f 10.0.0.1: its fence is at accept'],
-    ['never_seen', false, '10.0.0.8: in DNS, never seen'],
+    ['never_seen', false, '10.0.0.8: is in DNS, but has never appeared in gossip'],
     [
       'sends_unlabelled',
       false,
@@ -188,20 +192,24 @@ t.test('enforce: who does not send the label', async (t) => {
     [
       'ambiguous',
       false,
-      'e 10.0.0.1: shares its address with others, and that address sent 14 unlabelled packets in the last 10 min',
+      'e 10.0.0.1: shares its address with other members, and that address sent 14 unlabelled packets in the last 10 min',
     ],
-    ['not_heard', false, 'g 10.0.0.1: sent nothing with the label in the last 10 min'],
-    ['ambiguous', false, 'h 10.0.0.1: shares its address with others, so that what is seen there proves nothing'],
-    ['not_heard', false, 'i 10.0.0.7: dead by gossip, sent nothing with the label in the last 10 min'],
-    ['fence_unknown', false, 'j 10.0.0.1: its fence is unknown: it was not asked yet'],
-    ['fence_unknown', false, 'k 10.0.0.1: its fence is unknown: it is not admitted, so it is not asked'],
-    ['fence_unknown', false, 'l 10.0.0.1: its fence is unknown: its admin API redirects'],
+    ['not_heard', false, 'g 10.0.0.1: sent no labelled gossip in the last 10 min'],
+    ['ambiguous', false, 'h 10.0.0.1: shares its address with other members, so its traffic cannot be identified'],
+    ['not_heard', false, 'i 10.0.0.7: is marked dead, and sent no labelled gossip in the last 10 min'],
+    ['fence_unknown', false, 'j 10.0.0.1: cannot verify its fence: it has not been queried yet'],
+    [
+      'fence_unknown',
+      false,
+      'k 10.0.0.1: cannot verify its fence: its address is not on the allowlist, so it is not queried',
+    ],
+    ['fence_unknown', false, 'l 10.0.0.1: cannot verify its fence: its admin API returned a redirect'],
     ['fence_unknown', false, 'm 10.0.0.1: its fence is starting'],
   ]);
   const { notes } = readiness('enforce', known);
   t.strictSame(notes, [
-    'Half-labelled ring: 7 of 11 members sent the label in the last 10 min.',
-    '2 members answer at no admin API: they have no fence, or their fences cannot be asked.',
+    'Partly labelled ring: 7 of 11 members sent the cluster label in the last 10 min.',
+    'No fence responds for 2 of 11 members: either there is no fence, or its admin API is unreachable.',
   ]);
   const native = { sends: 'own', takes: 'own', wire: 'own' } as const;
   t.strictSame(
@@ -221,26 +229,26 @@ t.test('what is not known of the ring as a whole', async (t) => {
   const table = (text: string) => ['members_unknown', false, text];
   const rest = [
     ['memory_evicted', false, 'the member table was full recently and evicted entries early'],
-    ['dns_unknown', false, 'DNS has not answered for ring.example yet'],
+    ['dns_unknown', false, 'DNS name ring.example has not resolved yet'],
   ];
-  const nothing = table('no full member table was seen yet: it comes with the next push/pull');
+  const nothing = table('waiting for the next push/pull to provide the full member list');
   t.strictSame(said('accept', situation([row()], { ...lost, stage: 'observe' })), ['unknown', nothing, ...rest]);
   t.strictSame(said('enforce', situation([row()], { ...lost, stage: 'label' })), [
     'unknown',
     nothing,
     ...rest,
-    ['window_short', false, 'the fence has to watch for 10 min (memory.window), 60 s more'],
+    ['window_short', false, 'the fence must monitor traffic for 10 min (memory.window), with 60 s to go'],
     ['memory_evicted', false, 'the peer table was full recently and evicted entries early (memory.peers)'],
   ]);
   t.strictSame(said('label', situation([row()], { tableMs: NOW_MS - WINDOW_MS - 1 })), [
     'unknown',
     table(
-      'no full member table was seen in the last 10 min: check that the app runs, reaches a peer, and gossips through this fence',
+      'no full member list was seen in the last 10 min: check that the app is running, can reach a peer, and gossips through this fence',
     ),
   ]);
   t.strictSame(said('label', situation([row()], { inspects: false })), [
     'unknown',
-    table('inspection is off (limits.inspectBytesPerSecond: 0): members are unknown'),
+    table('inspection is off (limits.inspectBytesPerSecond: 0), so the members are unknown'),
   ]);
 });
 
@@ -274,14 +282,16 @@ t.test('foreigners, and the dead whose place is taken, are noted and not waited 
   const known = situation([row(), dead, ...foreign]);
   t.equal(readiness('label', known).readiness, 'safe');
   t.strictSame(readiness('label', known).notes, [
-    ...[0, 1, 2, 3, 4].map((i) => `foreign x-${i} 10.0.1.${i} label "b\\x0a": the step cuts it off, as it should`),
-    'and 2 more like the last',
+    ...[0, 1, 2, 3, 4].map(
+      (i) => `foreign member x-${i} 10.0.1.${i} (label "b\\x0a"): advancing cuts it off, as intended`,
+    ),
+    'and 2 more of the same kind',
     'old 10.0.0.1 is dead, and another member has its address now',
   ]);
   const unlabelled = { count: 1, sinceMs: NOW_MS, lastMs: NOW_MS };
   const admitted = row({ name: 'x', unlabelled, foreignLabel: new Uint8Array([98]) });
   matches(t, readiness('accept', situation([row(), admitted], { stage: 'observe' })).notes, [
-    'foreign x 10.0.0.1 label "b": its unlabelled frames are admitted, so it is cut off only from label on',
+    'foreign member x 10.0.0.1 (label "b"): its address is on the allowlist, so its unlabelled gossip is allowed until stage label',
   ]);
   const taken = situation([row({ foreignLabel: new Uint8Array([1]) }), dead]);
   t.equal(readiness('label', taken).readiness, 'unknown', 'a foreigner that has its address is no reason');
@@ -318,21 +328,25 @@ t.test('down: only evidence is unsafe', async (t) => {
   ]);
   const bare = (change: object) => situation([row({ fence: NO_FENCE, ...change })], at('label'));
   const labelled =
-    'sends the label and has no fence that answers: it may drop unlabelled frames, and the app may drop its labelled ones';
+    'sends the cluster label and has no reachable fence: it may drop unlabelled gossip, and the app may drop its labelled gossip';
   t.strictSame(said('accept', bare({})), ['unsafe', ['bare_labelled', true, `m-1 10.0.0.1: ${labelled}`]]);
   t.strictSame(said('accept', bare({ fenced: true })), [
     'unknown',
-    ['fence_unknown', false, 'm-1 10.0.0.1: its fence is unknown: its admin API cannot be reached'],
+    ['fence_unknown', false, 'm-1 10.0.0.1: cannot verify its fence: its admin API cannot be reached'],
   ]);
   const sent = { count: 2, sinceMs: NOW_MS - SECOND_MS, lastMs: NOW_MS - SECOND_MS };
   t.strictSame(said('accept', bare({ ownMs: 0, unlabelled: sent })), ['safe']);
   t.strictSame(said('accept', bare({ ownMs: 0 })), [
     'unknown',
-    ['not_heard', false, 'm-1 10.0.0.1: not heard in the last 10 min: it may drop unlabelled frames'],
+    [
+      'not_heard',
+      false,
+      'm-1 10.0.0.1: sent no gossip in the last 10 min, so it is unknown whether it accepts unlabelled gossip',
+    ],
   ]);
   matches(t, said('accept', situation([row({ fence: undefined })], at('label', { tableMs: 0 }))), [
     'unknown',
-    ['members_unknown', false, /^no full member table was seen/],
+    ['members_unknown', false, /full member list/],
     startingWith(['fence_unknown', false]),
   ]);
   const both = { labelModes: { sends: 'none', takes: 'any', wire: 'none' } } as const;
@@ -340,7 +354,7 @@ t.test('down: only evidence is unsafe', async (t) => {
   const strict = { labelModes: { sends: 'own', takes: 'own', wire: 'own' } } as const;
   t.strictSame(said('observe', situation([row({ unlabelled: sent })], at('accept', strict))), [
     'unsafe',
-    ['sends_unlabelled', true, 'm-1 10.0.0.1: sent unlabelled packets, the last 1 s ago: the app itself drops them'],
+    ['sends_unlabelled', true, 'm-1 10.0.0.1: sent unlabelled packets 1 s ago, which the app drops at observe'],
   ]);
   t.strictSame(said('observe', situation([row()], at('accept'))), [
     'unsafe',
@@ -374,7 +388,7 @@ t.test('enforce: who sent the label and drops it since is who it was no more', a
   const silent = probe({ ...LEG.silent, silentSinceMs });
   const before = { ownMs: silentSinceMs - 1, fence: NO_FENCE };
   const at = (change: Parameters<typeof row>[0]) => said('enforce', situation([row(change)], { stage: 'label' }));
-  const text = 'm-1 10.0.0.1: sent the label, and has dropped labelled pings since';
+  const text = 'm-1 10.0.0.1: sent the cluster label earlier, but now drops labelled pings';
   t.strictSame(at({ ...before, probe: silent }), ['unknown', ['drops_labelled', false, text]]);
   t.strictSame(at({ ...before, probe: { packet: undefined, stream: silent.stream } }), [
     'unknown',
@@ -518,7 +532,7 @@ t.test('observe translates nothing, so it is not left or entered while the fence
     labelModes: { ...native, wire: 'own', appLabel: Buffer.from('x') },
   });
   matches(t, readiness('observe', replacing), cut);
-  matches(t, removable(replacing), { yes: false, why: /another label/ });
+  matches(t, removable(replacing), { yes: false, why: /label differs/ });
 });
 
 t.test('a fence that is not removable says why', async (t) => {
@@ -538,7 +552,8 @@ t.test('a fence that is not removable says why', async (t) => {
 
 t.test('an outdated stage blocks the same steps, but a step up is not called unsafe for it', async (t) => {
   const outdated = (stage: Stage) => ({ ...fenceAt(stage), isOutdated: true }) as const;
-  const was = (stage: Stage) => `its fence was at ${stage} before this fence's last step, and has not reported since`;
+  const was = (stage: Stage) =>
+    `its fence was at ${stage} before this fence last changed stage, and has not reported since`;
   const judge = (stage: Stage, to: Stage, change: Partial<Evidence>) => {
     const step = readiness(to, situation([row(change)], { stage }));
     return [step.readiness, ...step.against.map(({ text }) => text)];

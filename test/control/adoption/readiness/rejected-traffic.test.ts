@@ -67,7 +67,7 @@ const FOREIGNER = row({ foreignLabel: Uint8Array.of(1) });
 t.test("a member's second address stands against the stage until the rules admit it", async (t) => {
   const second = frames(SECOND, 'peer_not_admitted');
   t.strictSame(against(second), [
-    'm-1 10.0.0.1: 13 frames from its other address 10.0.1.1 would be rejected (peer_not_admitted, the last 1 s ago): add that address to admit.cidrs',
+    'm-1 10.0.0.1: 13 packets or connections from its other address 10.0.1.1 would be rejected (peer_not_admitted, last seen 1 s ago): add that address to admit.cidrs',
   ]);
   t.strictSame(against(second, { admission: admitting('10.0.0.0/16') }), [], 'admitted');
   t.strictSame(against(second, { records: [{ address: SECOND, lastOwnMs: NOW_MS }] }), [], 'it sends the label now');
@@ -96,7 +96,7 @@ t.test('a datagram that the label would push over the MTU stands against label u
     return readiness('label', situation(evidence, { stage: 'accept', rejected: trafficOf(large, { evidence }) }));
   };
   t.strictSame(step(LEG.silent).against.map(objectionText), [
-    "m-1 10.0.0.1: the label's 32 bytes would push datagrams of 1400 bytes to it over the 1422 that the MTU of 1450 holds (the last 1 s ago), and fragments do not reach it: shorten the cluster label, lower the app's packet size, raise the MTU, or force the step",
+    "m-1 10.0.0.1: the 32-byte cluster label would fragment 1400-byte UDP packets sent to it, because MTU 1450 allows only 1422 bytes (last seen 1 s ago). Fragments do not reach it: shorten the cluster label, lower the app's packet size, raise the MTU, or force the stage change",
   ]);
   t.strictSame(
     [LEG.silent, LEG.never, LEG.answered].map((leg) => step(leg).readiness),
@@ -113,7 +113,7 @@ t.test('an address that sends the member table without a name counts, unless the
   const secondAddress = () => ({ member: undefined, atMs: NOW_MS });
   const dialled = frames(SECOND, 'peer_not_admitted', { direction: 'outbound', count: 1 });
   t.strictSame(against(dialled, { secondAddress }), [
-    "10.0.1.1: 1 frame to this address, which sends this ring's member table, would be rejected (peer_not_admitted, the last 1 s ago): add that address to admit.cidrs",
+    "10.0.1.1: 1 packet or connection to this address, which sends this ring's member list, would be rejected (peer_not_admitted, last seen 1 s ago): add that address to admit.cidrs",
   ]);
   t.strictSame(against(dialled, { secondAddress, evidence: [FOREIGNER] }), []);
   const services = [{ name: 'default/join', address: SECOND, port: 7946, pods: [MEMBER] }];
@@ -126,7 +126,7 @@ t.test('an address that sends the member table without a name counts, unless the
 t.test("frames at a member's own address stand against the stage while the present rules reject them", async (t) => {
   const large = frames(MEMBER.address, 'shield_bad_length');
   t.strictSame(against(large), [
-    'm-1 10.0.0.1: 13 frames from it would be rejected (shield_bad_length, the last 1 s ago): raise limits.userStateBytes, or set shield: false',
+    'm-1 10.0.0.1: 13 packets or connections from it would be rejected (shield_bad_length, last seen 1 s ago): raise limits.userStateBytes, or set shield: false',
   ]);
   t.equal(against(large, { evidence: [dnsRow()] }).length, 1, 'only DNS names it');
   t.strictSame(against(large, { policy: { ...POLICY, shield: false } }), []);
@@ -144,7 +144,7 @@ t.test("frames at a member's own address stand against the stage while the prese
 
   const beside = frames(MEMBER.address, 'peer_foreign');
   t.equal(against(beside).length, 1);
-  t.ok(JSON.stringify(against(beside)).includes('This clears 60 s after the last such frame; if it keeps recurring'));
+  t.ok(JSON.stringify(against(beside)).includes('This clears 60 s after the last occurrence; if it keeps recurring'));
   t.strictSame(against(beside, { admission: admitting('10.0.0.0/24', [MEMBER.address]) }), []);
   t.strictSame(against({ ...beside, lastMs: NOW_MS - 61_000 }), []);
   const outside = { admission: admitting('10.9.0.0/24') };

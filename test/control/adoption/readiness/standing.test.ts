@@ -21,20 +21,20 @@ function judge(member: Partial<typeof MEMBER>, shown?: Partial<Evidence>): strin
 }
 
 t.test('own by what it showed itself', async (t) => {
-  matches(t, judge({ app: true }), /^own: .*behind this fence/);
+  matches(t, judge({ app: true }), /^own: .*own app/);
   matches(t, judge({}, { fence: fenceAt('observe') }), /^own: Its fence/);
   matches(t, judge({}, { ownMs: NOW_MS - WINDOW_MS, fence: NO_FENCE }), /^own: .*label/);
 });
 
 t.test('foreign by the signs of the alarm, whatever it showed before', async (t) => {
   const foreignLabel = Buffer.from('dev\n');
-  t.equal(judge({ foreignLabel }, { ownMs: NOW_MS }), 'foreign: It was seen under the label of dev\\x0a.');
-  t.equal(judge({ foreignLabel }, { fence: OTHER_CLUSTER }), 'foreign: Its fence guards it for dev\\x0a.');
+  t.equal(judge({ foreignLabel }, { ownMs: NOW_MS }), 'foreign: It appeared in gossip labelled dev\\x0a.');
+  t.equal(judge({ foreignLabel }, { fence: OTHER_CLUSTER }), 'foreign: Its fence belongs to dev\\x0a.');
 });
 
 t.test('without evidence, or with evidence against it, nobody is own', async (t) => {
-  matches(t, judge({}), /^unknown: Nothing was seen/);
-  matches(t, judge({}, { admitted: true, listed: true }), /^unknown: .*neither/);
+  matches(t, judge({}), /^unknown: No recent traffic/);
+  matches(t, judge({}, { admitted: true, listed: true }), /^unknown: .*no fence was found/);
   matches(t, judge({}, { ownMs: NOW_MS - WINDOW_MS - 1 }), /^unknown/);
   matches(t, judge({}, { ambiguous: true }), /^unknown: It shares/);
   matches(t, judge({}, { ownMs: NOW_MS, fence: OTHER_CLUSTER }), /^unknown: .*another cluster/);

@@ -9,6 +9,6 @@ t.test("accept is not safe while the app's state exceeds a limit, although nothi
   t.equal(readiness('accept', situation([], { stage: 'observe' })).readiness, 'safe');
   matches(t, readiness('accept', situation([], { stage: 'observe', oversizeState })), {
     readiness: 'unsafe',
-    against: [{ code: 'would_reject', text: /state, which at 22 MiB exceeds a limit: raise limits.userStateBytes/ }],
+    against: [{ code: 'would_reject', text: /state \(22 MiB\) exceeds a limit: raise limits.userStateBytes/ }],
   });
 });

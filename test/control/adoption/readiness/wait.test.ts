@@ -51,5 +51,5 @@ t.test('waiting is not the advice where it does not help', async (t) => {
     readiness('accept', situation([], { stage: 'observe', tableMs: 0, watchedSinceMs: ago(seconds) }));
   t.equal(withoutTable(10).waitMs, 20 * SECOND_MS);
   t.equal(withoutTable(100).waitMs, undefined);
-  matches(t, withoutTable(700).against, [{ text: /in the last 10 min: check that the app runs/ }]);
+  matches(t, withoutTable(700).against, [{ text: /in the last 10 min: check that the app is running/ }]);
 });

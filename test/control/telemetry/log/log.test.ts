@@ -92,7 +92,7 @@ t.test('a rejection has its fields, escaped', async (t) => {
   matches(
     t,
     JSON.parse(lines[1] ?? ''),
-    { count: 1, label: 'green', msg: 'rejected again since the last summary' },
+    { count: 1, label: 'green', msg: 'rejected (repeated since the last summary)' },
     'closing tells the rest',
   );
 });
@@ -104,7 +104,7 @@ t.test('what observe let pass is told as such, apart from rejections', async (t)
   matches(
     t,
     lines.map((line) => JSON.parse(line)),
-    [{ wouldRejectAt: 'accept', msg: /^passed, but would be rejected/ }, { msg: /^rejected/ }],
+    [{ wouldRejectAt: 'accept', msg: /^allowed, but would be rejected/ }, { msg: /^rejected/ }],
   );
 });
 
@@ -118,9 +118,9 @@ t.test('whom DNS alone keeps out is told so, and not as an intruder', async (t) 
   t.strictSame(
     lines.map((line) => JSON.parse(line).msg),
     [
-      'rejected: DNS does not list it yet',
-      'passed, but would be rejected at the next stage: DNS does not list it yet',
-      'rejected again since the last summary: DNS does not list it yet',
+      'rejected: not in DNS yet',
+      'allowed, but would be rejected at the next stage: not in DNS yet',
+      'rejected (repeated since the last summary): not in DNS yet',
     ],
   );
 });
@@ -142,7 +142,7 @@ t.test('levels, faults, text', async (t) => {
   log.close();
   matches(t, lines, [
     /^\d{4}-\d\d-\d\dT[\d:.]+Z WARN {2}ENOBUFS fence=traces code=send_failed\n$/,
-    /ENOBUFS 49 \(the last of 50 more\) fence=traces code=send_failed count=50\n$/,
+    /ENOBUFS 49 \(50 more since the last log line\) fence=traces code=send_failed count=50\n$/,
   ]);
   t.equal(lines.length, 2);
 });

@@ -29,17 +29,17 @@ t.test('one line for a finding, whatever happens again', async (t) => {
   const ring = mergedRing();
   for (let second = 3; second < 9; second++) merges.look('traces', ring, START_MS + second * 1_000);
   t.equal(lines.length, 2);
-  matches(t, lines[1], /^error \{"fence":"traces"\} To part the rings: /, 'no finding of its own');
+  matches(t, lines[1], /^error \{"fence":"traces"\} To separate the rings, /, 'no finding of its own');
   matches(
     t,
     lines[0],
-    /^error \{"fence":"traces","finding":"merge_alarm"\} RINGS MERGE: b\\x07\\x221 at 10\.0\.0\.9:7946 .* brought by/,
+    /^error \{"fence":"traces","finding":"merge_alarm"\} RINGS MERGED: b\\x07\\x221 at 10\.0\.0\.9:7946 .* introduced by/,
   );
   for (let second = 20; second < 30; second++) merges.look('traces', ring, START_MS + second * 1_000);
   t.equal(lines.length, 3, 'the warning, once it is due');
-  matches(t, lines[2], /^warn .*outside of admit\.cidrs/);
+  matches(t, lines[2], /^warn .*not in admit\.cidrs/);
   merges.look('traces', { alarms: () => [], warnings: () => [] }, START_MS + 40_000);
-  matches(t, lines.slice(3), [/^info .* 1 merge alarms ended/, /^info .* 1 merge warnings ended/]);
+  matches(t, lines.slice(3), [/^info .* 1 merge alarm cleared/, /^info .* 1 merge warning cleared/]);
   merges.look('traces', ring, START_MS + 41_000);
   t.equal(lines.length, 8, 'what comes back is said again');
 });
@@ -62,8 +62,8 @@ t.test('a whole cluster that merges is a few lines', async (t) => {
   }));
   for (let i = 0; i < 3; i++) merges.look('traces', { alarms: () => alarms, warnings: () => warnings }, 0);
   t.equal(lines.length, 2 * (FINDING_LINES_MAX + 1) + 1);
-  matches(t, lines[FINDING_LINES_MAX], /295 more members of other clusters/);
-  matches(t, lines.at(-2), /295 more members or instances outside the rules/);
+  matches(t, lines[FINDING_LINES_MAX], /295 more members belong to other clusters/);
+  matches(t, lines.at(-2), /295 more members or instances may belong to another cluster/);
 });
 
 t.test('outsiders that came with a ring of their own: what to do is said with them', async (t) => {
@@ -81,14 +81,14 @@ t.test('outsiders that came with a ring of their own: what to do is said with th
   t.equal(lines.length, 1);
   const brought = { ...alone, name: 'b-2', broughtBy: { address: '10.0.0.8', port: 7946 } };
   merges.look('traces', { alarms: () => [], warnings: () => [alone, brought] }, 0);
-  matches(t, lines.slice(1), [/b-2 .*10\.0\.0\.8:7946 brought it/, /^error .*To part the rings/]);
+  matches(t, lines.slice(1), [/b-2 .*introduced by 10\.0\.0\.8:7946/, /^error .*To separate the rings/]);
   merges.look('traces', { alarms: () => [], warnings: () => [] }, 0);
   const instance = { ...alone, kind: 'instance', key: 'collectors/ring', fromOtherRing: true } as const;
   merges.look('traces', { alarms: () => [], warnings: () => [instance] }, 0);
   matches(
     t,
     lines.slice(-2),
-    [/b-1 .*it was in another ring before/, /^error .*To part the rings/],
+    [/b-1 .*it was in another ring before/, /^error .*To separate the rings/],
     'of an instance too',
   );
 });
@@ -106,7 +106,7 @@ t.test('once a minute a peer, and only while it goes on', async (t) => {
   const peer = (lastMs: number) => [{ name: 'a\n', address: '10.0.0.1', lastMs }];
   look(peer(1_000), 2_000);
   t.strictSame(lines, [
-    '{"fence":"traces","peer":"10.0.0.1"} FALL-BACK: a\\x0a 10.0.0.1 sent the label and now sends frames without it',
+    '{"fence":"traces","peer":"10.0.0.1"} LABEL LOST: a\\x0a 10.0.0.1 stopped sending the cluster label, and now sends unlabelled gossip',
   ]);
   look(peer(5_000), 6_000);
   look(peer(5_000), 2_000 + 2 * PEER_LINE_EVERY_MS);
@@ -123,15 +123,13 @@ t.test('a whole cluster that goes back is a few lines', async (t) => {
   const peers = Array.from({ length: 20_000 }, (_, i) => ({ name: undefined, address: `a${i}`, lastMs: 1_000 }));
   look(peers, 2_000);
   t.equal(lines.length, PEER_LINES_MAX + 1);
-  matches(t, lines.at(-1), /"more":19995.*FALL-BACK: 19995 more peers/);
+  matches(t, lines.at(-1), /"more":19995.*LABEL LOST: 19995 more peers/);
 });
 
 t.test('who left DNS and is sent to', async (t) => {
   const { lines, look } = warningRecorder(LEFT.dns);
   look([{ name: 'a', address: '10.0.0.1', lastMs: 1_000 }], 2_000);
-  matches(t, lines, [
-    /STALE DESTINATION: a 10\.0\.0\.1 left DNS, and the app goes on sending to it; the address may have a new owner/,
-  ]);
+  matches(t, lines, [/STALE DESTINATION: a 10\.0\.0\.1 is no longer in DNS, but the app still sends to it/]);
 });
 
 t.test('the fences of one ring log a finding once', async (t) => {

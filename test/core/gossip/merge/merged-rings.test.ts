@@ -201,7 +201,7 @@ t.test('an alarm says who, whose, and who brought it; what others chose is escap
   if (alarm === undefined) throw new Error('no alarm');
   t.equal(
     alarmText(alarm),
-    'RINGS MERGE: b\\x07\\x221 at 10.0.0.9:7946 is alive in this ring and belongs to cluster "green": brought by an alive message of 10.0.0.2:7946 (packet from outside, native), which passed; earlier shown under that label by a push/pull of 10.0.0.9:50001 (stream dialled from outside, native, rejected)',
+    'RINGS MERGED: b\\x07\\x221 at 10.0.0.9:7946 is alive in this ring but belongs to cluster "green". It was introduced by an alive message from 10.0.0.2:7946 (inbound packet, native transport), which was allowed. Its cluster was previously identified by a push/pull from 10.0.0.9:50001 (inbound connection, native transport, rejected)',
   );
 });
 
@@ -219,12 +219,12 @@ t.test('whoever brought it', async (t) => {
   };
   t.equal(
     mentionText({ ...base, by: 'app', direction: 'inbound', peer: { address: '10.0.0.9', port: 0 } }),
-    'a push/pull answer of our own app to 10.0.0.9 (stream dialled from outside, dskit)',
+    'a push/pull response from the local app to 10.0.0.9 (inbound connection, dskit transport)',
   );
-  t.equal(mentionText(base), 'a push/pull answer of [fd00::1]:7 (stream dialled from our app, dskit)');
+  t.equal(mentionText(base), 'a push/pull response from [fd00::1]:7 (outbound connection, dskit transport)');
   t.equal(
     mentionText({ ...base, by: 'app', answer: false, message: 'alive', kind: 'packet' }),
-    'an alive message of our own app to [fd00::1]:7 (packet from our app, dskit)',
+    'an alive message from the local app to [fd00::1]:7 (outbound packet, dskit transport)',
   );
 });
 
@@ -232,11 +232,11 @@ t.test('warnings name the rule that is broken', async (t) => {
   const ring = mergedRing();
   t.strictSame(ring.warnings(START_MS + 5_000), [], 'not before the grace');
   t.strictSame(ring.warnings(START_MS + 60_000).map(warningText), [
-    'b\\x07\\x221 at 10.0.0.9 is a member of this ring, and its address is outside of admit.cidrs',
+    'b\\x07\\x221 at 10.0.0.9 is a member of this ring, but its address is not in admit.cidrs',
   ]);
   for (const [rules, said] of [
-    [{ cidrs: [], names: [], dns: ['10.0.0.1'] }, /, and its address is outside of admit\.dns$/],
-    [{ cidrs: [LOCAL], names: [], dns: [] }, /, and its address is outside of admit\.cidrs and admit\.dns$/],
+    [{ cidrs: [], names: [], dns: ['10.0.0.1'] }, /, but its address is not in admit\.dns$/],
+    [{ cidrs: [LOCAL], names: [], dns: [] }, /, but its address is not in admit\.cidrs and admit\.dns$/],
   ] as const) {
     ring.setIdentity(rules);
     const lines = ring.warnings(START_MS + 60_000).map(warningText);
@@ -257,11 +257,11 @@ t.test('warnings name the rule that is broken', async (t) => {
   };
   t.equal(
     warningText({ ...instance, kind: 'instance', outside: 'name' }),
-    'i-1 at h:1 is an instance of the ring "collectors/k\\x22", and its name matches none of admit.names; if it is not yours, separate the rings, then forget i-1 on the ring page of one of your members',
+    'i-1 at h:1 is an instance in the hash ring "collectors/k\\x22", but its name does not match admit.names; if it is not yours, separate the rings, then forget i-1 on the ring page of one of your members',
   );
   t.equal(
     warningText({ ...instance, kind: 'instance_without_member', outside: undefined, key: 'collectors/ring' }),
-    'i-1 at h:1 is an instance of the ring "collectors/ring", and no member of the gossip is at its address; if it is not yours, separate the rings, then forget i-1 on the ring page of one of your members: /ingester/ring (Tempo, Mimir, Cortex) or /ring (Loki, Pyroscope)',
+    'i-1 at h:1 is an instance in the hash ring "collectors/ring", but no ring member has its address; if it is not yours, separate the rings, then forget i-1 on the ring page of one of your members: /ingester/ring (Tempo, Mimir, Cortex) or /ring (Loki, Pyroscope)',
   );
   matches(
     t,
@@ -271,7 +271,7 @@ t.test('warnings name the rule that is broken', async (t) => {
   matches(
     t,
     warningText({ ...instance, kind: 'instance', outside: 'address', leaving: true }),
-    /outside of admit\.cidrs; quarantine removes it within minutes of its last heartbeat$/,
+    /not in admit\.cidrs; quarantine removes it within minutes of its last heartbeat$/,
   );
 });
 

@@ -61,11 +61,7 @@ function ringOf(others: Table) {
       const source = frame({ atMs: ++nowMs, kind: 'stream', peer, direction, answer });
       read(source, table, how === 'joins' || how === 'joined');
       return ring.warnings(nowMs).map((warning) => {
-        if (
-          !/; 10\.0\.0\.\d+:\d+ brought it, in the member table of a ring that knew none of your/.test(
-            warningText(warning),
-          )
-        )
+        if (!/; it was introduced by 10\.0\.0\.\d+:\d+, whose member list/.test(warningText(warning)))
           throw new Error(`no word of who brought it: ${warningText(warning)}`);
         return warning.name;
       });

@@ -122,7 +122,9 @@ t.test('over HTTP, streams leave room for probes, and end with the server', asyn
   t.equal((await open()).response.statusCode, 503);
   t.equal((await fetch(`${url}/healthz`)).status, 200);
   fence.knock({});
-  await until('all hear the knock', () => streams.every(({ text }) => text().includes('tempo.dev knocked once')));
+  await until('all hear the knock', () =>
+    streams.every(({ text }) => text().includes('1 packet or connection from 1 member of tempo.dev')),
+  );
   streams.pop()?.response.destroy();
   await eventually('its place is free', async () => (await open()).response.statusCode === 200);
   await server.stop();

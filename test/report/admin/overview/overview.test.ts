@@ -41,7 +41,7 @@ t.test('a quiet ring gives the same answer as time passes', async (t) => {
   t.strictSame(await ringOf(fence), before);
   t.equal(
     await verdictOf(fence),
-    'own: Gossip in tempo.prod is healthy and protected. Nobody knocked since the fence started.',
+    'own: Gossip in tempo.prod is healthy and protected. No unexpected senders since startup.',
   );
   t.strictSame(
     before.ladder.rungs.map(({ fences }) => fences),
@@ -60,7 +60,7 @@ t.test('knocks are those of the last hour', async (t) => {
   }
   t.equal(
     await verdictOf(fence),
-    'own: Gossip in tempo.prod is healthy and protected. 3 members of tempo.dev knocked 42 times in the last hour.',
+    'own: Gossip in tempo.prod is healthy and protected. Rejected 42 packets or connections from 3 members of tempo.dev in the last hour.',
   );
   matches(t, (await ringOf(fence)).outsideClusters.rows, [
     { cluster: 'tempo.dev', members: 3, rejected: 42, letIn: 0 },
@@ -71,20 +71,16 @@ t.test('knocks are those of the last hour', async (t) => {
   matches(
     t,
     await verdictOf(fence),
-    /Nobody knocked in the last hour. Gossip from this ring to [\d.]+ was stopped. Some frames were rejected for other/,
+    /No unexpected senders in the last hour. Gossip from this ring to [\d.]+ was blocked. Some traffic was rejected for other/,
   );
 });
 
 t.test('counts that may be too low say so', async (t) => {
   const [fast, many] = [fedFence(), fedFence()];
   for (let i = 0; i < FLOOD_PER_SECOND; i++) fast.knock({});
-  matches(t, await verdictOf(fast), containing(`knocked at least ${FLOOD_PER_SECOND} times`));
+  matches(t, await verdictOf(fast), containing(`at least ${FLOOD_PER_SECOND} packets`));
   for (let i = 0; i <= KNOCKERS_MAX; i++) many.knock({ atMs: START_MS + 100 * i, text: `c-${i}` });
-  matches(
-    t,
-    await verdictOf(many),
-    containing(`of ${KNOCKERS_MAX} other clusters knocked at least ${KNOCKERS_MAX} times`),
-  );
+  matches(t, await verdictOf(many), RegExp(`at least ${KNOCKERS_MAX} packets .* of ${KNOCKERS_MAX} other clusters`));
 });
 
 t.test('a rejected member is no outsider, and a foreigner at its address is one', async (t) => {
@@ -93,11 +89,7 @@ t.test('a rejected member is no outsider, and a foreigner at its address is one'
   fence.knock({ ...UNLABELLED, address: '10.9.0.1' });
   fence.knock({ address: '10.0.0.2' });
   const { knocks, outsiders, rejections } = await ringOf(fence);
-  matches(
-    t,
-    knocks.text,
-    containing('1 member of tempo.dev, 1 address without a label and 1 member of this ring knocked 3 times'),
-  );
+  matches(t, knocks.text, / 3 packets .* 1 member of tempo\.dev, 1 unlabelled sender and 1 member of this ring /);
   t.strictSame(
     outsiders.rows.map(({ address }) => address),
     ['10.9.0.1', '10.0.0.2'],
@@ -111,16 +103,16 @@ t.test('a rejected member is no outsider, and a foreigner at its address is one'
 t.test('at observe nobody is said to be turned away', async (t) => {
   const fence = fedFence({ stage: 'observe' });
   fence.knock({ wouldRejectAt: 'accept' });
-  const head = 'tempo.dev knocked and was let in';
-  matches(t, (await ringOf(fence)).knocks, { kind: 'let_in', head, text: /once .* 1 frame passed/ });
+  const head = 'Traffic from tempo.dev was allowed';
+  matches(t, (await ringOf(fence)).knocks, { kind: 'let_in', head, text: /^Allowed 1 packet .* because observe/ });
 });
 
 t.test('above observe, the frames that were let in are said to be past', async (t) => {
   const fence = fedFence({ stage: 'enforce' });
   fence.knock({ wouldRejectAt: 'accept' });
-  matches(t, (await ringOf(fence)).knocks.text, /1 frame passed while the ring was at observe\.$/);
+  matches(t, (await ringOf(fence)).knocks.text, /^Allowed 1 packet .* while the ring was at observe\.$/);
   fence.knock({});
-  const text = /2 times .* 1 frame passed while the ring was at observe\.$/;
+  const text = /^Received 2 .* allowed 1 of them while the ring was at observe\.$/;
   matches(t, (await ringOf(fence)).knocks, { kind: 'rejected', text });
 });
 
@@ -134,7 +126,7 @@ t.test('gossip that goes past a listen fence is the headline, and stays a proble
   table?.row(row('prod-0', 'alive', '10.0.0.0'));
   table?.end(START_MS);
   const said =
-    'Gossip of tempo.prod goes past its fence. The app advertises 10.0.0.0:7946. Let it advertise port 8301, or use a transparent fence (docs/install/hosts.md).';
+    'Gossip in tempo.prod bypasses the fence. The app advertises 10.0.0.0:7946. Configure it to advertise port 8301, or use transparent mode (docs/install/hosts.md).';
   t.equal(await verdictOf(withoutPackets()), `unsure: ${said}`);
   fence.merge('dev-0', '10.9.0.1');
   matches(t, await ringOf(withoutPackets()), {
@@ -147,23 +139,27 @@ t.test('what is not known is not called own', async (t) => {
   matches(t, await verdictOf(adminFence()), /^unsure: .*Inspection is off/);
   const lonely = fedFence({ members: 0 });
   lonely.hear(alive('prod-0'));
-  matches(t, await verdictOf(lonely), /^no_merge_seen: Still looking at tempo.prod. The fence has just started/);
+  matches(
+    t,
+    await verdictOf(lonely),
+    /^no_merge_seen: Discovering the members of tempo.prod. The fence has just started/,
+  );
   const other = fedFence({ members: 0, settings: { cluster: 'loki' } });
-  matches(t, await verdictOf(lonely, other), /^no_merge_seen: Still looking at 2 of 2 rings/);
+  matches(t, await verdictOf(lonely, other), /^no_merge_seen: Discovering the members of 2 of 2 rings/);
   lonely.pass(MINUTE_MS);
-  matches(t, await verdictOf(lonely), /^unsure: .*No full member table/);
+  matches(t, await verdictOf(lonely), /^unsure: .*not seen a full member list/);
   const [fence, withoutRules] = [fedFence({ stage: 'accept' }), fedFence({ settings: { admit: {} } })];
   for (const one of [fence, withoutRules]) one.hear(alive('new', '10.0.9.9'));
   matches(t, await verdictOf(withoutRules), /^no_merge_seen/, 'it has just joined, at enforce');
   withoutRules.pass(MINUTE_MS);
-  matches(t, await verdictOf(withoutRules), /^unsure: Nobody can tell/);
-  matches(t, await verdictOf(fence), /^no_merge_seen: Still looking .* new showed neither/);
+  matches(t, await verdictOf(withoutRules), /^unsure: It is unknown whether/);
+  matches(t, await verdictOf(fence), /^no_merge_seen: Discovering the members .* confirms that new belongs/);
   fence.pass(MINUTE_MS);
-  matches(t, await verdictOf(fence), /^no_merge_seen: .* new showed neither/);
+  matches(t, await verdictOf(fence), /^no_merge_seen: .* confirms that new belongs/);
   fence.hear(alive('far', '10.9.0.1'));
-  matches(t, await verdictOf(fence), /^unsure: .*rules do not name far/);
+  matches(t, await verdictOf(fence), /^unsure: .*does not include far/);
   fence.pass(2 * MINUTE_MS);
-  matches(t, await verdictOf(fence), /^unsure: Foreign members may be in tempo.prod. far does not/);
+  matches(t, await verdictOf(fence), /^unsure: Foreign members may be in tempo.prod. far may belong/);
   matches(t, await ringOf(fence), {
     merge: { certain: false },
     members: { rows: startingWith([{ name: 'far', doubtful: true }]) },
@@ -173,7 +169,7 @@ t.test('what is not known is not called own', async (t) => {
 t.test("another cluster's fence at a member's address is a doubt", async (t) => {
   const fence = fedFence();
   fence.reports.set('prod-2', { outcome: 'unknown', problem: 'other_cluster', atMs: START_MS });
-  matches(t, await verdictOf(fence), /^unsure: .*where gossip has prod-2/);
+  matches(t, await verdictOf(fence), /^unsure: .*at the address of prod-2/);
 });
 
 for (const when of ['during the warm-up', 'after its cluster has heard of ours']) {
@@ -187,11 +183,7 @@ for (const when of ['during the warm-up', 'after its cluster has heard of ours']
     fence.pass(1_500);
     fence.hear(alive('dev-0', '10.0.9.0'));
     fence.pass(MINUTE_MS);
-    matches(
-      t,
-      await verdictOf(fence),
-      /^unsure: Foreign members may be in tempo.prod. Gossip of tempo.dev also lists dev-0, and/,
-    );
+    matches(t, await verdictOf(fence), /^unsure: Foreign members may be in tempo.prod. tempo.dev also lists dev-0 in/);
     matches(t, (await ringOf(fence)).members.rows[0], { name: 'dev-0', doubtful: true });
     fence.hear(dead('dev-0'));
     matches(t, await verdictOf(fence), /^own/);
@@ -203,14 +195,14 @@ t.test('a knock makes a ring without rules no surer', async (t) => {
   fence.hear(alive('new', '10.0.9.9'));
   fence.claim('dev-0', '10.0.9.0');
   fence.pass(MINUTE_MS);
-  matches(t, await verdictOf(fence), /^unsure: Nobody can tell/);
+  matches(t, await verdictOf(fence), /^unsure: It is unknown whether/);
 });
 
 t.test('no note denies the merge that one of the fences has seen', async (t) => {
   const [blind, witness] = [fedFence({ settings: { admit: {} } }), fedFence({ settings: { admit: {} }, app: 1 })];
-  matches(t, (await ringOf(blind, witness)).notes.join(), containing('Merges cannot be detected'));
+  matches(t, (await ringOf(blind, witness)).notes.join(), containing('cannot detect merges'));
   witness.merge('dev-0', '10.0.9.0');
-  lacks(t, (await ringOf(blind, witness)).notes.join(), 'Merges cannot be detected');
+  lacks(t, (await ringOf(blind, witness)).notes.join(), 'cannot detect merges');
 });
 
 t.test('a merge lasts while a foreigner is alive', async (t) => {
@@ -225,7 +217,7 @@ t.test('a merge lasts while a foreigner is alive', async (t) => {
     ['admit:\n  names: ["prod-*"]\nquarantine: true', 'ringfence stage label', null, null],
   );
   fence.hear(dead('dev-0'));
-  matches(t, await verdictOf(fence), /^own: .* 1 merge alarm still stands/);
+  matches(t, await verdictOf(fence), /^own: .* 1 merge alarm is still active/);
   t.equal((await ringOf(fence)).merge, null);
 });
 
@@ -254,12 +246,12 @@ t.test('a ring that lacks listed members is not isolated, and is split if they r
   matches(
     t,
     await verdictOf(lacking(fence, false)),
-    /^no_merge_seen: .* Listed, but not in the ring: 10.0.0.4 and prod/,
+    /^no_merge_seen: .* Expected, but not in the ring: 10.0.0.4 and prod/,
   );
   const half = lacking(fence, true);
   t.equal(
     await verdictOf(half),
-    'split: tempo.prod is split. In one half: prod-0 and prod-1. Running, but not in that half: 10.0.0.4 and prod-\\x1b3 (10.0.0.3). The command "ringfence rejoin --ring tempo.prod" joins them.',
+    'split: tempo.prod is split. One half has prod-0 and prod-1. Running, but not in that half: 10.0.0.4 and prod-\\x1b3 (10.0.0.3). To join the halves, run "ringfence rejoin --ring tempo.prod".',
   );
   t.strictSame((await ringsOf([lacking(fedFence({ members: 1 }), true), half]).reports())[0]?.split, {
     here: [
@@ -285,18 +277,19 @@ t.test("dskit's instances count for the verdict at once", async (t) => {
   };
   matches(t, await verdictWith(fedFence(), 'ingester-1', '10.0.0.1'), /^own/, "at a member's address");
   matches(t, await verdictWith(fedFence(), 'prod-1', '10.0.9.9'), /^own/, "with a member's name");
-  matches(t, await verdictWith(fedFence(), 'old', '10.0.9.9'), /^no_merge_seen: .* without a living member: old/);
+  matches(t, await verdictWith(fedFence(), 'old', '10.0.9.9'), /^no_merge_seen: .* without a live member: old/);
   matches(
     t,
     await verdictWith(fedFence(), 'far', '10.9.9.9'),
-    /^unsure: tempo.prod has instances outside of its rules/,
+    /^unsure: tempo.prod has instances that are not on its allowlist/,
   );
   const fence = fedFence();
   fence.merge('dev-0-0123abcd', '10.0.9.0');
   fence.hear(dead('dev-0-0123abcd'));
-  t.equal(
+  matches(
+    t,
     await verdictWith(fence, 'dev-0', '10.0.9.0'),
-    "merged: tempo.prod has instances of tempo.dev. dskit lists dev-0 in collectors/ring, so writes may fail or go to the wrong cluster. To remove them, take this ring to accept or above with quarantine on, or forget them on the app's ring page.",
+    /^merged: tempo\.prod has instances from tempo\.dev\. .*dev-0 in collectors\/ring\./,
   );
   t.equal((await ringOf(fence)).merge?.remedy.head, 'Remove the foreign instances');
   const framed = fedFence();
@@ -310,13 +303,13 @@ t.test('a member with another key is named, and its own fence blames the app', a
     const peer = { address, frames, byApp: 'refused', byPeer: 'unknown', state: 'apart', lastMs: 1 } as const;
     return changed(fedFence(), { inspection: { seals: { peers: () => [peer], evictions: () => 0 }, ...more } });
   };
-  matches(t, await verdictOf(sealedBy('10.0.0.9', 'labelled')), /^unsure: The gossip key of 10.0.0.9 does not fit/);
+  matches(t, await verdictOf(sealedBy('10.0.0.9', 'labelled')), /^unsure: The gossip key of 10.0.0.9 does not match/);
   matches(t, await verdictOf(sealedBy('10.0.0.9', 'unlabelled')), /^own/, 'it may be of another ring');
   matches(t, await verdictOf(sealedBy('10.0.0.1', 'labelled')), /^own/, 'it is alive in the ring');
   const odd = sealedBy('10.0.0.9', 'labelled', { keysMismatch: () => true, peerWithFittingKey: () => '10.0.0.9' });
   matches(t, await ringOf(odd), {
     verdict: { head: 'An app of tempo.prod has the wrong gossip key' },
-    problems: [/the app is the odd one: .* other members \(10.0.0.9\)/],
+    problems: [/the app has the wrong key: .* other members \(10.0.0.9\)/],
   });
 });
 
@@ -353,13 +346,13 @@ t.test('the command names what it has to', async (t) => {
   });
   matches(t, await next([a], { address: 'fd00::1', port: 9746 }), {
     command: "ringfence stage accept --admin 'http://[fd00::1]:9746'",
-    lead: containing('with its own address and the write token'),
+    lead: containing('admin address and the write token'),
   });
   const withToken = async (...fences: FenceState[]) =>
     (await overviewOf(processOf(...fences), { ...OPTIONS, takesToken: true })).rings[0]?.ladder.next;
   matches(t, await withToken(a), {
     command: 'ringfence stage accept --fleet',
-    lead: containing('at one member, with the write token'),
+    lead: containing('on any one member, with the write token'),
     request: { stage: 'accept', fence: 'a' },
   });
   matches(t, await withToken(a, at('observe', 'b')), { command: "ringfence stage accept --fleet --ring 'it'\\''s'" });
@@ -378,7 +371,7 @@ t.test('a gateway has one entry for each ring, and misses no merge that one fenc
   const { verdict, worst, rings, gateway } = await overviewOf(state, OPTIONS);
   matches(t, verdict, {
     head: 'tempo.prod has merged with tempo.dev',
-    text: containing('belongs to tempo.dev. 1 pod is left without a fence.'),
+    text: containing('belongs to tempo.dev. 1 pod is skipped and left without a fence.'),
   });
   t.equal(worst, 'tempo.prod');
   t.equal(rings[0]?.ladder.next?.command, 'ringfence stage accept --ring loki');
@@ -391,7 +384,7 @@ t.test('a gateway has one entry for each ring, and misses no merge that one fenc
         steps: [
           { code: 'ringfence.dev/quarantine=on' },
           { text: /^Do the same for tempo.dev/ },
-          { text: /^Fence the members that brought them/, code: null },
+          { text: /^Add a fence to the members that introduced/, code: null },
         ],
       },
     },

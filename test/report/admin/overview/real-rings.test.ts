@@ -127,10 +127,13 @@ t.test('a quiet ring, and then an outsider with a hostile name and label knocks'
     ({ rejections: { rows } }) => rows[0]?.count === 2 && rows[0].excerpt !== '',
   );
   const [name, cluster] = ['<img>\\x0a\\x0adata: \\x1b[2J', '<b>\\x22\\xc3\\xa9'];
-  matches(t, ring.verdict, { kind: 'own', text: `1 member of ${cluster} knocked 2 times since the fence started.` });
+  matches(t, ring.verdict, {
+    kind: 'own',
+    text: `Rejected 2 packets or connections from 1 member of ${cluster} since startup.`,
+  });
   matches(t, ring.outsiders.rows, [{ name, cluster, address: outsider.listen.address, rejected: 2 }]);
   matches(t, ring.rejections.rows, [
-    { name, sentence: "The frame carries another cluster's label.", excerpt: containing('push/pull') },
+    { name, sentence: "The traffic has another cluster's label.", excerpt: containing('push/pull') },
   ]);
   matches(t, ring.peers.rows, [
     { name, labelState: 'foreign' },
@@ -150,9 +153,9 @@ t.test(
       ({ living, ladder }) => living.foreign === 2 && living.own === 2 && ladder.advice.kind === 'safe',
     );
     matches(t, ring.verdict, { kind: 'merged', text: '2 of its 4 members belong to tempo.dev.' });
-    t.equal(ring.knocks.head, 'Nobody was turned away');
-    matches(t, ring.merge?.arrivals.rows[0]?.text, containing(`Brought by a push/pull of ${dev.listen.address}:`));
-    const outsider = { name: 'dev-0', belongs: 'foreign', evidence: 'Its fence guards it for tempo.dev.' };
+    t.equal(ring.knocks.head, 'No senders rejected');
+    matches(t, ring.merge?.arrivals.rows[0]?.text, containing(`Introduced by a push/pull from ${dev.listen.address}:`));
+    const outsider = { name: 'dev-0', belongs: 'foreign', evidence: 'Its fence belongs to tempo.dev.' };
     matches(t, ring.members.rows[0], outsider);
     matches(t, JSON.parse(await prod.get('/api/v1/members')).fences[0].ring.members.rows[0], outsider);
     matches(t, JSON.parse(await prod.get('/api/v1/adoption')).fences[0].members[0], {
@@ -171,7 +174,7 @@ t.test('a member without a fence stands against label, by name', async (t) => {
   const endpoint = nextEndpoint();
   const bare = await startApp(t, 'querier-0', endpoint, (arrivals) => createBareTransport(endpoint, arrivals));
   await bare.join(prod.listen);
-  const ring = await prod.ring('unsafe', ({ ladder }) => ladder.advice.text === 'It would cut off querier-0.');
+  const ring = await prod.ring('unsafe', ({ ladder }) => ladder.advice.text === 'Advancing would cut off querier-0.');
   matches(t, ring.members.rows[0], { name: 'querier-0', belongs: 'unknown', inTheWay: 'cut', fence: 'none' });
   t.equal(ring.ladder.next?.command, `ringfence stage label --admin ${prod.url}`);
   t.equal(await prod.climb(ring), 409);

@@ -1,0 +1,54 @@
+/** Text that other releases compare word for word. During an upgrade both releases run together, so it must not change. */
+import t from 'tap';
+import { STARTING_WHY } from '../../src/control/adoption/stage-guard.ts';
+import { sourceText } from '../../src/core/policy/source.ts';
+import { STAGE_SOURCES } from '../../src/modes/gateway/written-stage.ts';
+import { route } from '../../src/report/admin/routes.ts';
+import { levelOfNote } from '../../src/report/findings/released.ts';
+import type { FindingCode } from '../../src/report/findings/table.ts';
+import { matches } from '../matches.ts';
+import { adminFence, processOf, request } from './admin/helpers.ts';
+import { SAMPLE_FINDINGS } from './findings/samples.ts';
+import { overviewAt, troubledFence } from './findings/scenes.ts';
+
+/** The warnings that the commands of e2560e7 must show without `--verbose`. They have only the text to go by. */
+const RECOGNISED_WARNINGS: readonly FindingCode[] = [
+  'was_away',
+  'kept_out',
+  'admission_stale',
+  'not_admitted',
+  'not_protected',
+  'half_labelled',
+  'stale_destination',
+  'marks_missing',
+];
+
+async function errorOf(body: object, sentToken: string, writeToken: string): Promise<unknown> {
+  const headers = { contentType: 'application/json', authorization: `Bearer ${sentToken}` };
+  const post = request('/api/v1/stage', { method: 'POST', headers, body: JSON.stringify(body) });
+  return JSON.parse((await route(processOf(adminFence()), post, writeToken)).body).error;
+}
+
+t.test('errors of the admin API', async (t) => {
+  t.equal(await errorOf({ stage: 'label' }, 'other', 'token'), 'wrong token');
+  t.equal(await errorOf({ stage: 'label' }, 'token', ''), 'no write token is configured');
+  matches(t, await errorOf({ stage: 'label', unknownKey: true }, 'token', 'token'), /^the body may hold /);
+  t.equal(
+    STARTING_WHY,
+    'the stage is not known yet: once the app gossips, the fences of the first peers are asked; force sets it now',
+  );
+});
+
+t.test('names and values that look like prose', async (t) => {
+  t.equal(sourceText({ kind: 'pods', name: 'tempo.prod' }), 'pods of tempo.prod');
+  t.strictSame(STAGE_SOURCES, ['pod annotation', 'namespace annotation', 'gateway.rings', 'gateway.stage']);
+  const { rings } = await overviewAt(processOf(troubledFence('enforce', [])));
+  t.equal(rings[0]?.members.rows.find(({ local }) => local)?.fenceHeard, 'lately');
+});
+
+t.test('e2560e7 can tell warnings from notes', async (t) => {
+  for (const { code, level, text } of SAMPLE_FINDINGS) {
+    if (level === 'note') t.equal(levelOfNote(text), 'note', code);
+    else if (RECOGNISED_WARNINGS.some((one) => one === code)) t.equal(levelOfNote(text), 'warning', code);
+  }
+});
