@@ -11,12 +11,14 @@ import { REASON_SENTENCES, REJECT_REASONS } from '../src/core/policy/reason.ts';
 import { parseConfig } from '../src/inputs/config/load.ts';
 import { WEBHOOK_METRICS } from '../src/modes/webhook/metrics.ts';
 import { INSPECTION_SKIP_REASONS } from '../src/proxy/inspection/queue.ts';
+import { FINDING_CODES } from '../src/report/findings/table.ts';
 import { FINDING_METRIC } from '../src/report/metrics/finding-metric.ts';
 import { GATEWAY_METRICS } from '../src/report/metrics/gateway-metrics.ts';
 import { METRICS } from '../src/report/metrics/table.ts';
 import { containing, matches } from './matches.ts';
 
 const read = (file: string): string => readFileSync(file, 'utf8');
+const wordsOf = (page: string): number => read(page).trim().split(/\s+/).length;
 const PAGES: readonly string[] = [
   'README.md',
   ...readdirSync('docs', { recursive: true, encoding: 'utf8' })
@@ -104,7 +106,7 @@ t.test('the figures in the manual are those of the last benchmark, but for its s
   }
 });
 
-/** The anchors of a page as GitHub makes them of its headings. */
+/** The anchors of a page: explicit ones, and those that GitHub derives from its headings. */
 function anchorsOf(text: string): Set<string> {
   const slugs = [...text.matchAll(/^#+ (.*)$/gm)].map(([, title = '']) =>
     title
@@ -112,11 +114,10 @@ function anchorsOf(text: string): Set<string> {
       .replace(/[^\p{L}\p{N}_ -]/gu, '')
       .replaceAll(' ', '-'),
   );
-  return new Set(
-    slugs
-      .map((slug, i) => [slug, slugs.slice(0, i).filter((other) => other === slug).length] as const)
-      .map(([slug, before]) => (before === 0 ? slug : `${slug}-${before}`)),
-  );
+  const numbered = slugs
+    .map((slug, i) => [slug, slugs.slice(0, i).filter((other) => other === slug).length] as const)
+    .map(([slug, before]) => (before === 0 ? slug : `${slug}-${before}`));
+  return new Set([...numbered, ...Array.from(text.matchAll(/<a name="([\w-]+)">/g), ([, name = '']) => name)]);
 }
 
 t.test('links between the documents lead to a file and a heading, also in the npm package', async (t) => {
@@ -135,13 +136,32 @@ t.test('links between the documents lead to a file and a heading, also in the np
   }
 });
 
-t.test('every alert leads to its runbook, which has its severity and delay', async (t) => {
+/** The section that has the anchor of `url`. If that section is only a link ("See ..."), the section that it links to. */
+function explanationAt(url: string): string {
+  const [page = '', anchor = ''] = url.split('#');
+  const sections = read(page).split(/^(?=#+ )/m);
+  const section = sections.find((one) => anchorsOf(one).has(anchor)) ?? '';
+  const [, onward] = /^#+ \w+\n\nSee \[[^\]]+\]\(([^)]+)\)/.exec(section) ?? [];
+  return onward === undefined ? section : explanationAt(join(dirname(page), onward));
+}
+
+t.test("every alert's runbook_url leads to its explanation, which has its severity and delay", async (t) => {
   for (const { alert, for: delay, labels, annotations } of parse(read('deploy/alerts.yaml')).groups[0].rules) {
     if (alert === undefined) continue;
-    const [page, anchor] = annotations.runbook_url.split('#');
-    t.ok(anchorsOf(read(page)).has(anchor), annotations.runbook_url);
-    matches(t, read(page), new RegExp(`### ${alert}\n\n${labels.severity}, after ${delay},`, 'i'), alert);
+    const ownEntry = `### ${alert}\n\n${labels.severity}, after ${delay},`;
+    const findingEntry = `\`${alert}\` \\(${labels.severity}, ${delay}\\)`;
+    matches(t, explanationAt(annotations.runbook_url), new RegExp(`${ownEntry}|${findingEntry}`, 'i'), alert);
   }
+});
+
+t.test('every finding has an anchor, and findings and alerts fit in 3,500 words', async (t) => {
+  const anchors = anchorsOf(read('docs/oncall/findings.md'));
+  t.strictSame(
+    FINDING_CODES.filter((code) => !anchors.has(code)),
+    [],
+  );
+  const words = wordsOf('docs/oncall/findings.md') + wordsOf('docs/oncall/alerts.md');
+  t.ok(words <= 3_500, `${words} words`);
 });
 
 /** People keep copies of the rules of 7a4247a and e2560e7, whose runbooks were in this page. */
@@ -168,12 +188,7 @@ const RELEASED_ALERTS = [
 
 t.test('every released runbook_url leads on to its entry', async (t) => {
   for (const name of RELEASED_ALERTS.map((one) => `Ringfence${one}`))
-    matches(
-      t,
-      read(RELEASED_RUNBOOKS),
-      containing(`## ${name}\n\n[What to do](oncall/alerts.md#${name.toLowerCase()})`),
-      name,
-    );
+    matches(t, explanationAt(`${RELEASED_RUNBOOKS}#${name.toLowerCase()}`), containing(name), name);
 });
 
 t.test('the pages that messages, comments and deployed files name are there', async (t) => {
@@ -197,7 +212,6 @@ t.test("the README's index has every page", async (t) => {
 t.test(
   'from the README to an enforced ring and its runbook, a Kubernetes user reads at most 6,000 words',
   async (t) => {
-    const wordsOf = (page: string): number => read(page).trim().split(/\s+/).length;
     const way = [
       'start/concepts',
       'start/tutorial',

@@ -1,25 +1,30 @@
 /** docs/oncall/findings.md, from the table of findings. */
+import { groups } from '../../src/base/process/group-by.ts';
 import { FINDING_CODES, FINDINGS, type FindingCode } from '../../src/report/findings/table.ts';
-import { capitalised } from '../../src/report/findings/words.ts';
-import { ALERTS, codesOfAlert, FINDING_ALERTS, runbookOf } from './alerts.ts';
+import { capitalised, sentences } from '../../src/report/findings/words.ts';
+import { codesOfAlert, FINDING_ALERTS } from './alerts.ts';
 
 const INTRODUCTION = `<!-- \`npm run docs\` writes this page from src/report/findings/table.ts. -->
 # Findings
 
-A finding is one thing that Ringfence has to tell about a ring or a process. It has the same code everywhere, so let scripts read the code and not the sentence.
+A finding is a condition that Ringfence reports about a ring or a process. A **problem** needs action now, a **warning** needs
+investigation, and a **note** is informational. \`ringfence status\` shows the affected members and the cause.
 
-| where | the codes are in |
+<a name="alerts"></a>Each entry gives the finding's level, then its alert with severity and delay. To see which process raised an alert, query
+\`ringfence_finding\`. [Alerts](alerts.md) covers the alerts that have no finding.
+
+Scripts should match codes, because messages can change:
+
+| source | field |
 |---|---|
-| \`/api/v1/overview\` | \`rings[].findings\`, \`rings[].verdict.code\` and \`gateway.findings\` |
-| \`ringfence status --json\` | \`fences[].findings\`, for what concerns one fence |
-| a GossipRing | \`status.allFindings\` |
-| the metrics | \`ringfence_finding{code}\` |
-| the log | the field \`finding\` |
+| \`/api/v1/overview\` | \`rings[].findings\`, \`rings[].verdict.code\`, \`gateway.findings\` |
+| \`ringfence status --json\` | \`fences[].findings\` |
 | \`ringfence check --json\` | \`rings[].findings\` |
+| GossipRing | \`status.allFindings\` |
+| metrics | \`ringfence_finding{code}\` |
+| log | \`finding\` |`;
 
-A **problem** needs a person now, a **warning** needs a look, and a **note** needs nobody. \`ringfence status\` names the members and causes behind a finding.`;
-
-/** The pages that have more than a finding's remedy says. */
+/** Pages with more detail than a finding's remedy. */
 const GUIDES: Readonly<Record<string, readonly FindingCode[]>> = {
   'cut-off.md': ['cut_off', 'stages_apart', 'protection_reduced'],
   'merged-rings.md': ['merged', 'foreign_instances', 'merge_suspected'],
@@ -36,60 +41,69 @@ const GUIDES: Readonly<Record<string, readonly FindingCode[]>> = {
     'namesake_refused',
     'not_admitted',
   ],
-  '../operate/encryption.md': ['members_unknown', 'keys_wrong', 'join_needs_keys'],
+  '../operate/encryption.md': ['members_unknown', 'join_needs_keys'],
   '../operate/move-to-another-chart.md': ['release_refused'],
   '../operate/remove.md#gateways-that-are-gone': ['gateways_gone'],
   '../operate/stages.md': ['not_protected', 'half_labelled'],
+  '../reference/encryption.md#wrong-keys': ['app_key_wrong', 'member_key_differs', 'keys_wrong'],
+  '../reference/encryption.md#renewal': ['certificate_problem'],
+  '../reference/settings.md#changes-while-the-fence-runs': ['config_refused'],
 };
 
-function adviceOf(code: FindingCode): string {
-  const { remedy = '' } = FINDINGS[code];
+/** Advice that only the manual gives. */
+const MORE_ADVICE: Partial<Record<FindingCode, string>> = {
+  config_refused: 'Some changes need a restart.',
+  admission_stale:
+    'For DNS, check the Service selector and the resolver. The alert also fires after five minutes without a successful lookup, so keep `limits.dnsRefresh` below 10m.',
+  not_protected: 'Silence the alert for a ring that must stay lower, as in listen mode.',
+};
+
+function linkTo(code: FindingCode): string {
+  return `[\`${code}\`](#${code})`;
+}
+
+/** The anchor for the alert's `runbook_url` is on the first of its findings, which links to the others. */
+function alertOf(code: FindingCode): string {
+  const { alert } = FINDINGS[code];
+  if (alert === undefined) return '';
+  const text = `\`${alert.name}\` (${alert.severity}, ${alert.for})`;
+  const [first, ...others] = codesOfAlert(alert.name);
+  if (first !== code) return `${text}.`;
+  const anchor = FINDING_ALERTS.some(({ name }) => name === alert.name)
+    ? `<a name="${alert.name.toLowerCase()}"></a>`
+    : '';
+  const also = others.length === 0 ? '' : `, which also covers ${others.map(linkTo).join(', ')}`;
+  return `${anchor}${text}${also}.`;
+}
+
+function entryOf(code: FindingCode): string {
+  const { level, summary = '', remedy = '' } = FINDINGS[code];
   const [guide] = Object.entries(GUIDES).find(([, codes]) => codes.includes(code)) ?? [];
-  return guide === undefined ? remedy : `${remedy} See [the steps](${guide}).`;
+  return [
+    `### ${code}`,
+    sentences(`${capitalised(level)}.`, alertOf(code)),
+    sentences(summary, remedy, MORE_ADVICE[code] ?? '', guide !== undefined && `[Details](${guide}).`),
+  ].join('\n\n');
 }
 
-function entriesOf(codes: readonly FindingCode[]): string {
-  return codes.map((code) => `- \`${code}\`: ${FINDINGS[code].summary} ${adviceOf(code)}`.trimEnd()).join('\n');
+/** The heading of a finding's section. */
+function sectionOf(code: FindingCode): string {
+  const { verdict, level, scope } = FINDINGS[code];
+  if (verdict !== undefined) return `Verdict \`${verdict}\``;
+  if (scope === 'check') return 'Reported only by `ringfence check`';
+  return `Other ${level}s`;
 }
-
-function tableOf(codes: readonly FindingCode[], level: string): string {
-  const rows = codes.map((code) => {
-    const { level, verdict, summary, alert, scope } = FINDINGS[code];
-    const rule = ALERTS.find(({ name }) => name === alert?.name);
-    const link = rule ? `[${rule.name.replace('Ringfence', '')}](${runbookOf(rule)})` : '';
-    const means = scope === 'check' ? `${summary} Only \`check\` finds this.` : summary;
-    return `| \`${code}\` | ${level}${verdict ? `, \`${verdict}\`` : ''} | ${means} | ${adviceOf(code)} | ${link} |`;
-  });
-  return [`| code | ${level} | means | do | alert |`, '|---|---|---|---|---|', ...rows].join('\n');
-}
-
-const listOf = (codes: readonly FindingCode[]): string => codes.map((code) => `\`${code}\``).join(', ');
 
 export function findingsPage(): string {
-  const others = FINDING_CODES.filter((code) => FINDINGS[code].verdict === undefined);
+  const explained = FINDING_CODES.filter((code) => FINDINGS[code].summary !== undefined);
+  const notes = FINDING_CODES.filter((code) => !explained.includes(code));
   const parts = [
     INTRODUCTION,
-    '## Headlines',
-    "The first of these that stands is the ring's headline, and gives its verdict.",
-    tableOf(
-      FINDING_CODES.filter((code) => !others.includes(code)),
-      'level, verdict',
-    ),
-    '## Other problems and warnings',
-    tableOf(
-      others.filter((code) => FINDINGS[code].level !== 'note'),
-      'level',
-    ),
-    '## Standing notes',
-    'These say how a fence works or what it does not cover. They have no series, and `ringfence status --verbose` prints them:',
-    listOf(others.filter((code) => FINDINGS[code].level === 'note')),
-    '## Alerts',
-    'Query `ringfence_finding` with the `code` of the alert to see which process has the finding. [Alerts](alerts.md) has the others.',
-    ...FINDING_ALERTS.flatMap(({ name, severity, for: lasts }) => [
-      `### ${name}`,
-      `${capitalised(severity)}, after ${lasts}, for:`,
-      entriesOf(codesOfAlert(name)),
-    ]),
+    "Findings are listed worst first. The first active one sets the ring's verdict, if its section has one.",
+    ...groups(explained, sectionOf).flatMap((codes) => [`## ${sectionOf(codes[0])}`, ...codes.map(entryOf)]),
+    '## Other notes',
+    'These describe how a fence works or what it does not cover. They have no metric. `ringfence status --verbose` prints them.',
+    notes.map((code) => `<a name="${code}"></a>\`${code}\``).join(', '),
   ];
   return `${parts.join('\n\n')}\n`;
 }
