@@ -1,6 +1,7 @@
 /**
- * The default form of `ringfence status`, which fits a screen: the rings that need an operator most, a short table, and warnings. The server's
- * overview has judged and worded all of it. Every list is bounded, and says where the rest is.
+ * The default form of `ringfence status`, which fits on one screen: the rings that most need attention, a short table,
+ * and warnings. All verdicts and their text come from the server's overview. Every list is truncated, and points to
+ * where the rest can be found.
  */
 
 import { groups } from '../../../base/process/group-by.ts';
@@ -14,7 +15,7 @@ import { belongsText, shortOf } from '../client/overview.ts';
 import { firstOf, NAME_MAX_CHARS, namesText, readinessTone } from './findings.ts';
 import { READINESS, ringLines, type ShownRing } from './ring-summary.ts';
 
-/** Rings that get a paragraph. The others have only their row in the table. */
+/** The maximum number of rings that get a paragraph. The others have only a row in the table. */
 const PARAGRAPHS_MAX = 3;
 const RING_ROWS_MAX = 12;
 const NOTES_MAX = 5;
@@ -22,7 +23,7 @@ const NOTES_MAX = 5;
 interface SummaryOptions {
   /** The verdict at the top of the output, which is not repeated. */
   readonly verdict: Verdict | undefined;
-  /** Rows in the table of members, which takes the place of the table of rings if there is only one ring. */
+  /** The maximum number of rows in the member table, which replaces the ring table if there is only one ring. */
   readonly membersMax: number;
 }
 
@@ -51,7 +52,7 @@ function urgencyOf({ verdict, merge, problems, ladder }: RingOverview): number {
   return findings.lastIndexOf(true);
 }
 
-/** An earlier release does not report absences. */
+/** Formats recent fence downtime. Older releases do not report it. */
 export function awayLines(away: AwayOverview | null | undefined, nowMs: number): Block[] {
   if (away === null || away === undefined) return [];
   const ago = agoText(away.until, nowMs);
@@ -90,7 +91,7 @@ function nextCell({ merge, problems, verdict, ladder: { next, advice } }: RingOv
   return toned(readinessTone(advice.kind), `${next.to}: ${READINESS[advice.kind]}`);
 }
 
-/** The server puts foreign and doubtful members first, and those that block the next step. */
+/** The server sorts foreign members, doubtful members, and those that block the next step first. */
 function memberTable({ members }: RingOverview, rowsMax: number): Block[] {
   const rows = members.rows.slice(0, rowsMax).map(memberRow);
   if (rows.length === 0) return [];
@@ -113,13 +114,15 @@ function memberRow(member: MemberRow): Text[] {
   ];
 }
 
-/** In a large ring minutes pass between two questions to the same fence, so an old answer is shown with its age. */
+/** In a large ring, each fence is polled only every few minutes, so an old response is shown with its age. */
 function fenceCell({ fence, fenceHeard = null }: MemberRow): string {
   const isOld = fence !== 'unknown' && fenceHeard !== null && fenceHeard !== 'lately';
   return isOld ? `${fence}, ${agoText(fenceHeard, Date.now())}` : fence;
 }
 
-/** Each warning stands once, with its rings unless all have it. Standing notes are left to --verbose. */
+/**
+ * Lists each warning once, with its rings unless it applies to all of them. Permanent notes appear only with --verbose.
+ */
 function noteLines(rings: readonly ShownRing[]): Block[] {
   const noted = rings.flatMap(({ ring, fences }) =>
     fences.length === 0 ? [] : findingsAt(ring, 'warning').map((finding) => ({ ...finding, ring: ring.cluster })),
