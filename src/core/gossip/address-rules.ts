@@ -1,24 +1,33 @@
-/** Derives from the member table what admission needs to know about addresses: which are shared, and which have only wrongly named members. */
+/**
+ * Derives two inputs of the allowlist from the member table: the addresses that several members share, and the
+ * addresses whose members all have disallowed names.
+ */
 import { createIdentity, type IdentityRules } from '../policy/admission.ts';
 import { tupleKey } from './gossip.ts';
 import type { Members } from './members.ts';
 import type { MergeWatch } from './merge/alarms.ts';
 import type { ForeignTable } from './merge/foreign-table.ts';
 
-/** What gossip says of addresses, for admission. Sorted. */
+/** Facts about addresses that the allowlist takes from gossip. Both lists are sorted. */
 export interface AddressRules {
-  /** Addresses with living members, none of which matches a name pattern. */
+  /** Addresses that have alive members, none of which matches a name pattern. */
   readonly misnamed: readonly string[];
-  /** Addresses with several members: two living ones of ours, or one of ours and a foreigner that sends from another port. */
+  /**
+   * Addresses with several members: either two alive members of ours, or one of ours and a foreign member that sends
+   * from another port.
+   */
   readonly shared: readonly string[];
 }
 
 export const NO_ADDRESS_RULES: AddressRules = { misnamed: [], shared: [] };
 
-/** The longest that the address rules are cached after members changed, in ms. Computing them walks every member. */
+/** The maximum cache age of the address rules after a member changed. Computing the rules iterates over all members. */
 const CHANGED_AGE_MS = 1_000;
 
-/** The longest that they are cached when no member changed, in ms. Whether a member is foreign also depends on the labels that its address showed. */
+/**
+ * The maximum cache age when no member changed. The cache must still expire, because whether a member is foreign also
+ * depends on the labels received from its address.
+ */
 const AGE_MS = 10_000;
 
 /** Returns a function that gives the current address rules, as the same object until they change. */
@@ -56,7 +65,10 @@ function misnamed(members: Members, outsideName: (name: string) => boolean): str
   return [...named].flatMap(([address, right]) => (right ? [] : [address])).sort();
 }
 
-/** Two names at one address and port are not two members: one was renamed, or the address went from one of ours to another. */
+/**
+ * Returns the addresses that several members share. Two names at the same address and port count as one member: it was
+ * renamed, or another member of ours took over the address.
+ */
 function shared(members: Members, foreign: ForeignTable, isForeign: (key: string) => boolean): string[] {
   const own = new Map<string, Set<number>>();
   const foreigners = new Map<string, Set<number>>();

@@ -1,8 +1,9 @@
 /**
- * Detects that a listen fence's app advertises the port that it binds, so that members gossip with it past the fence.
+ * Detects that an app in listen mode advertises the port that it binds, so that its peers bypass the fence.
  *
- * Only a member table that the app wrote can show this. A table does not mark its writer's row, but a living member at the address and
- * port where the app listens can only be the app. Any other address may lead to the fence by NAT or a published port, and is no evidence.
+ * The only evidence is a member table written by the app. A table does not mark its writer's row, but an alive member
+ * at the app's own listen address and port must be the app. Any other address proves nothing, because it may lead to
+ * the fence through NAT or a published port.
  */
 import { formatEndpoint } from '../protocol/address.ts';
 import { NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
@@ -11,15 +12,18 @@ import type { IsLocal } from './members.ts';
 
 type Endpoint = Omit<Tuple, 'name'>;
 
-/** How long a member's packet proves that gossip reaches the fence, in ms. On average an app is pinged every 1 to 5 seconds. */
+/**
+ * How long a packet from a member counts as proof that gossip reaches the fence. On average, an app is pinged every 1
+ * to 5 seconds.
+ */
 export const REACHED_MS = 60_000;
-/** How long the finding waits for such a packet, in ms. */
+/** How long to wait for a packet from a member before reporting the bypass. */
 export const FIRST_PACKET_MS = 5_000;
 
-/** Takes the rows of one member table that the app wrote. */
+/** Receives the rows of one member table written by the app. */
 export interface AppTableReader {
   row(node: PushPullNode): void;
-  /** Every row was read. */
+  /** Called after the last row. */
   end(atMs: number): void;
 }
 
@@ -29,18 +33,21 @@ export class AdvertisedPort {
   #found: { readonly endpoint: Endpoint; readonly sinceMs: number } | undefined;
   #reachedMs = Number.NEGATIVE_INFINITY;
 
-  /** The arguments recognise where the fence listens, and where the app does. */
+  /** `isFence` matches the fence's listen address, and `isApp` matches the app's. */
   constructor(isFence: IsLocal, isApp: IsLocal) {
     this.#isFence = isFence;
     this.#isApp = isApp;
   }
 
-  /** Members send packets only to an advertised address. A stream proves nothing, because a join goes to any address that it is given. */
+  /**
+   * Records that gossip reached the fence. Only packets count, because members send them only to advertised addresses.
+   * A stream may be a join, which can go to any configured address.
+   */
   frame(source: FrameSource): void {
     if (source.kind === 'packet' && isFromPeer(source) && isOwnGossip(source)) this.#reachedMs = source.atMs;
   }
 
-  /** Whether members lately gossiped with the app through the fence. */
+  /** Whether members gossiped with the app through the fence within REACHED_MS. */
   isReached(nowMs: number): boolean {
     return nowMs - this.#reachedMs <= REACHED_MS;
   }
@@ -56,15 +63,17 @@ export class AdvertisedPort {
         else if (this.#isApp(address, port)) endpoint = { address, port };
       },
       end: (atMs) => {
-        // If the table has both, the other row is the app's former self, or another member of this machine.
+        // If the table lists both endpoints, the row with the app's port is from an earlier run of the app, or is
+        // another member on this host.
         this.#found = listsFence ? undefined : endpoint && { endpoint, sinceMs: this.#found?.sinceMs ?? atMs };
       },
     };
   }
 
   /**
-   * What the app advertises, if that leads past the fence. It stands until the app's next table, because the fence may see no more gossip.
-   * Undefined while packets arrive all the same, as they do where a firewall rule redirects the app's port to the fence.
+   * Returns the app's advertised endpoint if it bypasses the fence. The result stays valid until the app's next table,
+   * because the fence may see no more gossip. Returns undefined while packets still reach the fence, as they do if a
+   * firewall rule redirects the app's port.
    */
   pastFence(nowMs: number): Endpoint | undefined {
     if (this.#found === undefined || this.isReached(nowMs)) return undefined;
@@ -74,7 +83,7 @@ export class AdvertisedPort {
 
 export interface Bypass {
   readonly advertised: Endpoint;
-  /** What the app should advertise instead, in words. */
+  /** A description of what the app should advertise instead. */
   readonly fence: string;
 }
 

@@ -1,4 +1,7 @@
-/** The label that the app puts on its own frames. If the settings assume another one, the fence cuts the app off from `accept` on. */
+/**
+ * The label that the app puts on its own frames. If the settings assume a different label, the fence cuts the app off
+ * at `accept` or higher.
+ */
 
 import type { LabelMode } from '../policy/stage.ts';
 import { escapeBytes } from '../protocol/codec/text.ts';
@@ -8,8 +11,8 @@ import type { FrameSource } from './gossip.ts';
 export type AppLabel = Pick<FrameSource, 'labelState' | 'label'>;
 
 /**
- * Returns the app's label after this frame. A peer's frame does not show it, and neither does a malformed frame or an answer on a stream,
- * which never has a label.
+ * Returns the app's label, updated from this frame. Frames from peers, malformed frames and responses on a stream
+ * (which never carry a label) leave it unchanged.
  */
 export function appLabelAfter(
   before: AppLabel | undefined,
@@ -20,7 +23,10 @@ export function appLabelAfter(
   return { labelState, label: Uint8Array.from(label) };
 }
 
-/** Returns one escaped line that names the settings to correct, or undefined if the app's frames match `sends` or none was seen. */
+/**
+ * Returns one escaped line that lists the settings to correct. Returns undefined if the app's frames match `sends`, or
+ * if no frame was seen.
+ */
 export function appLabelMismatch(shown: AppLabel | undefined, sends: LabelMode): string | undefined {
   if (shown === undefined || shown.labelState === sends) return undefined;
   if (shown.labelState === 'none')

@@ -1,4 +1,10 @@
-/** The size of the app's own state in a push/pull, such as Alertmanager's silences, and the fence's limits that it counts against. */
+/**
+ * Compares the size of the app's state in a push/pull, such as Alertmanager's silences, with the fence's limits.
+ *
+ * The size is unknown while the app has no peer, or if the fence cannot decrypt its gossip. A state above a limit
+ * blocks the step to `accept` even if nothing would have been rejected yet. Raising the fence's limit does not raise
+ * the app's own limit.
+ */
 
 export interface AppStateSize {
   readonly atMs: number;
@@ -22,10 +28,13 @@ export interface LargeState {
   readonly uses: readonly LimitUse[];
 }
 
-/** The share of a limit above which the fence warns. */
+/** The fraction of a limit above which the fence warns. */
 export const WARNING_SHARE = 0.75;
 
-/** The limits of which the state uses more than `share`. A compressed push/pull is buffered and decompressed whole, so two more limits apply to it. */
+/**
+ * Returns the limits of which the state uses more than the fraction `share`. A compressed push/pull is buffered and
+ * decompressed in full, so two more limits apply to it.
+ */
 export function limitsUsedAbove(share: number, size: AppStateSize, limits: StateLimits): LimitUse[] {
   const { bytes, compressedBytes } = size;
   const uses: LimitUse[] = [{ setting: 'userStateBytes', bytes, limitBytes: limits.userStateBytes }];
@@ -41,19 +50,19 @@ export function limitsUsedAbove(share: number, size: AppStateSize, limits: State
 const KIB = 1024;
 const MIB = 1024 * KIB;
 
-/** "16.2 MiB". */
+/** Formats a size, for example "16.2 MiB". */
 export function sizeText(bytes: number): string {
   return bytes < MIB ? `${Number((bytes / KIB).toFixed(1))} KiB` : `${Number((bytes / MIB).toFixed(1))} MiB`;
 }
 
-/** "raise limits.userStateBytes (now 20 MiB) on every fence of the ring". */
+/** Returns advice such as "raise limits.userStateBytes (now 20 MiB) on every fence of the ring". */
 export function raiseLimitsText(uses: readonly LimitUse[]): string {
   const settings = uses.map(({ setting, limitBytes }) => `limits.${setting} (now ${sizeText(limitBytes)})`);
   const needsRestart = uses.some(({ setting }) => setting === 'holdBytes');
   return `raise ${settings.join(' and ')} on every fence of the ring${needsRestart ? ', and restart the fences' : ''}`;
 }
 
-/** Why a step to `accept` is not safe. */
+/** Explains why an oversized state makes the step to `accept` unsafe. */
 export function oversizeStateText({ bytes, uses }: LargeState): string {
   return `every push/pull would be rejected, because the app's state (${sizeText(bytes)}) exceeds a limit: ${raiseLimitsText(uses)}`;
 }

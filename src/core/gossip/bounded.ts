@@ -1,8 +1,10 @@
-/** Tables of bounded size, for data that untrusted peers can supply. Every operation takes constant time. */
+/**
+ * Size-limited tables for data that untrusted peers can supply. Lookups, insertions and evictions take constant time.
+ */
 
 /**
- * A table that evicts its least recently used entry. A protected entry is evicted only for another protected one, so a flood of unconfirmed
- * names displaces no confirmed member.
+ * A table that evicts its least recently used entry. A protected entry is evicted only to store another protected
+ * entry, so a flood of unconfirmed names cannot displace a confirmed member.
  */
 export class BoundedTable<V> {
   readonly #limit: number;
@@ -18,7 +20,7 @@ export class BoundedTable<V> {
     return this.#others.size + this.#protected.size;
   }
 
-  /** Entries that were evicted, and ones that found no room. */
+  /** The number of entries that were evicted, or not stored because the table was full. */
   get evictions(): number {
     return this.#evictions;
   }
@@ -31,7 +33,7 @@ export class BoundedTable<V> {
     return this.#protected.has(key) || this.#others.has(key);
   }
 
-  /** Stores `value` as the newest entry. Once protected, an entry stays so. False when there was no room. */
+  /** Stores `value` as the newest entry. A protected entry stays protected. Returns false if the table was full. */
   put(key: string, value: V, isProtected: boolean): boolean {
     const tier = isProtected || this.#protected.has(key) ? this.#protected : this.#others;
     const known = tier.has(key) || this.#others.delete(key);
@@ -44,13 +46,16 @@ export class BoundedTable<V> {
     return this.#protected.delete(key) || this.#others.delete(key);
   }
 
-  /** Forgets every entry for which `isOver` returns true, without counting it as evicted. */
+  /** Removes every entry for which `isOver` returns true, without counting it as evicted. */
   prune(isOver: (value: V) => boolean): void {
     this.#others.prune(isOver);
     this.#protected.prune(isOver);
   }
 
-  /** A copy. Tables of thousands are walked every second, and a generator would make an object for each step. */
+  /**
+   * Returns a new array. Tables with thousands of entries are iterated every second, and a generator would allocate an
+   * object for each step.
+   */
   values(): V[] {
     return this.#protected.values().concat(this.#others.values());
   }
@@ -73,10 +78,11 @@ interface Node<V> {
 }
 
 /**
- * A map in the order in which its entries were last set.
+ * A map ordered by the time at which each entry was last set.
  *
- * It links its entries because a Map whose entries are deleted and set again rebuilds its table each time: an iterator that waits at the
- * old end keeps every earlier table alive, and a new one walks over everything that was deleted at the front.
+ * It uses a linked list because a Map performs badly when entries are deleted and set again. The Map keeps rebuilding
+ * its hash table. A long-lived iterator at the oldest entry then keeps every earlier table in memory, and a new
+ * iterator has to skip all the deleted entries at the front.
  */
 export class LruMap<V> {
   readonly #nodes = new Map<string, Node<V>>();
@@ -126,7 +132,7 @@ export class LruMap<V> {
     return true;
   }
 
-  /** A copy, the oldest first. */
+  /** Returns a new array, oldest entry first. */
   values(): V[] {
     const all: V[] = [];
     for (let node = this.#oldest; node !== undefined; node = node.newer) all.push(node.value);

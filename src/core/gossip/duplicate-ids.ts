@@ -6,13 +6,13 @@
 import type { KeyedInstance } from '../protocol/dskit-ring.ts';
 import { BoundedTable } from './bounded.ts';
 
-/** An ID is reported after `count` overwrites. The record ends `keptMs` after the last one. */
+/** An ID is reported after `count` overwrites. Its record expires `keptMs` after the last overwrite. */
 export const OVERWRITES = { count: 5, keptMs: 90_000 } as const;
 
 /** How many addresses are kept for one ID. */
 const ADDRESSES_MAX = 8;
 
-/** Texts are not escaped. */
+/** The strings are not escaped. */
 export interface DuplicateId {
   readonly key: string;
   readonly id: string;
@@ -40,7 +40,10 @@ export class DuplicateIds {
     this.#contests = new BoundedTable(limit);
   }
 
-  /** `tableKey` identifies the hash ring and the ID. `previous` is the entry that gossip showed before. */
+  /**
+   * Records an update of an instance. `tableKey` identifies the hash ring and the ID. `previous` is the instance's
+   * entry before the update.
+   */
   record(tableKey: string, next: Pick<Heartbeat, 'address' | 'timestamp'>, previous: Heartbeat, atMs: number): void {
     let contest = this.#contests.get(tableKey);
     if (contest === undefined || atMs - contest.lastMs > OVERWRITES.keptMs) {

@@ -1,6 +1,9 @@
 /**
- * Recognises members and dskit instances that were ours, and died. DNS and the API server stop listing a dead member's address, while gossip goes on naming
- * it, so it would look like a foreigner. This only spares it the suspicion of a merge. It admits no address, and any sign of life ends it.
+ * Recognises members and dskit instances that belonged to this ring and have died. DNS and the API server stop listing
+ * a dead member's address while gossip still mentions it, so the member would look foreign.
+ *
+ * A former member is only exempt from being reported as a suspected merge. Its address is not allowed, and any sign of
+ * life ends the exemption.
  */
 import { createIdentity, type IdentityRules } from '../policy/admission.ts';
 import { instanceIds } from './gossip.ts';
@@ -9,16 +12,26 @@ import { hasVanished, isLiving, type Member } from './members.ts';
 
 interface RingHistory {
   readonly nowMs: number;
-  /** When a full member table was last read; 0: never. */
+  /** When a full member table was last read, or 0 if never. */
   readonly tableMs: number;
   readonly identity: IdentityRules;
   readonly members: readonly Member[];
   readonly instances: readonly KvInstance[];
-  /** When our own gossip last came from the address; 0: never. */
+  /** When our ring's gossip last arrived from the address, or 0 if never. */
   heardMs(address: string): number;
 }
 
-/** Those of the members and instances that are outside of the rules only because they died. The caller leaves out proven foreigners. */
+/**
+ * Returns the members and instances that are off the allowlist only because they died. The caller excludes those that
+ * are proven foreign.
+ *
+ * - A member was ours if it was once allowlisted at its address, or has the workload name of an allowlisted member. It
+ *   has died if it is dead or left, is suspect and silent, or has been missing from the ring's tables for a minute.
+ * - An instance was ours if its address was listed for an alive member, or if it has such a workload name and its
+ *   heartbeat stopped before the fence started. It has died if no member is alive at its address, and it sent no
+ *   heartbeat from an unlisted address within HEARTBEAT_MS.
+ * - A name that violates `admit.names` never counts as ours.
+ */
 export function formerAmong({
   nowMs,
   tableMs,
@@ -28,7 +41,7 @@ export function formerAmong({
   heardMs,
 }: RingHistory): (Member | KvInstance)[] {
   const isUnlisted = ({ outside }: Member | KvInstance) => outside === 'address';
-  // A CIDR goes on naming a member that died.
+  // A CIDR still covers a member after it dies, so only listed addresses can have this problem.
   if (identity.dns === undefined || !(members.some(isUnlisted) || instances.some(isUnlisted))) return [];
   const { outsideName } = createIdentity({ cidrs: [], names: identity.names });
   const workloads = new Set(members.filter(({ outside }) => outside === undefined).map(({ name }) => workloadOf(name)));
@@ -43,11 +56,11 @@ export function formerAmong({
   }
   const formerInstances = instances.filter(isUnlisted).filter((instance) => {
     const { id, ip, wasListed, atStart, outsideBeatMs, fromOtherRing } = instance;
-    // A fence that started after the death has only the name to go by.
+    // If the fence started after the instance died, the name is the only evidence.
     const wasOurs = wasListed || (atStart && outsideBeatMs === 0 && workloads.has(workloadOf(id)));
     return wasOurs && !fromOtherRing && !inDoubt.has(ip) && !outsideName(id);
   });
-  // A member stays in doubt as long as an instance at its address does.
+  // A member stays suspicious as long as an instance at its address is suspicious.
   const cleared = new Set(formerInstances);
   for (const one of instances) if (one.state !== 'LEFT' && !cleared.has(one)) inDoubt.add(one.ip);
   const formerMembers = members.filter(isUnlisted).filter(({ name, address, admitted }) => {
@@ -57,10 +70,13 @@ export function formerAmong({
   return [...formerMembers, ...formerInstances];
 }
 
-/** What Kubernetes appends to a workload's name: a StatefulSet's ordinal, or five random characters, after a hash in the case of a Deployment. */
+/**
+ * The suffix that Kubernetes appends to a workload's name: a StatefulSet's ordinal, or five random characters (preceded
+ * by a hash for a Deployment).
+ */
 const POD_SUFFIX = /(-[b-df-hj-np-tv-xz24-9]{6,10})?-[b-df-hj-np-tv-xz24-9]{5}$|-\d+$/;
 
-/** "ingester" for "ingester-3" and "ingester-3-0123abcd". */
+/** Returns the workload name, for example "ingester" for "ingester-3" and "ingester-3-0123abcd". */
 function workloadOf(name: string): string {
   return (instanceIds(name).at(-1) as string).replace(POD_SUFFIX, '');
 }

@@ -1,19 +1,19 @@
 /**
- * The hash rings of the apps that are built on dskit. Neither a ring's page nor its cleanup follows from its key, so both
- * were read in the apps' sources: Tempo 2 and 3, Loki 3, Mimir, Pyroscope 2 and Cortex.
+ * The known hash rings of apps built on dskit. A hash ring's status page and cleanup time cannot be derived from its
+ * key, so both were taken from the source code of Tempo 2 and 3, Loki 3, Mimir, Pyroscope 2 and Cortex.
  */
 
 export type DskitApp = 'Tempo' | 'Mimir' | 'Cortex' | 'Loki' | 'Pyroscope';
 
 export interface HashRingRow {
   readonly app: DskitApp;
-  /** The end of its key. The prefix before it, such as `collectors/`, is configurable. */
+  /** The end of the hash ring's KV key. The prefix before it, such as `collectors/`, is configurable. */
   readonly key: string;
-  /** The HTTP path that shows the ring and forgets an instance. */
+  /** The HTTP path of the page that shows the hash ring and can forget an instance. */
   readonly page: string;
-  /** When the other instances forget a dead one, by the defaults of the app and its Helm chart. */
+  /** How long until a dead instance is forgotten automatically, with the defaults of the app and its Helm chart. */
   readonly forgetsAfterMinutes: number | 'never';
-  /** Its instances hold recent data, so the app cannot work without them. */
+  /** Set if the instances hold recent data, so that the app cannot work without them. */
   readonly holdsData?: true;
 }
 
@@ -71,9 +71,9 @@ export const HASH_RINGS: readonly HashRingRow[] = [
 ];
 
 /**
- * The rows that may describe the hash ring at `key`; none for an unknown key. Gossip does not name its app, so the other
- * keys in use narrow the choice: only Loki has a `pattern-ring`. If they fit no single app, as after a merge, they are
- * ignored.
+ * Returns the rows that may describe the hash ring at `key`, or none for an unknown key. Gossip does not identify the
+ * app, so the other keys in use narrow the choice: for example, only Loki has a `pattern-ring`. If those keys fit no
+ * single app, as after a merge, they are ignored.
  */
 export function hashRingRows(key: string, keysInUse: Iterable<string> = []): readonly HashRingRow[] {
   const rows = rowsWithKey(key);
@@ -82,7 +82,7 @@ export function hashRingRows(key: string, keysInUse: Iterable<string> = []): rea
   return fitting.length > 0 ? fitting : rows;
 }
 
-/** The longest match counts, so that `rulers/ring` is not taken for the ingesters' `ring`. */
+/** The longest match wins, so that `rulers/ring` is not mistaken for the ingesters' `ring`. */
 function rowsWithKey(key: string): readonly HashRingRow[] {
   const matching = HASH_RINGS.filter((row) => `/${key}`.endsWith(`/${row.key}`));
   return matching.filter((row) => matching.every((other) => other.key.length <= row.key.length));

@@ -1,6 +1,7 @@
 /**
- * Joins that went through an address which no member has, such as a load balancer's. An app joins only when it starts, and will need the same way at its
- * next start. So no passing of time ends these records (adoption/readiness/joins.ts judges them).
+ * Records joins that went through an address that belongs to no member, such as a load balancer's. An app joins only at
+ * startup and will need the same path at its next start, so these records never expire. adoption/readiness/joins.ts
+ * evaluates them.
  */
 import { BoundedTable } from './bounded.ts';
 import { type FrameSource, isFromPeer, type Tuple } from './gossip.ts';
@@ -11,18 +12,21 @@ export interface IndirectJoin {
   readonly address: string;
   readonly direction: FrameSource['direction'];
   readonly hasLabel: boolean;
-  /** The member that joined, or some of those that our app found there. */
+  /** The member that joined, or some of the members that our app found at the address. */
   readonly members: readonly Pick<Tuple, 'name' | 'address'>[];
 }
 
-/** The most joins that are kept, and the most members of each. No peer's join evicts one of our own app. */
+/** The maximum number of joins kept, and of members per join. A peer's join never evicts a join of our own app. */
 export const JOINS_MAX = 32;
 export const JOIN_MEMBERS_MAX = 8;
 
-/** Joins of our app within this time belong to one start, ms. It may reach only itself at first, and then still looks new to the next address. */
+/**
+ * Joins of our app within this interval belong to the same startup. The first join may reach only the app itself, so
+ * the app still looks newly started during the next one.
+ */
 const SAME_START_MS = 2_000;
 
-/** Our app has heard of a member that has been alive for this long, unless the app has started since, ms. */
+/** Our app is expected to know any member that has been alive this long, unless the app has restarted since. */
 const KNOWN_AFTER_MS = 10_000;
 
 export class IndirectJoins {
@@ -47,7 +51,7 @@ export class IndirectJoins {
     this.#table.prune(isOver);
   }
 
-  /** Notes a whole member table of our own gossip. An app that has just started lists only itself. */
+  /** Records a complete member table from our own gossip. An app that has just started lists only itself. */
   table(source: FrameSource, isJoin: boolean, names: readonly string[], listsPeer: boolean): void {
     const { peer, direction, labelState, atMs } = source;
     const isAlone = names.length === 1;
@@ -56,7 +60,7 @@ export class IndirectJoins {
       return;
     }
     const isOurs = direction === 'outbound';
-    // A longer table does not say which of its members is joining.
+    // An inbound table with several members does not show which of them is joining.
     if (!isJoin || !(isOurs || isAlone)) return;
     if (!isOurs) this.forget((join) => join.direction === 'inbound' && join.members[0]?.name === names[0]);
     const members = names
@@ -68,7 +72,7 @@ export class IndirectJoins {
     this.add({ address: peer.address, direction, hasLabel: labelState === 'own', members });
   }
 
-  /** For an app that lists only itself: it joins anew, or it has forgotten its members. */
+  /** Whether an app that lists only itself has restarted: it is joining again, or it has forgotten its members. */
   #hasAppStarted({ answer, atMs }: FrameSource, isJoin: boolean): boolean {
     if (atMs - this.#joinedMs < SAME_START_MS) return false;
     if (isJoin && !answer) return true;

@@ -1,4 +1,7 @@
-/** What dskit keeps in gossip: the keys of its KV store, and the instances in its rings. The tables are bounded and keep the latest. */
+/**
+ * Tracks dskit's state in gossip: the keys of its KV store, and the instances in its hash rings. The tables have size
+ * limits and keep the newest entries.
+ */
 import type { Identity, Outside } from '../policy/admission.ts';
 import { PARTITION_RING_CODEC } from '../protocol/dskit-partitions.ts';
 import {
@@ -14,19 +17,22 @@ import { hostOf, NAME_MAX_CHARS } from './gossip.ts';
 import { isLiving, type Member } from './members.ts';
 import { PartitionRings, type ValueKind } from './partition-rings.ts';
 
-/** A key or an instance that gossip has not named for this long is forgotten, in ms. dskit itself drops an instance minutes after it left. */
+/**
+ * A key or an instance expires if gossip has not mentioned it for this long. dskit itself drops an instance minutes
+ * after it left.
+ */
 export const KV_SILENT_MS = 60 * 60_000;
 
 /**
- * An instance whose heartbeat is older than this, in ms, is a leftover and not a newcomer. dskit's ring HeartbeatTimeout is 1 minute by
- * default, and apps set up to 10.
+ * An instance whose heartbeat is older than this is stale, and not a new instance. dskit's HeartbeatTimeout is 1 minute
+ * by default, and apps raise it to as much as 10.
  */
 export const HEARTBEAT_MS = 10 * 60_000;
 
 export interface KvKey {
   readonly key: string;
   readonly codec: string;
-  /** The size of the last value as it was sent, which may be only a part of the whole. */
+  /** The size of the last value sent, which may be a partial update. */
   readonly bytes: number;
   readonly deleted: boolean;
   readonly firstSeenMs: number;
@@ -36,42 +42,48 @@ export interface KvKey {
 }
 
 export interface KvInstance extends RingInstance {
-  /** The KV key of the ring. */
+  /** The KV key of the hash ring. */
   readonly key: string;
-  /** The IP address in `address`; undefined if that has a host name. */
+  /** The IP address in `address`, or undefined if `address` contains a host name. */
   readonly ip: string | undefined;
   readonly firstSeenMs: number;
   readonly lastSeenMs: number;
-  /** Whether the instance was first seen during the warm-up, so that it is not a newcomer. */
+  /** Whether the instance was first seen during the warm-up, so that it does not count as new. */
   readonly atStart: boolean;
-  /** Whether the instance was registered long before it first appeared here, which means that it comes from another ring. */
+  /**
+   * Whether the instance was registered long before it first appeared here, which means that it comes from another
+   * ring.
+   */
   readonly fromOtherRing: boolean;
-  /** When a member was last at its address; 0 = never. */
+  /** When a member was last seen at the instance's address, or 0 if never. */
   readonly memberMs: number;
-  /** Whether a source ever listed its address for a living member, with no other member known there. */
+  /**
+   * Whether a source ever listed the instance's address for an alive member, while no other member was known at that
+   * address.
+   */
   readonly wasListed: boolean;
-  /** The latest `timestamp` that was seen, in seconds by the instance's wall clock. Gossip also repeats older ones. */
+  /** The highest `timestamp` seen, in seconds on the instance's wall clock. Gossip also repeats older timestamps. */
   readonly latestTimestamp: number;
-  /** When a new heartbeat last came; 0 = never. */
+  /** When a new heartbeat last arrived, or 0 if never. */
   readonly heartbeatMs: number;
-  /** When a new heartbeat last came while it broke the identity rules; 0 = never. */
+  /** When a new heartbeat last arrived while the instance violated the identity rules, or 0 if never. */
   readonly outsideBeatMs: number;
   readonly outside: Outside | undefined;
 }
 
-/** How much of a KV pair our app has. */
+/** Describes which part of a KV pair our app has. */
 interface PairView {
   /** Whether quarantine strips the instance before it reaches the app. */
   strips(instance: RingInstance): boolean;
   readonly kind: ValueKind;
 }
 
-/** An instance that was named within this time, in ms, may have reached the app only after the app wrote its pair. */
+/** An instance that gossip mentioned within this time may have reached the app only after the app wrote its pair. */
 const JUST_NAMED_MS = 10_000;
 
 /**
- * A newcomer's instance appears as soon as it is registered. One that was registered this much earlier, in ms, comes from another ring. The
- * margin exceeds clock skew and the delay of gossip.
+ * A new instance appears in gossip as soon as it registers. An instance that registered this long before it appeared
+ * comes from another ring. The margin exceeds clock skew and gossip delay.
  */
 const REGISTERED_BEFORE_MS = 10 * 60_000;
 
@@ -85,7 +97,7 @@ export class Instances {
   readonly partitionRings = new PartitionRings();
   readonly duplicateIds: DuplicateIds;
   #tooLong = 0;
-  /** Grows whenever an instance comes, moves or changes its state. */
+  /** Incremented whenever an instance appears, moves or changes state. */
   changes = 0;
 
   constructor(
@@ -108,7 +120,7 @@ export class Instances {
     return this.#instances.evictions;
   }
 
-  /** Notes a pair of our own gossip. */
+  /** Records a KV pair from our own gossip. */
   note(pair: KvPair, atMs: number, warmingUp: boolean, view: PairView): void {
     if (pair.key.length > NAME_MAX_CHARS || pair.codec.length > NAME_MAX_CHARS) {
       this.#tooLong++;
@@ -135,7 +147,7 @@ export class Instances {
     }
   }
 
-  /** Notes an instance that the app has named when the fence asked it. */
+  /** Records an instance that the app returned when the fence queried it. */
   noteAnswered(instance: KeyedInstance, atMs: number, warmingUp: boolean): void {
     if (instance.key.length > NAME_MAX_CHARS) this.#tooLong++;
     else this.#instance(instance.key, instance, atMs, { atStart: warmingUp, isNewKey: false });
@@ -151,13 +163,13 @@ export class Instances {
     return this.#instances.values();
   }
 
-  /** Notes which instances are at the addresses of living members. `listed` is as IdentityRules.dns. */
+  /** Records which instances are at the addresses of alive members. `listed` is the value of IdentityRules.dns. */
   match(members: readonly Member[], listed: readonly string[] | undefined, nowMs: number): void {
     if (this.#instances.size === 0) return;
     const living = new Set(members.filter(isLiving).map(({ address }) => address));
     const [certain, seen] = [new Set(listed), new Set<string>()];
     for (const { address } of members) {
-      // An address that has changed hands may still be listed for its former owner.
+      // An address that was reused may still be listed for its previous owner.
       if (seen.has(address)) certain.delete(address);
       seen.add(address);
     }
@@ -172,7 +184,7 @@ export class Instances {
     this.#identity = identity;
     for (const instance of this.#instances.values()) {
       instance.outside = this.#outside(instance.id, instance.ip);
-      // A newcomer's first heartbeats come before DNS lists it.
+      // A new instance sends its first heartbeats before DNS lists it.
       if (instance.outside === undefined) instance.outsideBeatMs = 0;
     }
   }
@@ -200,7 +212,7 @@ export class Instances {
     if (same?.state !== instance.state) this.changes++;
     if (known !== undefined) this.duplicateIds.record(tableKey, instance, known, atMs);
     const isNewHeartbeat = same !== undefined && instance.timestamp > same.latestTimestamp;
-    // At first, a later heartbeat may only come from a better informed peer.
+    // Just after an instance is first seen, a higher timestamp may be an old heartbeat from a peer with fresher data.
     const beatsOutside =
       same?.outside !== undefined &&
       isNewHeartbeat &&
@@ -237,11 +249,14 @@ function wasElsewhere({ registered }: RingInstance, wallMs: number): boolean {
   return registered > 0 && wallMs - registered * 1_000 > REGISTERED_BEFORE_MS;
 }
 
-/** Recognises foreigners' instances in dskit's rings: those with a foreigner's name and address, unless an own member has both too. */
+/**
+ * Recognises the hash ring instances of foreign members. An instance is foreign if it has a foreign member's name and
+ * address, unless one of our members also has both.
+ */
 export interface ForeignInstances {
   readonly isEmpty: boolean;
-  /** Whether such an instance may have the id. */
+  /** Whether a foreign instance may have this ID. */
   hasId(id: string): boolean;
-  /** `address`: `host:port`. */
+  /** Whether the instance is foreign. `address` is `host:port`. */
   has(id: string, address: string): boolean;
 }

@@ -1,36 +1,39 @@
 /**
- * Detects that the fence's gossip keys are not the ring's. The app's own frames decide, because anybody can send bytes that no key
- * decrypts. Frames of peers count too, because a listen fence sees little of what its app sends, but only until the keys have decrypted
- * one.
+ * Detects that the fence's gossip keys do not match the ring's. The app's own frames are decisive, because anyone can
+ * send bytes that no key decrypts. A fence in listen mode sees little of what its app sends, so frames from peers also
+ * count, but only until the keys have decrypted one frame.
  */
 import { type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 
 /** How many frames in a row must fail to decrypt before the keys count as wrong. */
 export const MISSES_MIN = 3;
 
-/** How long the last failure counts, in ms. Members exchange their state every 30 to 60 seconds, and in large rings every few minutes. */
+/**
+ * How long the last failure stays relevant. Members exchange their state every 30 to 60 seconds, or every few minutes
+ * in large rings.
+ */
 export const MISS_VALID_MS = 600_000;
 
 export const KEYS_MISMATCH_TEXT =
   "no key in encryption.keyFiles decrypts this ring's gossip. It is forwarded without inspection, so the malformed-message filter (shield), the member list, merge detection and encryption.reseal do not work. Add the app's key to those files";
 
-/** What to tell the operator of a mismatch. `peer`: KeyFit.fittingPeer. */
+/** Returns the message for a key mismatch. `peer` is the result of KeyFit.fittingPeer. */
 export function mismatchText(peer: string | undefined): string {
   if (peer === undefined) return KEYS_MISMATCH_TEXT;
   return `the app has the wrong key: encryption.keyFiles decrypts gossip from other members (${peer}), but not from the app. Give the app the ring's current key. If you are rotating the key, add the new key to those files`;
 }
 
 export interface KeyFit {
-  /** Notes an encrypted frame that the keys were tried on. */
+  /** Records an attempt to decrypt a frame. `opened` is true if it succeeded. */
   note(source: FrameSource, opened: boolean): void;
-  /** The key files changed, so what the earlier keys decrypted proves nothing. */
+  /** Call this when the key files change. It discards the results of the previous keys. */
   keysChanged(): void;
   mismatch(nowMs: number): boolean;
-  /** The address of a peer whose frame the keys lately decrypted, while they fail on the app's. */
+  /** If the keys fail on the app's frames but recently decrypted a peer's frame, returns that peer's address. */
   fittingPeer(nowMs: number): string | undefined;
 }
 
-/** Calls `onChange` when a frame begins or ends a mismatch. */
+/** Calls `onChange` when a frame starts or clears a mismatch. */
 export function createKeyFit(onChange: (mismatch: boolean) => void): KeyFit {
   let misses = 0;
   let missedMs = 0;

@@ -1,22 +1,28 @@
 /**
- * Finds the members whose datagrams do not arrive while their connections do. memberlist repeats a ping over TCP when no ack has come by UDP, so such a
- * member stays alive, and only its broadcasts are lost. dskit sends no datagrams at all.
+ * Finds members that are reachable over TCP but whose UDP packets do not arrive. memberlist retries a ping over TCP if
+ * it gets no ack over UDP, so these members stay alive and only their broadcasts are lost. dskit does not use UDP at
+ * all.
  */
 import { BoundedTable } from './bounded.ts';
 import { type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 
-/** How many pings in a row must have been repeated over TCP, and over how long, ms. A lossy link loses some acks, and not all. */
+/**
+ * How many consecutive pings must have been retried over TCP, and over what time span. A merely lossy link drops some
+ * acks, but not all.
+ */
 export const LOST_PINGS = { count: 4, spanMs: 20_000 } as const;
-/** A record ends this long after its last repeated ping, ms. In a ring of 100 the app pings each member that often. */
+/**
+ * A record expires this long after its last retried ping. In a ring of 100, the app pings each member about this often.
+ */
 export const LOST_PING_KEPT_MS = 120_000;
 
-/** The pings that were repeated since the last datagram came. */
+/** The pings that were retried over TCP since the last datagram arrived. */
 interface Run {
   count: number;
   lastMs: number;
   /**
-   * When the member first and last wrote on a connection; 0: never. An unreachable member does not answer over TCP either, so only the time between the
-   * two shows that UDP is blocked.
+   * When the member first and last sent data over TCP, or 0 if never. An unreachable member does not respond over TCP
+   * either, so only the interval between these two times shows that UDP is blocked.
    */
   firstStreamMs: number;
   streamMs: number;
@@ -24,7 +30,7 @@ interface Run {
 
 export class LostDatagrams {
   readonly #runs: BoundedTable<Run & { readonly address: string }>;
-  /** The same for all members together, because in a large ring the app pings each of them seldom. */
+  /** The retried pings of all members combined, because in a large ring the app rarely pings any one member. */
   #ofAll: Run | undefined;
 
   constructor(limit: number) {
@@ -45,7 +51,7 @@ export class LostDatagrams {
     if (this.#ofAll !== undefined) recordStream(this.#ofAll, atMs);
   }
 
-  /** Notes a ping of our app. */
+  /** Records a ping sent by our app. */
   pinged({ kind, transport, peer: { address }, atMs }: FrameSource): void {
     if (kind !== 'stream' || transport !== 'native') return;
     const extended = (run: Run | undefined): Run =>

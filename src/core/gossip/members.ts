@@ -1,10 +1,10 @@
 /**
- * The members that our own gossip names, as our app sees them. The rules are those of memberlist state.go `aliveNode`, `suspectNode`,
- * `deadNode` and `mergeState`, without timers and refutation. What differs:
- * - Our app's push/pull rows are its own table, so they are taken as they are. Its other messages may move a member to another address,
- *   because it only repeats what it accepted.
- * - A member that has been gone for REAPED_MS may come back under any incarnation, as after state.go `resetNodes`.
- * - A suspect stays suspect until gossip clears it or declares it dead.
+ * Tracks the members in our own gossip, as our app sees them. It follows memberlist's state.go (`aliveNode`,
+ * `suspectNode`, `deadNode` and `mergeState`), without timers and refutation. The differences are:
+ * - Our app's push/pull rows are its own table, so they are accepted unchanged. Its other messages may move a member to
+ *   another address, because the app only repeats what it has accepted.
+ * - A member that has been gone for REAPED_MS may return with any incarnation, as after state.go `resetNodes`.
+ * - A suspect member stays suspect until gossip clears it or declares it dead.
  */
 import type { Identity, Outside } from '../policy/admission.ts';
 import type { LabelState } from '../policy/decide.ts';
@@ -16,15 +16,18 @@ import { BoundedTable } from './bounded.ts';
 import { addressText, type FrameSource, NAME_MAX_CHARS } from './gossip.ts';
 import { ANY_PORT, type SenderTable } from './senders.ts';
 
-/** Members forget a dead member after this long, in ms: memberlist config.go `DefaultLANConfig` GossipToTheDeadTime. WAN has 60 s. */
+/**
+ * Members forget a dead member after this long. This is GossipToTheDeadTime in memberlist's `DefaultLANConfig`
+ * (config.go). The WAN value is 60 s.
+ */
 export const REAPED_MS = 30_000;
 
-/** How long a dead or left member is shown at least, in ms. */
+/** The minimum time for which a dead or left member is shown. */
 export const GONE_MS = 10 * 60_000;
 
 /**
- * A member that gossip has not named for this long is forgotten, in ms. A push/pull names all members, every few minutes even in rings of
- * thousands.
+ * A member expires if gossip has not mentioned it for this long. A push/pull lists all members, and happens every few
+ * minutes even in rings of thousands.
  */
 export const SILENT_MS = 60 * 60_000;
 
@@ -32,7 +35,7 @@ export type MemberState = keyof typeof NODE_STATE;
 const STATES = Object.keys(NODE_STATE) as MemberState[];
 
 export interface Member {
-  /** As decodeText returns it, so that different names never collide. */
+  /** The name as decodeText returns it, so that different names never collide. */
   readonly name: string;
   readonly address: string;
   readonly port: number;
@@ -40,30 +43,36 @@ export interface Member {
   readonly incarnation: number;
   /** The versions of memberlist's protocol; undefined when no message carried all six numbers. */
   readonly protocol: Versions | undefined;
-  /** The versions of the app's own protocol on top of it. */
+  /** The versions of the app's own protocol on top of memberlist. */
   readonly delegate: Versions | undefined;
-  /** A copy, cut at NODE_META_MAX_BYTES. */
+  /** A copy of the member's metadata, truncated to NODE_META_MAX_BYTES. */
   readonly meta: Uint8Array;
   readonly firstSeenMs: number;
-  /** Since when gossip lists the member at `address`. Earlier frames from that address were somebody else's. */
+  /**
+   * Since when gossip has listed the member at `address`. Earlier frames from that address came from a previous owner.
+   */
   readonly addressSinceMs: number;
-  /** When our own gossip last named it. */
+  /** When our own gossip last mentioned the member. */
   readonly lastSeenMs: number;
   readonly stateSinceMs: number;
-  /** The identity rule that it breaks. */
+  /** The identity rule that the member violates, if any. */
   readonly outside: Outside | undefined;
-  /** Whether the member ever satisfied the identity rules at `address`. DNS drops members that are cut off or not ready. */
+  /**
+   * Whether the member ever satisfied the identity rules at `address`. DNS drops members that are cut off or not ready.
+   */
   readonly admitted: boolean;
   /**
-   * Whether gossip has not named the member since the rules stopped allowing it. The fence may have missed its leave, so
-   * reports draw no conclusion from `outside` yet.
+   * Whether gossip has not mentioned the member since it dropped off the allowlist. The fence may have missed its leave
+   * message, so reports ignore `outside` for now.
    */
   readonly mayHaveLeft?: boolean;
-  /** The peer whose member table brought this member, if that table was another ring's (other-rings-table.ts). */
+  /**
+   * The peer whose member table introduced this member, if that table belonged to another ring (other-rings-table.ts).
+   */
   readonly broughtBy: FrameSource['peer'] | undefined;
 }
 
-/** The least, greatest and current version of a protocol. */
+/** The minimum, maximum and current version of a protocol. */
 interface Versions {
   readonly min: number;
   readonly max: number;
@@ -80,9 +89,12 @@ export interface MembersOptions {
   readonly limit: number;
   readonly identity: Identity;
   readonly isLocal: IsLocal;
-  /** Whether the address was confirmed in a way that cannot be spoofed. No flood of names evicts its members. */
+  /**
+   * Whether the address was confirmed in a way that cannot be spoofed. Members at confirmed addresses survive a flood
+   * of new names.
+   */
   isConfirmed(address: string, nowMs: number): boolean;
-  /** How long dead and left members are kept at least, in ms. */
+  /** The minimum time for which dead and left members are kept. */
   readonly keptMs?: number;
 }
 
@@ -111,12 +123,12 @@ export class Members {
     return this.#table.size;
   }
 
-  /** Members that were evicted, found no room, or have too long a name. */
+  /** The number of members that were evicted, or not stored because the table was full or the name too long. */
   get evictions(): number {
     return this.#table.evictions + this.#tooLong;
   }
 
-  /** Grows whenever a member comes, goes, moves or changes its state, and with new identity rules. */
+  /** Increases whenever a member appears, disappears, moves or changes state, and when the identity rules change. */
   get changes(): number {
     return this.#changes + this.#table.evictions;
   }
@@ -179,7 +191,7 @@ export class Members {
     this.#change(known, From === Node ? 'left' : 'dead', atMs);
   }
 
-  /** A row of a push/pull. memberlist ignores states that it does not know. */
+  /** Applies a row of a push/pull. Like memberlist, it ignores unknown states. */
   row(said: Said, { Name, State, ...rest }: PushPullNode): void {
     const state = STATES[State];
     if (state === undefined) return;
@@ -190,31 +202,34 @@ export class Members {
     else {
       const { Incarnation } = rest;
       if (state === 'left') this.dead(said, { Node: Name, Incarnation, From: Name });
-      // A member that another one considers dead only becomes a suspect, so that it can refute.
+      // A member that a peer lists as dead only becomes suspect, so that it can refute the claim.
       else this.suspect(said, { Node: Name, Incarnation, From: '' });
       if (known !== undefined) this.#touch(said, known);
     }
   }
 
-  /** Takes the names in the app's whole table. It has given up and forgotten any other member, unless gossip has only just brought that one. */
+  /**
+   * Marks as dead the members that are missing from the app's full table (`names`), because the app has declared them
+   * dead and forgotten them. Members that gossip has only just mentioned are kept.
+   */
   keepOnly(names: ReadonlySet<string>, atMs: number): void {
     for (const member of this.living())
       if (!names.has(member.name) && atMs - member.lastSeenMs > REAPED_MS) this.#change(member, 'dead', atMs);
   }
 
-  /** All members, living or gone, except our app under its present or any earlier name. */
+  /** Returns all members in any state, except our app under its current or an earlier name. */
   others(): Member[] {
     const isApp = ({ name, address, port }: Member) => this.isApp(name) || this.#options.isLocal(address, port);
     return this.#table.values().filter((member) => !isApp(member));
   }
 
-  /** Records that the member came in the table of `peer`, which belongs to another ring. */
+  /** Records that the member was introduced by the table of `peer`, which belongs to another ring. */
   noteBringer(name: string, peer: FrameSource['peer']): void {
     const member = this.#table.get(name);
     if (member !== undefined) member.broughtBy ??= peer;
   }
 
-  /** Forgets members that have been gone for long, and ones that nobody names any more. */
+  /** Removes members that have long been dead or left, and members that gossip no longer mentions. */
   prune(nowMs: number): void {
     const before = this.#table.size;
     const goneMs = Math.max(GONE_MS, this.#options.keptMs ?? 0);
@@ -294,7 +309,7 @@ export class Members {
   }
 }
 
-/** state.go `aliveNode` ignores such messages. */
+/** Whether the protocol versions are invalid. state.go `aliveNode` ignores messages with such versions. */
 function hasBadVersions(versions: Uint8Array): boolean {
   const [min = 0, max = 0] = versions;
   return versions.length >= 3 && (min === 0 || max === 0 || min > max);
@@ -314,8 +329,8 @@ function versionsOf(bytes: Uint8Array): { readonly protocol: Versions; readonly 
 export type IsLocal = (address: string, port: number) => boolean;
 
 /**
- * The name of our own app: the SourceNode of its pings. Where they have none (memberlist before v0.2.0), it is the member that the app itself
- * names alive at its own address.
+ * Determines our own app's member name, which is the SourceNode of its pings. Before memberlist v0.2.0, pings have no
+ * SourceNode. The name is then taken from the member that the app itself reports as alive at its own address.
  */
 export class AppName {
   readonly #isLocal: IsLocal;
@@ -331,44 +346,55 @@ export class AppName {
     return this.#shown ?? this.#local;
   }
 
-  /** The app gave its name in a ping. */
+  /** Records the name from one of the app's pings. */
   show(name: string): void {
     if (name !== '' && name.length <= NAME_MAX_CHARS) this.#shown = name;
   }
 
-  /** The app named a member alive. What others say about our address proves nothing. */
+  /**
+   * Records that the app reported a member as alive. Only the app counts, because what peers report about our address
+   * proves nothing.
+   */
   named(name: string, address: string, port: number): void {
     if (this.#isLocal(address, port)) this.#local = name;
     else if (this.#local === name) this.#local = undefined;
   }
 }
 
-/** What gossip and the rules say of a member or a dskit instance. adoption/readiness/standing.ts judges by it. */
+/**
+ * What gossip and the identity rules show about a member or a dskit instance. adoption/readiness/standing.ts classifies
+ * it from these fields.
+ */
 export interface GossipSigns {
   /** Whether it is our own app. */
   readonly app?: boolean | undefined;
-  /** The label of its cluster, if that is not ours. */
+  /** The label of its cluster, if it belongs to another cluster. */
   readonly foreignLabel: Uint8Array | undefined;
   /** Whether it has both the name and an address of another ring's pod. */
   readonly isOtherPod?: boolean | undefined;
-  /** Whether it was ours, and died (former-members.ts). */
+  /** Whether it belonged to our ring and has died (former-members.ts). */
   readonly isFormer?: boolean | undefined;
-  /** The identity rule that it breaks. If it breaks both, that is `address`. */
+  /** The identity rule that it violates. The value is `address` if it violates both. */
   readonly outside?: Outside | undefined;
   readonly isMisnamed?: boolean | undefined;
 }
 
-/** A member, and what its address showed. */
+/** A member, combined with what the frames from its address showed. */
 export interface MemberView extends Member, Omit<GossipSigns, 'outside'> {
   /** Whether it is our own app. */
   readonly app: boolean;
-  /** The label of its own frames; undefined when it sent us none, or shares its address with other members. */
+  /**
+   * The label state of the member's own frames. Undefined if it sent us none, or shares its address with other members.
+   */
   readonly labelState: LabelState | undefined;
-  /** How it encrypts; undefined as above, or when no key decrypted its frames. */
+  /**
+   * The associated data that the member encrypts with. Undefined in the same cases as `labelState`, or if no key
+   * decrypted its frames.
+   */
   readonly sealForm: SealForm | undefined;
-  /** When its own gossip last arrived. */
+  /** When gossip from the member itself last arrived. */
   readonly lastHeardMs: number | undefined;
-  /** True when there is evidence of a fence in front of it; otherwise it is unknown. */
+  /** True if there is evidence that the member has a fence. Undefined means unknown. */
   readonly fenced: true | undefined;
 }
 
@@ -376,10 +402,16 @@ export function isLiving({ state }: { readonly state: MemberState | undefined })
   return state === 'alive' || state === 'suspect';
 }
 
-/** A member that gossip last named this long before a full table is not in that table, ms. It is several times what one push/pull may take. */
+/**
+ * A member that gossip last mentioned this long before a full table was read is not in that table. The value is several
+ * times the duration of a push/pull.
+ */
 const FORGOTTEN_MS = 60_000;
 
-/** Whether the ring's tables no longer have the member, and it is silent. Its death passed unseen, as when our app restarted too. */
+/**
+ * Whether the member is silent and missing from the ring's tables. This means that the fence missed its death, for
+ * example because our app restarted too.
+ */
 export function hasVanished(
   { lastSeenMs, lastHeardMs = 0 }: Pick<MemberView, 'lastSeenMs' | 'lastHeardMs'>,
   tableMs: number,
@@ -387,7 +419,7 @@ export function hasVanished(
   return Math.max(lastSeenMs, lastHeardMs) < tableMs - FORGOTTEN_MS;
 }
 
-/** Copies of all members. */
+/** Returns a copy of each member. */
 export function memberViews(
   members: Members,
   senders: SenderTable,
@@ -402,7 +434,8 @@ export function memberViews(
       (isAlone ? senders.of(member.address, ANY_PORT) : undefined) ?? senders.of(member.address, member.port);
     const app = members.isApp(member.name);
     const signs = signsOf(member);
-    // Field by field: a spread that adds fields gives each copy a hidden class of its own in Node 20, at many times the cost.
+    // The fields are copied one by one. In Node 20, a spread with extra fields gives each copy its own hidden class,
+    // which is many times slower.
     return {
       name: member.name,
       address: member.address,

@@ -1,6 +1,7 @@
 /**
- * Members that gossip on a port which the kernel rules do not know. The app's datagrams pass the fence wherever they go, because they leave
- * from the gossip port. Its connections are recognised by the peer's port alone, so those to such a member pass no fence.
+ * Finds members that gossip on a port that the nftables rules do not cover. The app's datagrams always pass through the
+ * fence, because they are matched by their source port. Its connections are matched only by the peer's port, so
+ * connections to these members bypass the fence.
  */
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeText } from '../protocol/codec/text.ts';
@@ -8,17 +9,20 @@ import { BoundedTable } from './bounded.ts';
 import { type FrameSource, NAME_MAX_CHARS, type Tuple } from './gossip.ts';
 import type { Members } from './members.ts';
 
-/** Whether the app's connections to this address and port go around the fence. */
+/** Whether the app's connections to this address and port bypass the fence. */
 export type IsUnfenced = (address: string, port: number) => boolean;
 
-/** How long a ping counts as evidence that the app has the member, in ms. */
+/** How long a ping counts as evidence that the app knows the member. */
 export const PINGED_MS = 60_000;
 const PINGED_MAX = 64;
 
 export class OtherPorts {
   readonly #members: Members;
   readonly #isUnfenced: IsUnfenced;
-  /** An app that has joined only foreigners names them in no gossip that passes. But it pings them. */
+  /**
+   * The members that the app has pinged. If an app has joined only foreign members, none of its allowed gossip mentions
+   * them, so pings are the only evidence.
+   */
   readonly #pinged = new BoundedTable<Tuple & { readonly atMs: number }>(PINGED_MAX);
 
   constructor(members: Members, isUnfenced: IsUnfenced) {
@@ -26,13 +30,13 @@ export class OtherPorts {
     this.#isUnfenced = isUnfenced;
   }
 
-  /** The app sent a ping to the member `name`, whether the fence passed it or not. */
+  /** Records that the app sent a ping to the member `name`, whether or not the fence allowed it. */
   pinged({ peer: { address, port }, atMs }: FrameSource, name: string): void {
     if (name.length > NAME_MAX_CHARS || !this.#isUnfenced(address, port)) return;
     this.#pinged.put(name, { name, address, port, atMs }, false);
   }
 
-  /** The living members on such ports, sorted by port. */
+  /** Returns the alive members on ports that bypass the fence, sorted by port. */
   all(nowMs: number): Tuple[] {
     this.#pinged.prune(({ name, atMs }) => nowMs - atMs > PINGED_MS || this.#members.get(name) !== undefined);
     return [...this.#members.living(), ...this.#pinged.values()]
@@ -46,7 +50,10 @@ const NAMED_MAX = 3;
 /** The most ports that `transparent.peerPorts` accepts. */
 export const PEER_PORTS_MAX = 16;
 
-/** One line, escaped, about `members` (at least one). `peerPorts`: those that are set already. */
+/**
+ * Returns one escaped line about `members`, which must not be empty. `peerPorts` are the ports that are already
+ * configured.
+ */
 export function otherPortsText(members: readonly Tuple[], peerPorts: readonly number[]): string {
   const named = members.slice(0, NAMED_MAX).map((member) => `${escapeText(member.name)} ${formatEndpoint(member)}`);
   const more = members.length > NAMED_MAX ? ` and ${members.length - NAMED_MAX} more` : '';

@@ -1,4 +1,7 @@
-/** dskit's partition rings as our app has them. Values are merged as in dskit's `PartitionRingDesc.Merge`. The tables are bounded. */
+/**
+ * Tracks our app's view of dskit's partition rings. Values are merged as in dskit's `PartitionRingDesc.Merge`. The
+ * tables have size limits.
+ */
 import {
   decodePartitionRing,
   type Partition,
@@ -10,27 +13,30 @@ import type { CodecReason } from '../protocol/reason.ts';
 import { BoundedTable } from './bounded.ts';
 import { NAME_MAX_CHARS } from './gossip.ts';
 
-/** An app has a few partition rings. */
+/** A generous limit: an app has only a few partition rings. */
 export const PARTITION_RINGS_MAX = 64;
 
-/** Partitions and owners in all rings together: enough for 2,500 partitions with an owner in each of three zones. */
+/**
+ * The limit on partitions and owners across all partition rings. It allows 2,500 partitions with an owner in each of
+ * three zones.
+ */
 export const PARTITION_ENTRIES_MAX = 10_000;
 
-/** An entry that changed within this time, in ms, may have reached the app only after the app wrote its value. */
+/** An entry that changed within this time may have reached the app only after the app wrote its value. */
 const JUST_CHANGED_MS = 10_000;
 
-/** A broadcast has only what changed. A push/pull has the whole value of its writer. */
+/** A broadcast contains only the changes. A push/pull contains its writer's complete value. */
 export type ValueKind = 'change' | 'whole_of_peer' | 'whole_of_app';
 
 export interface GossipedPartitionRing extends PartitionRingDesc {
   readonly key: string;
-  /** When a whole value was last read; 0 if none was. Without one, owners may be missing. */
+  /** When a complete value was last read, or 0 if never. Until then, owners may be missing. */
   readonly wholeMs: number;
   /** The last value that could not be read, or did not fit into the tables. */
   readonly unread: { readonly atMs: number; readonly reason: CodecReason } | undefined;
 }
 
-/** What the merge needs to know of a partition or an owner. */
+/** The fields of a partition or an owner that decide which entry is newer. */
 interface Version {
   readonly atS: number;
   readonly isDeleted: boolean;
@@ -62,7 +68,10 @@ class Entries<Entry extends Partition | PartitionOwner> {
     }
   }
 
-  /** Takes the app's whole value for the truth. A tombstone outlasts the app's own, because it says when an owner left. */
+  /**
+   * Replaces the entries with the app's complete value. Tombstones are kept even after the app drops them, because they
+   * record when an owner left.
+   */
   replace(entries: readonly Entry[], atMs: number): void {
     const ofApp = new Map<Entry['id'], Entry>(entries.map((entry) => [entry.id, entry]));
     for (const [id, { entry, changedMs }] of this.#rows) {
@@ -108,7 +117,7 @@ function emptyRing(key: string, atMs: number): RingState {
 export class PartitionRings {
   readonly #rings = new BoundedTable<RingState>(PARTITION_RINGS_MAX);
 
-  /** Notes a pair with PARTITION_RING_CODEC from our own gossip. Returns false if its value could not be read. */
+  /** Records a pair with PARTITION_RING_CODEC from our own gossip. Returns false if its value could not be read. */
   note({ key, value, deleted }: KvPair, atMs: number, kind: ValueKind): boolean {
     if (deleted) this.#rings.delete(key);
     if (deleted || value.length === 0) return true;
@@ -126,7 +135,7 @@ export class PartitionRings {
     ring.owners[apply](owners, atMs);
     if (kind !== 'change') ring.wholeMs = atMs;
     if (this.#size() <= PARTITION_ENTRIES_MAX && owners.every(({ id }) => id.length <= NAME_MAX_CHARS)) return true;
-    // A part of a ring would show partitions without their owners, so none of it is kept.
+    // An incomplete ring would show partitions without their owners, so the whole ring is discarded.
     this.#rings.put(key, { ...emptyRing(key, atMs), unread: { atMs, reason: 'entries_limit' } }, false);
     return false;
   }
@@ -141,7 +150,7 @@ export class PartitionRings {
     }));
   }
 
-  /** Forgets the rings that gossip has not named since `beforeMs`, and tombstones from before then. */
+  /** Removes the rings that gossip has not mentioned since `beforeMs`, and older tombstones. */
   prune(beforeMs: number): void {
     this.#rings.prune(({ lastSeenMs }) => lastSeenMs < beforeMs);
     for (const { partitions, owners } of this.#rings.values()) {

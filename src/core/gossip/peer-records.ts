@@ -1,12 +1,17 @@
 /**
- * The store under the peer table: records of times, found by address and port, in a buffer that several threads share.
+ * The storage of the peer table: records of timestamps, keyed by address and port, in a buffer that threads share.
  *
- * Layout: a header of HEADER_BYTES (lock i32, evictions i32, last loss f64, keys given i32), records of RECORD_BYTES, and a bit for each
- * record that was ever used (UsedSlots). A record:
- *   0 seq i32 (odd while the key changes) · 4 port+1 i32 (0 = empty) · 8 address[16] · 24 nine doubles (FIELD)
+ * The buffer holds a header of HEADER_BYTES (lock i32, evictions i32, last loss f64, keys given i32), then records of
+ * RECORD_BYTES, then one bit for each record that was ever used (UsedSlots). The byte offsets in a record are:
  *
- * A key belongs to a bucket of WAYS slots. Writers hold the lock, so no record changes its key between being found and being written.
- * Readers take no lock: a time is a single store, and an unchanged `seq` shows that the record kept its key while it was read.
+ *    0  seq i32 (odd while the key changes)
+ *    4  port+1 i32 (0 = empty)
+ *    8  address[16]
+ *   24  nine doubles (FIELD)
+ *
+ * Each key maps to a bucket of WAYS slots. Writers hold the lock, so a record cannot change its key between being
+ * found and being written. Readers take no lock: a timestamp is a single store, and an unchanged `seq` shows that the
+ * record kept its key during the read.
  */
 import { ADDRESS_BYTES } from '../protocol/address.ts';
 
@@ -15,19 +20,22 @@ const RECORD_BYTES = 96;
 const WAYS = 8;
 const LOCK_INT = 0;
 const EVICTIONS = 1;
-/** An offset in doubles, unlike its neighbours. */
+/** This offset counts doubles. The other header offsets count 32-bit integers. */
 const LOST_AT = 1;
-/** How often a slot was given a new key: while this does not change, a key that was not found is still not there. */
+/** Counts how often any slot was given a new key. While it is unchanged, a key that was not found is still absent. */
 const KEYS_GIVEN = 4;
 const RECORD_INTS = RECORD_BYTES / 4;
 const RECORD_DOUBLES = RECORD_BYTES / 8;
 const PORT_INT = 1;
 const ADDRESS_AT = 8;
 
-/** How often a reader starts again when its slot is given another key meanwhile. */
+/** How often a reader retries when its slot is given another key during the read. */
 const READ_TRIES_MAX = 4;
 
-/** The kind of peer that a record is written for. Only a proven peer displaces a proven one. Losing an unknown peer's record is harmless. */
+/**
+ * The kind of peer that a record is written for. Only a proven peer displaces a proven one. Losing an unknown peer's
+ * record is harmless.
+ */
 type Writer = 'unknown' | 'member' | 'proven';
 
 /** A copy of a record's key. */
@@ -36,19 +44,24 @@ interface RecordKey {
   readonly port: number;
 }
 
-/** How many slots `peers` need: two each, for the address and for a port, and as many again because buckets fill unevenly. */
+/**
+ * Returns the number of slots for `peers` peers. Each peer needs two, one for its address and one for a port. That
+ * number is doubled because buckets fill unevenly.
+ */
 export function slotsFor(peers: number): number {
   let slots = WAYS;
   while (slots < peers * 4) slots *= 2;
   return slots;
 }
 
-/** Bytes of a buffer of `slots`. */
+/** Returns the size in bytes of a buffer with `slots` slots. */
 export function recordsBytes(slots: number): number {
   return HEADER_BYTES + slots * RECORD_BYTES + usedSlotsBytes(slots);
 }
 
-/** One thread's view of the records in a buffer (recordsBytes, zeroed). */
+/**
+ * One thread's view of the records in a shared buffer. The buffer must have the size recordsBytes and start out zeroed.
+ */
 export class Records {
   readonly #slots: number;
   readonly #life: RecordLife;
@@ -58,7 +71,7 @@ export class Records {
   readonly #doubles: Float64Array;
   readonly #bytes: Uint8Array;
   readonly #used: UsedSlots;
-  /** The slot that `#time` reads: one closure for all, so that a frame allocates none. */
+  /** The slot that `#time` reads. All slots share that one closure, so that handling a frame allocates nothing. */
   #current = 0;
   readonly #time: ReadTime = (field) => this.time(this.#current, field);
   /** The lock's token, while it is held. */
@@ -75,15 +88,19 @@ export class Records {
     this.#used = new UsedSlots(buffer, HEADER_BYTES + slots * RECORD_BYTES, slots);
   }
 
-  /** The record's slot; -1 when there is none, or when its key is just changing. Ask `holds` after reading whether what was read is valid. */
+  /**
+   * Returns the record's slot, or -1 if there is none or its key is being changed. After reading the record, call
+   * `holds` to check that the values are valid.
+   */
   find(place: RecordRef): number {
     const { slot, stamp } = place;
-    // Plain loads, because every frame comes here. They may miss a change of just now, which `holds` sees.
+    // These loads are not atomic, because every frame runs this code. They may miss a very recent change, which `holds`
+    // then detects.
     if (slot >= 0) return this.#ints[slot * RECORD_INTS] === stamp ? slot : this.#locate(place);
     return slot === -1 && this.#header[KEYS_GIVEN] === stamp ? -1 : this.#locate(place);
   }
 
-  /** Whether the record that was found last still has this key, so that what was read since belongs to it. */
+  /** Whether the record from the last `find` still has this key, so that the values read since then are valid. */
   holds({ slot, stamp }: RecordRef): boolean {
     return this.#unchanged(slot, stamp);
   }
@@ -97,7 +114,10 @@ export class Records {
     this.#doubles[slot * RECORD_DOUBLES + field] = ms;
   }
 
-  /** Finds or makes the record, and locks the table until `close`. -1: there was no room, which is counted, and nothing is open. */
+  /**
+   * Finds or creates the record, and locks the table until `close`. Returns -1 if the table is full or the lock is
+   * unavailable. The loss is then counted, and the lock is not held.
+   */
   open(place: RecordRef, nowMs: number, by: Writer): number {
     this.#token = takeLock(this.#header, LOCK_INT, nowMs);
     if (this.#token === 0) {
@@ -113,7 +133,7 @@ export class Records {
     releaseLock(this.#header, LOCK_INT, this.#token);
   }
 
-  /** Maps every record that has not expired; without `withPorts` only those about an address. */
+  /** Maps every record that has not expired. Records about ports are skipped unless `withPorts` is set. */
   all<V>(nowMs: number, withPorts: boolean, view: (key: RecordKey, time: ReadTime) => V): V[] {
     const out: V[] = [];
     this.#used.each((slot) => {
@@ -127,12 +147,12 @@ export class Records {
     return out;
   }
 
-  /** Records that were dropped before they expired, and ones that found no room. */
+  /** The number of records that were evicted before they expired, or could not be stored. */
   evictions(): number {
     return Atomics.load(this.#header, EVICTIONS) >>> 0;
   }
 
-  /** When a record was last lost that was more than an unknown peer's; 0: never. */
+  /** When a record was last lost, ignoring the records of unknown peers. 0 if never. */
   lastLossMs(): number {
     return this.#headerDoubles[LOST_AT] as number;
   }
@@ -148,7 +168,8 @@ export class Records {
 
   /** Whether the slot kept its key since `before` was read. */
   #unchanged(slot: number, before: number): boolean {
-    // A read-modify-write, because weakly ordered CPUs could serve a plain load before the loads of key and times.
+    // This is a read-modify-write because a weakly ordered CPU could execute a plain load before the loads of the key
+    // and the times.
     return before % 2 === 0 && Atomics.add(this.#ints, slot * RECORD_INTS, 0) === before;
   }
 
@@ -186,20 +207,23 @@ export class Records {
     return -1;
   }
 
-  /** worthOf the slot's record; -1 for a free slot. */
+  /** Returns `worthOf` for the slot's record, or -1 for a free slot. */
   #worth(slot: number, nowMs: number): number {
     if (Atomics.load(this.#ints, slot * RECORD_INTS + PORT_INT) === 0) return -1;
     this.#current = slot;
     return worthOf(this.#time, nowMs, this.#life);
   }
 
-  /** Returns the key's slot. If it has none, it takes that of the least valuable record; -1 if there is no room. The lock must be held. */
+  /**
+   * Returns the key's slot. A new key evicts the least valuable record in its bucket. Returns -1 if no record may be
+   * evicted. The lock must be held.
+   */
   #claim(place: RecordRef, nowMs: number, by: Writer): number {
     const { address, port } = place;
     if (place.slot >= 0 && this.#seq(place.slot) === place.stamp) return place.slot;
     const found = this.#slotOf(address, port);
     if (found >= 0) {
-      // Odd although we hold the lock: a thread ended while it wrote this key.
+      // If the sequence number is odd although we hold the lock, a thread died while writing this key.
       if (this.#seq(found) % 2 !== 0) this.#rekey(found, address, port);
       return found;
     }
@@ -216,7 +240,10 @@ export class Records {
     return victim;
   }
 
-  /** Gives a slot a new key. The lock must be held. The stores are atomic, so that the zeroed times are visible before the key. */
+  /**
+   * Gives a slot a new key. The lock must be held. The stores are atomic, so that the zeroed times are visible before
+   * the key.
+   */
   #rekey(slot: number, address: Uint8Array, port: number): void {
     const at = slot * RECORD_INTS;
     this.#used.add(slot);
@@ -227,12 +254,12 @@ export class Records {
     for (let i = 0; i < ADDRESS_BYTES; i++) Atomics.store(this.#bytes, key + i, address[i] ?? 0);
     Atomics.store(this.#ints, at + PORT_INT, port + 1);
     Atomics.store(this.#ints, at, odd + 1);
-    // Last, so that a reader that found nothing before searches again.
+    // This must come last, so that a reader that found nothing earlier searches again.
     Atomics.add(this.#header, KEYS_GIVEN, 1);
   }
 }
 
-/** FNV-1a over the key; the first slot of its bucket. */
+/** Hashes the key with FNV-1a, and returns the first slot of its bucket. */
 function bucketOf(address: Uint8Array, port: number, slots: number): number {
   let hash = 0x811c9dc5;
   for (let i = 0; i < ADDRESS_BYTES; i++) hash = Math.imul(hash ^ (address[i] as number), 0x01000193);
@@ -242,7 +269,7 @@ function bucketOf(address: Uint8Array, port: number, slots: number): number {
   return (hash & (slots / WAYS - 1)) * WAYS;
 }
 
-/** Where a record's times are, and one count, in doubles from its start. */
+/** The offsets of a record's fields, in doubles from its start. All are times except `unlabelledCount`. */
 export const FIELD = {
   own: 3,
   foreign: 4,
@@ -258,15 +285,21 @@ type TimeField = (typeof FIELD)[keyof typeof FIELD];
 
 export type ReadTime = (field: TimeField) => number;
 
-/** How long a datagram may count as the answer to our frame, in ms: memberlist's probes end within ProbeInterval, 1 s in a LAN and 5 s in a WAN. */
+/**
+ * How long after our frame a datagram may count as its response. memberlist's probes finish within ProbeInterval, which
+ * is 1 s for a LAN and 5 s for a WAN.
+ */
 export const ANSWER_WINDOW_MS = 5_000;
 
-/** A key, and where Records found it last, for callers who need the same record again and again. Only Records changes it. */
+/** A key with its cached slot, for callers that access the same record repeatedly. Only Records changes it. */
 export class RecordRef {
-  /** ADDRESS_BYTES that must not change any more. */
+  /** The address, ADDRESS_BYTES long. It must not be modified. */
   readonly address: Uint8Array;
   readonly port: number;
-  /** Its slot, valid while that has the sequence number `stamp`; -1: there is none while KEYS_GIVEN is `stamp`; -2: unknown. */
+  /**
+   * The cached slot, valid while the slot's sequence number equals `stamp`. -1 means that there is no record, valid
+   * while KEYS_GIVEN equals `stamp`. -2 means unknown.
+   */
   slot = -2;
   stamp = 0;
 
@@ -276,22 +309,22 @@ export class RecordRef {
   }
 }
 
-/** How long evidence counts, ms, and protects its record from being displaced. */
+/** How long evidence stays valid and protects its record from eviction. */
 interface RecordLife {
   readonly windowMs: number;
-  /** The same for evidence of a foreign label. */
+  /** The lifetime of evidence of a foreign label. */
   readonly foreignMs: number;
 }
 
-/** Ranks that worthOf adds to a record's newest time, which is far below them. */
+/** Ranks that worthOf adds to a record's newest timestamp. Each is far larger than any timestamp. */
 const UNLABELLED = 2 ** 46;
 const FOREIGN = 2 ** 48;
 const AWAITED = 2 ** 50;
 const PROVEN = 2 ** 52;
 
 /**
- * The order of eviction, lowest first: expired records (0), unknown peers, unlabelled members, foreigners, peers whose answer is awaited,
- * proven peers. Among equals the oldest goes first.
+ * Returns a record's eviction rank. From lowest to highest: expired records (0), unknown peers, unlabelled members,
+ * foreign members, peers whose response is awaited, and proven peers. Within a rank, the oldest is evicted first.
  */
 function worthOf(time: ReadTime, nowMs: number, { windowMs, foreignMs }: RecordLife): number {
   const own = time(FIELD.own);
@@ -300,27 +333,28 @@ function worthOf(time: ReadTime, nowMs: number, { windowMs, foreignMs }: RecordL
   const unlabelled = time(FIELD.unlabelled);
   const newest = Math.max(own, sent, foreign, unlabelled, time(FIELD.none));
   if (nowMs - newest > Math.max(windowMs, foreignMs, ANSWER_WINDOW_MS)) return 0;
-  // No outsider can make us record the own label, so proven peers outlive any flood.
+  // An unknown peer cannot make us record our own label, so proven peers survive any flood.
   if (own > 0 && nowMs - own <= windowMs) return PROVEN + newest;
-  // A flood of unknown peers that dial us must not make us forget whose answer we await.
+  // A flood of inbound connections from unknown peers must not evict the peers whose response we await.
   if (sent > 0 && nowMs - sent <= ANSWER_WINDOW_MS) return AWAITED + newest;
-  // A flood of spoofed unlabelled datagrams must not clear a foreigner, whose evidence cannot be spoofed.
+  // A flood of spoofed unlabelled datagrams must not evict a foreign member's record, whose evidence cannot be spoofed.
   if (foreign > 0 && nowMs - foreign <= foreignMs) return FOREIGN + newest;
   return unlabelled > 0 && nowMs - unlabelled <= windowMs ? UNLABELLED + newest : newest;
 }
 
-/** After so many tries the lock is given up: a holder needs a few dozen instructions. */
+/** How often to try the lock before failing. A holder needs only a few dozen instructions. */
 const LOCK_TRIES_MAX = 10_000;
 
-/** A lock held for longer belongs to a thread that has ended, and is taken over. */
+/** A lock that is held longer than this belongs to a thread that has died, and is taken over. */
 export const LOCK_STALE_MS = 5_000;
 
 /** Tokens are times that wrap around after 12 days, so that they fit the cell. */
 const CLOCK_TURN_MS = 2 ** 30;
 
 /**
- * Takes the lock in `cells[at]` (0 = free), spinning but never waiting. Returns the token to release it with, or 0 when it could not be
- * taken. The token says when the lock was taken, to tell a dead holder from a busy one, so `nowMs` must be comparable across threads.
+ * Takes the lock in `cells[at]` (0 = free). It spins but never blocks. Returns the token for releasing the lock, or 0
+ * on failure. The token encodes when the lock was taken, to distinguish a dead holder from a busy one, so `nowMs` must
+ * be comparable across threads.
  */
 export function takeLock(cells: Int32Array, at: number, nowMs: number): number {
   const clock = Math.floor(nowMs) % CLOCK_TURN_MS;
@@ -331,7 +365,7 @@ export function takeLock(cells: Int32Array, at: number, nowMs: number): number {
     if (held === 0) return token;
   }
   const ageMs = (clock - (held - 1) + CLOCK_TURN_MS) % CLOCK_TURN_MS;
-  // An age above half a turn means that the holder's clock is slightly ahead of ours.
+  // An age above half of CLOCK_TURN_MS means that the holder's clock is slightly ahead of ours.
   if (ageMs <= LOCK_STALE_MS || ageMs > CLOCK_TURN_MS / 2) return 0;
   return Atomics.compareExchange(cells, at, held, token) === held ? token : 0;
 }
@@ -343,12 +377,15 @@ export function releaseLock(cells: Int32Array, at: number, token: number): void 
 
 const WORD_BITS = 32;
 
-/** Bytes for the bits of `slots`, which are a multiple of 8. */
+/** Returns the size in bytes of the bitmap for `slots`, which is a multiple of 8. */
 export function usedSlotsBytes(slots: number): number {
   return Math.ceil(slots / WORD_BITS) * 4;
 }
 
-/** A bit for each slot that was ever used, so that a walk over the records skips the rest. Set before the slot is filled, and never cleared. */
+/**
+ * A bitmap of the slots that were ever used, so that iteration can skip the rest. A bit is set before its slot is
+ * filled, and is never cleared.
+ */
 export class UsedSlots {
   readonly #words: Int32Array;
 

@@ -1,10 +1,10 @@
 /**
- * What is remembered of peers: the labels that they showed, and where frames were sent. The table is bounded, its entries expire, and all
- * threads share it (peer-records.ts).
+ * The peer table records which labels each peer sent, and where frames were sent to. It has a fixed size, its entries
+ * expire, and all threads share it (peer-records.ts).
  *
- * It learns only from what one spoofed datagram cannot fake: completed TCP handshakes, and own-labelled datagrams that answer ours. Its
- * callers ensure that. Unlabelled frames of admitted peers are counted even if they may be spoofed: they can only ever block the step to
- * `enforce`.
+ * Callers must record only evidence that a single spoofed datagram cannot fake: completed TCP handshakes, and datagrams
+ * with our label that respond to ours. The exception is unlabelled frames from allowlisted peers. These are counted
+ * even if they may be spoofed, because all they can do is block the step to `enforce`.
  */
 import { formatAddress } from '../protocol/address.ts';
 import { ANSWER_WINDOW_MS, FIELD, type ReadTime, RecordRef, Records, recordsBytes, slotsFor } from './peer-records.ts';
@@ -12,19 +12,22 @@ import { ANSWER_WINDOW_MS, FIELD, type ReadTime, RecordRef, Records, recordsByte
 export interface PeerTableOptions {
   /** How many peers the table is sized for. */
   readonly peers: number;
-  /** How long own-label evidence counts, in ms. */
+  /** How long evidence of our own label stays valid. */
   readonly windowMs: number;
-  /** How long foreign evidence counts, in ms: only seconds, because a recycled address may be ours again. */
+  /**
+   * How long evidence of a foreign label stays valid. This is only seconds, because a reused address may become ours
+   * again.
+   */
   readonly foreignMs: number;
 }
 
-/** The label that a peer showed. */
+/** The label that a peer sent. */
 export type Evidence = 'own' | 'none' | 'foreign';
 
-/** A record in readable form. Times are in ms; 0 means never. */
+/** A decoded record. A time of 0 means never. */
 export interface PeerRecord {
   readonly address: string;
-  /** 0: the record holds evidence about the address; otherwise it is about a port to which frames were sent. */
+  /** 0 if the record holds evidence about the address. Otherwise, a port to which frames were sent. */
   readonly port: number;
   readonly proven: boolean;
   readonly foreign: boolean;
@@ -33,55 +36,79 @@ export interface PeerRecord {
   readonly lastNoneMs: number;
   readonly lastForeignMs: number;
   readonly lastSentMs: number;
-  /** The peer's unlabelled frames, spoofed or not, since the last gap of a whole window; undefined if there was none within the window. */
+  /**
+   * The peer's unlabelled frames, spoofed or not, since the last pause of a full window. Undefined if there were none
+   * within the window.
+   */
   readonly unlabelled: { readonly count: number; readonly sinceMs: number; readonly lastMs: number } | undefined;
 }
 
-/** What the evidence about an address says now. */
+/** The current conclusions from the evidence about an address. */
 interface Memory {
-  /** It lately showed the own label, and no foreign one since. */
+  /** The address sent our label within `windowMs`, and no foreign label since. */
   readonly proven: boolean;
-  /** It lately showed a foreign label, and not the own one since. */
+  /** The address sent a foreign label within `foreignMs`, and has not sent ours since. */
   readonly foreign: boolean;
-  /** It switched between the two labels more than once, so several members share it. */
+  /** The address switched between our label and a foreign one more than once, so several members share it. */
   readonly ambiguous: boolean;
 }
 
-/** Addresses are 16 bytes. */
+/** All addresses are 16 bytes long. */
 export interface PeerTable {
-  /** Returns a handle for a peer whose frames keep coming. The table keeps `address`, so it must not change any more. */
+  /**
+   * Returns a handle for a peer that sends many frames. The handle keeps a reference to `address`, so the caller must
+   * not modify it.
+   */
   handle(address: Uint8Array, port: number): PeerHandle;
   recall(address: Uint8Array, nowMs: number): Memory;
-  /** When the address last showed the own label; 0: never. */
+  /** Returns when the address last sent our label, or 0 if never. */
   ownLabelMs(address: Uint8Array): number;
-  /** Notes the label of a frame that cannot be spoofed. */
+  /** Records the label of a frame that cannot be spoofed. */
   learn(address: Uint8Array, evidence: Evidence, nowMs: number): void;
-  /** Restores, from an earlier run, when the address last showed the own label, unless it has shown it since. */
+  /**
+   * Restores the time at which the address last sent our label, as saved by an earlier run. A later time in the table
+   * is kept.
+   */
   restore(address: Uint8Array, ownMs: number, nowMs: number): void;
-  /** Notes that a frame was sent to address and port. */
+  /** Records that a frame was sent to the address and port. */
   sent(address: Uint8Array, port: number, nowMs: number): void;
-  /** Counts an unlabelled frame, spoofed or not. Call it for admitted peers only, so that unknown peers cannot fill the table. */
+  /**
+   * Counts an unlabelled frame, spoofed or not. Call it only for allowlisted peers, so that unknown peers cannot fill
+   * the table.
+   */
   unlabelled(address: Uint8Array, nowMs: number): void;
-  /** Forgets that the address showed a foreign label, because DNS has newly listed it. */
+  /** Forgets that the address sent a foreign label. Call it when DNS newly lists the address. */
   clearForeign(address: Uint8Array, nowMs: number): void;
-  /** Whether a frame was sent to address and port within ANSWER_WINDOW_MS, so that a datagram from there can be its answer. */
+  /**
+   * Whether a frame was sent to the address and port within ANSWER_WINDOW_MS, so that a datagram from there may be the
+   * response.
+   */
   expectsAnswer(address: Uint8Array, port: number, nowMs: number): boolean;
   /** Whether a frame was sent to address and port within the window. */
   sentTo(address: Uint8Array, port: number, nowMs: number): boolean;
-  /** Copies of all records that have not expired. `addresses` omits the records about ports, of which there are many when the app answers a flood. */
+  /**
+   * Copies of all records that have not expired. `addresses` omits the records about ports, of which there are many
+   * when the app answers a flood.
+   */
   records(nowMs: number, only?: 'addresses'): PeerRecord[];
-  /** Records that were dropped before they expired, and ones that found no room. */
+  /** The number of records that were evicted before they expired, or could not be stored. */
   evictions(): number;
-  /** When evidence about a member, as opposed to an unknown peer, was last lost that way; 0: never. Since then the table is complete. */
+  /**
+   * When evidence about a member (not an unknown peer) was last lost to eviction, or 0 if never. The table is complete
+   * from that time on.
+   */
   lastLossMs(): number;
 }
 
-/** Bytes of the buffer for a table of `peers`. */
+/** Returns the buffer size in bytes for a table of `peers` peers. */
 export function peerTableBytes(peers: number): number {
   return recordsBytes(slotsFor(peers));
 }
 
-/** A table over `buffer` (peerTableBytes, zeroed). Each thread makes its own over the same buffer. */
+/**
+ * Creates a table over `buffer`, which must have the size peerTableBytes and start out zeroed. Each thread creates its
+ * own table over the same buffer.
+ */
 export function createPeerTable(buffer: ArrayBufferLike, options: PeerTableOptions): PeerTable {
   const { peers, windowMs, foreignMs } = options;
   const records = new Records(buffer, slotsFor(peers), { windowMs, foreignMs });
@@ -159,15 +186,15 @@ function memoryOf(bits: number): Memory {
   };
 }
 
-/** How often a reader starts again when its record is given to another peer meanwhile. */
+/** How often a reader retries when its record is given to another peer during the read. */
 const MEMORY_TRIES_MAX = 4;
 
 /** The bits of a Memory. */
 export const MEMORY = { proven: 1, foreign: 2, ambiguous: 4 } as const;
 
 /**
- * A time younger than this is not written again, so that not every frame of a busy peer costs a write. Evidence may therefore expire this
- * much earlier, but by a hundredth of its window at most.
+ * A timestamp younger than this is not updated, so that a busy peer does not cost a write for every frame. Evidence may
+ * therefore expire this much earlier, but at most by 1% of its window.
  */
 export const STAMP_FRESH_MS = 100;
 
@@ -187,7 +214,7 @@ function memoryBits(
 }
 
 /**
- * A peer whose place in the table is looked up once and kept between frames. It has the same queries and updates as PeerTable for the same
+ * A cached position of one peer in the table, reused between frames. It offers PeerTable's queries and updates for one
  * address and port, allocates nothing, and takes the lock only to write. A handle belongs to one thread.
  */
 export class PeerHandle {
@@ -207,7 +234,7 @@ export class PeerHandle {
     this.#port = port === 0 ? this.#evidence : new RecordRef(address, port);
   }
 
-  /** What is remembered of the address: MEMORY bits. */
+  /** Returns the MEMORY bits for the address. */
   memory(nowMs: number): number {
     const records = this.#records;
     const place = this.#evidence;
@@ -235,7 +262,7 @@ export class PeerHandle {
   sent(nowMs: number): void {
     const records = this.#records;
     const found = records.find(this.#port);
-    // If the record was given to another peer meanwhile, the next frame is written.
+    // This read is not validated. If the record was just given to another peer, the next frame does the write.
     const sentAt = found < 0 ? 0 : records.time(found, FIELD.sent);
     if (sentAt > 0 && nowMs - sentAt < this.#freshMs) return;
     const slot = records.open(this.#port, nowMs, 'unknown');
@@ -272,7 +299,10 @@ export class PeerHandle {
     return sentAt > 0 && nowMs - sentAt <= spanMs && records.holds(place);
   }
 
-  /** Whether the own label was seen just now and no foreign one since, so that writing it again would change nothing. */
+  /**
+   * Whether our label was recorded moments ago and no foreign label since, so that writing it again would change
+   * nothing.
+   */
   #isFreshlyOwn(nowMs: number): boolean {
     const records = this.#records;
     const slot = records.find(this.#evidence);
@@ -282,7 +312,10 @@ export class PeerHandle {
   }
 }
 
-/** One change between the labels is a recycled address. Two within the window are two members behind it: NAT, or a host network. */
+/**
+ * Records a switch between our label and a foreign one. One switch means that the address was reused. Two within the
+ * window mean that two members share the address, through NAT or a host network.
+ */
 function noteSwitch(
   records: Records,
   slot: number,

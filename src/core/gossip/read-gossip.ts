@@ -1,9 +1,10 @@
 /**
- * Reads packets (inspectPacket) and streams (createStreamInspection) into the gossip view: alive, suspect and dead messages, push/pulls,
- * dskit's pairs. Encrypted ones are decrypted with the gossip keys.
+ * Reads packets (inspectPacket) and streams (createStreamInspection) into the gossip view. It handles alive, suspect
+ * and dead messages, push/pulls and dskit's KV pairs. Encrypted frames are decrypted with the gossip keys.
  *
- * Inspection runs later than the frames, and maybe in another thread. So isSkipped and createStreamInterest tell on the data path, cheaply,
- * what it does not need. All of it is pure, and never throws.
+ * Inspection runs after a frame was forwarded, possibly in another thread. The data path uses the cheap functions
+ * isSkipped and createStreamInterest to find out which bytes inspection does not need. All of this code is pure and
+ * never throws.
  */
 import { formatEndpoint } from '../protocol/address.ts';
 import { ByteQueue } from '../protocol/codec/byte-queue.ts';
@@ -33,18 +34,18 @@ import { addressText, type FrameSource, isFromPeer } from './gossip.ts';
 import type { GossipView, ReadTable } from './view.ts';
 
 interface Inspected {
-  /** How many messages were read, or rows of a push/pull. */
+  /** The number of messages or push/pull rows that were read. */
   readonly messages: number;
   /** Why parts could not be read. As in memberlist, the readable parts still count. */
   readonly failures: readonly CodecFailure[];
-  /** What the frame says, for people (Excerpt). Few are shown, so it is made on demand. */
+  /** Returns a human-readable summary of the frame. It is built on demand, because few summaries are ever shown. */
   readonly excerpt: () => string;
 }
 
 /** Decrypts an encrypted packet or stream message with the gossip keys. */
 export type OpenFrame = (source: FrameSource, sealed: Uint8Array) => Parsed<OpenedFrame>;
 
-/** Reads a packet; `bytes` follow its label. One that is longer than `maxBytes` is not read. */
+/** Reads a packet. `bytes` is the payload after the label. A packet longer than `maxBytes` is not read. */
 export function inspectPacket(
   gossip: GossipView,
   source: FrameSource,
@@ -94,8 +95,8 @@ function unread(failure: CodecFailure, bytes: Uint8Array): Inspected {
 }
 
 /**
- * How stale the gossip view's record of a sender may get while it sends only skipped packets, in ms. The reason is as for STAMP_FRESH_MS
- * (peers.ts).
+ * How stale the gossip view's record of a sender may become while it sends only skipped packets. This avoids an update
+ * for every packet of a busy peer.
  */
 export const SENDER_FRESH_MS = 100;
 
@@ -105,8 +106,9 @@ export function readsUserMessages({ transport }: Pick<FrameSource, 'transport'>)
 }
 
 /**
- * Whether the packet from `at` to `end` of `bytes`, after its label, is a user message that nobody reads. It only shows that its sender is
- * active, and under which label. An encrypted packet never begins like one.
+ * Whether the packet is a user message that inspection does not read. The packet is `bytes` from `at` to `end`, after
+ * its label. Such a packet shows only that its sender is active, and which label it uses. An encrypted packet never
+ * starts like a user message.
  */
 export function isSkipped(
   source: Pick<FrameSource, 'transport'>,
@@ -117,23 +119,26 @@ export function isSkipped(
   return at < end && bytes[at] === MESSAGE_TYPE.user && !readsUserMessages(source);
 }
 
-/** The length of an excerpt, in characters. */
+/** The maximum length of an excerpt. */
 export const EXCERPT_MAX_CHARS = 200;
 
-/** Room for the end, ` | +N`. */
+/** The space reserved for the suffix ` | +N`. */
 const MORE_CHARS = 12;
 
-/** How much is shown of a name: 48 bytes hold most names whole, with the end that tells pods apart. */
+/** How much of a name is shown. 48 bytes fit most names in full, including the suffix that distinguishes pods. */
 const NAME_BYTES = 48;
 
 const STATE_NAMES = Object.keys(NODE_STATE);
 
-/** One line of printable ASCII for people: the first messages of a frame, and how many more there are. Foreign text is escaped. */
+/**
+ * A summary of a frame in one line of printable ASCII: its first messages, and the number of further ones. Text from
+ * the network is escaped.
+ */
 export class Excerpt {
   #text = '';
   #more = 0;
 
-  /** Adds a message. `describe` is only called while there is room. */
+  /** Adds a message. `describe` is called only if the line is not full yet. */
   add(describe: () => string): void {
     if (this.#more > 0 || this.#text.length > EXCERPT_MAX_CHARS - 2 * MORE_CHARS) {
       this.#more++;
@@ -187,9 +192,9 @@ function endpoint(address: Uint8Array, port: number): string {
 }
 
 export interface StreamBudget {
-  /** How much of a stream is read. */
+  /** The maximum number of bytes read from a stream. */
   readonly maxBytes: number;
-  /** The size of an encrypted message, which is held until it is whole. */
+  /** The maximum size of an encrypted message, which is buffered until it is complete. */
   readonly sealedBytes: number;
 }
 
@@ -199,9 +204,11 @@ export const STREAM_BUDGET: StreamBudget = {
   sealedBytes: SEALED_STREAM_MAX_BYTES,
 };
 
-/** How many failures are listed. One is usual, since a stream has one message. */
+/** The maximum number of failures listed. A stream has one message, so there is usually at most one. */
 const FAILURES_MAX = 8;
-/** How many names of a table are kept until it is read whole. The largest known rings have some thousands. */
+/**
+ * The maximum number of names kept while a table is being read. The largest known rings have a few thousand members.
+ */
 const TABLE_NAMES_MAX = 10_000;
 
 /** Reads a stream's request, or its answer (source.answer). */
@@ -224,14 +231,14 @@ class StreamInspection {
   readonly #failures: CodecFailure[] = [];
   readonly #isDskit: boolean;
   readonly #reader: StreamReader;
-  /** What has arrived of an encrypted message; undefined for others. */
+  /** The bytes received so far of an encrypted message. Undefined if the message is not encrypted. */
   #sealed: ByteQueue | undefined;
   #bytes = 0;
   #started = false;
   #over = false;
   #messages = 0;
   #kv: KvReader | undefined;
-  /** What has arrived of a user message that is read. */
+  /** The bytes received so far of a user message that will be decoded. */
   #user: ByteQueue | undefined;
 
   constructor(gossip: GossipView, source: FrameSource, open: OpenFrame | undefined, budget: StreamBudget) {
@@ -244,8 +251,8 @@ class StreamInspection {
   }
 
   /**
-   * Reads the next bytes after the label and keeps none of them. `atMs`: when they passed, by default when the stream began. False once nothing
-   * that follows is needed.
+   * Reads the next bytes after the label, without keeping a reference to them. `atMs` is when they were forwarded, and
+   * defaults to the start of the stream. Returns false once no more bytes are needed.
    */
   push(chunk: Uint8Array, atMs = this.#source.atMs): boolean {
     if (this.#over || chunk.length === 0) return !this.#over;
@@ -262,7 +269,7 @@ class StreamInspection {
     return !this.#over;
   }
 
-  /** To be called once; `complete` is false when the stream was cut off. */
+  /** Call this once. `complete` is false if the stream was truncated. */
   end(complete: boolean): Inspected {
     if (!this.#over && this.#sealed === undefined && this.#started) this.#endReader(complete);
     if (!this.#over && this.#sealed !== undefined && complete) {
@@ -306,18 +313,18 @@ class StreamInspection {
   }
 
   #noteFrame(start: Uint8Array, form: SealForm | undefined): void {
-    // As in inspectPacket.
+    // A fence's ping does not show whether its app uses labels, nor how the app encrypts.
     if (!isFencePing(start)) this.#gossip.frame(this.#source, form);
   }
 
-  /** No more bytes will come. */
+  /** Handles the end of the input. */
   #endReader(complete: boolean): void {
     const { failure } = this.#reader.end();
     if (failure !== undefined && complete) this.#fail(failure);
     this.#finish(complete);
   }
 
-  /** Nothing that follows is needed. */
+  /** Finishes the inspection when no more bytes are needed. */
   #finish(complete: boolean): void {
     if (this.#over) return;
     this.#over = true;
@@ -385,7 +392,10 @@ class StreamInspection {
   }
 }
 
-/** A reader that takes user states of any length: older members send more than today's memberlist accepts, and their tables count too. */
+/**
+ * Creates a reader that accepts user states of any length. Older members send more than current memberlist accepts, and
+ * their tables must be read too.
+ */
 function createTableReader(visitor: StreamVisitor): StreamReader {
   return createStreamReader(visitor, { userBytes: Number.POSITIVE_INFINITY });
 }
@@ -397,17 +407,23 @@ function collectsUser(source: Pick<FrameSource, 'transport'>, bytes: number): bo
   return readsUserMessages(source) && bytes <= USER_MESSAGE_HELD_BYTES;
 }
 
-/** Whether nothing more is needed of a message that was read to `state`. `wantsUser`: its user data is read for dskit's pairs. */
+/**
+ * Whether no more bytes are needed from a message whose reader is in `state`. `wantsUser` is true if its user data is
+ * decoded as dskit pairs.
+ */
 function isRead(state: StreamProgress['state'], wantsUser: boolean): boolean {
   return state === 'done' || state === 'failed' || (state === 'body' && !wantsUser);
 }
 
-/** Follows one direction of a stream on the data path, to tell how much of it inspection needs. */
+/** Follows one direction of a stream on the data path, to determine how much of it inspection needs. */
 export function createStreamInterest(source: Pick<FrameSource, 'transport'>): StreamInterest {
   return new StreamInterest(source);
 }
 
-/** It skips rows and decrypts or decompresses nothing: 15 KB may decompress to 20 MB, and packets would wait for that. */
+/**
+ * This class skips rows, and never decrypts or decompresses. 15 KB can decompress to 20 MB, which would delay packets
+ * on the data path.
+ */
 class StreamInterest {
   readonly #reader;
   #wantsUser = false;
@@ -428,7 +444,10 @@ class StreamInterest {
     });
   }
 
-  /** Takes the next bytes after the label. False once nothing that follows is needed, but never for a compressed message, which ends with its stream. */
+  /**
+   * Consumes the next bytes after the label. Returns false once no more bytes are needed. A compressed message is
+   * needed until its stream ends.
+   */
   push(chunk: Uint8Array): boolean {
     if (this.#over || chunk.length === 0) return !this.#over;
     if (this.#bytes === 0) this.#begin(chunk[0]);

@@ -1,48 +1,53 @@
 /**
- * Works out, without keys, whether the app and each peer can decrypt each other's gossip. A fenced member that predates labels encrypts
- * without associated data, and a native one with its label. Neither decrypts the other's gossip: it drops packets silently, and answers
- * streams with an encrypted error. So two things can be observed: whether encrypted frames carry a label header, and how long encrypted
- * answers are (readSealedAnswer). A different key looks the same as different associated data, and silence says nothing: both leave the
- * state unknown.
+ * Determines, without keys, whether the app and each peer can decrypt each other's gossip.
+ *
+ * A fenced member that predates labels encrypts without associated data, while a member with native label support uses
+ * its label as associated data. Neither can decrypt the other's gossip: each drops the packets silently, and responds
+ * to streams with an encrypted error. The fence can observe two things: whether encrypted frames carry a label header,
+ * and the length of encrypted responses (readSealedAnswer). It cannot tell a different key from different associated
+ * data. Without a response, the state stays unknown.
  */
 import { looksEncrypted, readSealedAnswer, SEALED_ANSWER_HEAD_BYTES } from '../protocol/encryption.ts';
 import { MESSAGE_TYPE } from '../protocol/message-type.ts';
 import { BoundedTable } from './bounded.ts';
 import { type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 
-/** Whether one side could decrypt what the other encrypted, judging by its last conclusive answer. */
+/** Whether one side could decrypt what the other encrypted, according to its last conclusive response. */
 type SealVerdict = 'opened' | 'refused' | 'unknown';
 
 /** The encrypted gossip with one address, within the window. */
 export interface SealedPeer {
   readonly address: string;
-  /** Whether its encrypted frames carried the own label; undefined when only answers were seen. */
+  /** Whether the peer's encrypted frames carried our label. Undefined if only responses were seen. */
   readonly frames: 'labelled' | 'unlabelled' | 'both' | undefined;
   /** Whether the app decrypted the peer's streams. */
   readonly byApp: SealVerdict;
   /** Whether the peer decrypted the app's streams. */
   readonly byPeer: SealVerdict;
-  /** `apart`: one side could not decrypt the other's streams. `together`: one side could, and there is no evidence that the other cannot. */
+  /**
+   * `apart`: one side could not decrypt the other's streams. `together`: one side could, and there is no evidence that
+   * the other cannot.
+   */
   readonly state: 'apart' | 'together' | 'unknown';
   readonly lastMs: number;
 }
 
 interface SealsOptions {
-  /** How many addresses are remembered. Those without a conclusive answer are evicted first. */
+  /** The maximum number of addresses remembered. Addresses without a conclusive response are evicted first. */
   readonly peers: number;
-  /** How long evidence counts, in ms. */
+  /** How long evidence stays valid. */
   readonly windowMs: number;
-  /** Called when a peer becomes apart. */
+  /** Called when a peer's state changes to `apart`. */
   onApart(peer: SealedPeer): void;
 }
 
 export interface Seals {
-  /** Notes a packet; `bytes` follow its label. */
+  /** Records a packet. `bytes` is the payload after the label. */
   packet(source: FrameSource, bytes: Uint8Array): void;
-  /** Follows one direction of a stream after its label. `push` gives false once it needs no more. */
+  /** Follows one direction of a stream after its label. `push` returns false once no more bytes are needed. */
   stream(source: FrameSource): { push(chunk: Uint8Array): boolean };
   peers(nowMs: number): readonly SealedPeer[];
-  /** Addresses that were evicted. */
+  /** The number of addresses that were evicted. */
   evictions(): number;
 }
 
@@ -146,7 +151,7 @@ function viewOf(evidence: Evidence, nowMs: number, windowMs: number): SealedPeer
   };
 }
 
-/** The fence's own settings, which decide what the operator can do. */
+/** The fence's own encryption settings, which determine the advice. */
 interface SealingHere {
   /** How many gossip keys the fence has. */
   readonly keys: number;

@@ -1,13 +1,16 @@
-/** Addresses that members send from although they advertise another: a host's second address, NAT, a load balancer. */
+/**
+ * Tracks addresses that members send from but do not advertise, such as a host's second address, a NAT gateway or a
+ * load balancer.
+ */
 import type { MessageOf } from '../protocol/messages.ts';
 import { BoundedTable } from './bounded.ts';
 import { addressText, type FrameSource, isFromPeer, type Tuple } from './gossip.ts';
 import { isLiving, type Members } from './members.ts';
 
 export interface SecondAddress {
-  /** Undefined where a member table came from the address, and no frame said which of its members wrote it. */
+  /** Undefined if a member table came from the address, but no frame showed which of its members wrote it. */
   readonly member: Tuple | undefined;
-  /** When a frame last showed this, in ms. */
+  /** When a frame last confirmed this record. */
   readonly atMs: number;
 }
 
@@ -25,7 +28,10 @@ export class SecondAddresses {
     return this.#table.get(address);
   }
 
-  /** A ping names its sender. The advertised address must fit too, because another ring may have a member of the same name. */
+  /**
+   * Records the sender that a ping identifies. The advertised address must match too, because another ring may have a
+   * member with the same name.
+   */
   ping(source: FrameSource, { SourceNode, SourceAddr }: MessageOf<'ping' | 'indirectPing'>): void {
     if (!isFromPeer(source) || source.labelState === 'foreign') return;
     const member = this.#other(SourceNode);
@@ -33,7 +39,10 @@ export class SecondAddresses {
     if (member.address === addressText(SourceAddr)) this.#note(source, member);
   }
 
-  /** A peer's member table reached our app. Every table lists its writer; `listsPeer` says whether a row has the peer's address. */
+  /**
+   * Records that a peer's member table reached our app. Every table lists its writer. `listsPeer` is true if a row has
+   * the peer's address.
+   */
   table(source: FrameSource, names: readonly string[], listsPeer: boolean): void {
     const { address } = source.peer;
     if (listsPeer) {
@@ -48,7 +57,7 @@ export class SecondAddresses {
     this.#table.prune(({ atMs }) => atMs < beforeMs);
   }
 
-  /** The living member of that name, unless it is our own app. */
+  /** Returns the alive member with this name, unless it is our own app. */
   #other(name: string): Tuple | undefined {
     const member = this.#members.get(name);
     if (member === undefined || !isLiving(member) || this.#members.isApp(name)) return undefined;

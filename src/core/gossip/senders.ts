@@ -1,33 +1,41 @@
-/** What each address showed in the frames that it sent itself: its label, how it encrypts, when it last sent. */
+/** Tracks the frames that each address sent: their label, how they were encrypted, and when the last one arrived. */
 import type { LabelState } from '../policy/decide.ts';
 import type { SealForm } from '../protocol/encryption.ts';
 import { BoundedTable } from './bounded.ts';
 import { endpointKey, type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 
-/** What a sender showed. Times are those of the last such frame, and 0 if there was none. */
+/** What is known about one sender. Each time refers to the last matching frame, and is 0 if there was none. */
 interface SenderRecord {
-  /** The label state of the last frame that could carry a label. An answer on a stream cannot. */
+  /** The label state of the last frame that could carry a label. A response on a stream cannot. */
   labelState: LabelState | undefined;
   /** The associated data of the last frame that a key decrypted. */
   sealForm: SealForm | undefined;
-  /** That frame had a label, but no associated data: a fence put the label in front of what its app had encrypted. */
+  /**
+   * Whether the last decrypted frame had a label but no associated data. This means that a fence added the label after
+   * its app had encrypted the frame.
+   */
   fenced: boolean;
   ownLabelMs: number;
-  /** When it last sent our own cluster's gossip, in any frame. */
+  /** When the sender last sent our own ring's gossip, in any frame. */
   ownMs: number;
-  /** The same, on a TCP connection. */
+  /** When it last sent our own ring's gossip over TCP. */
   ownStreamMs: number;
-  /** The same, in a frame that could carry a label. */
+  /** When it last sent our own ring's gossip in a frame that could carry a label. */
   ownRequestMs: number;
   lastMs: number;
 }
 
-/** Stands for an address whatever the port: the port of an inbound connection says nothing about the member behind it. */
+/**
+ * A wildcard port in a key. It is needed because the source port of an inbound connection does not identify the member.
+ */
 export const ANY_PORT = 0;
 
 export class SenderTable {
   readonly #table: BoundedTable<SenderRecord>;
-  /** Grows with each frame whose label is foreign, or not the one that its sender had before. A new sender is compared with the last one. */
+  /**
+   * Incremented for each frame whose label is foreign, or differs from its sender's previous label. A new sender is
+   * compared with the most recent sender.
+   */
   changes = 0;
   #lastLabelState: LabelState | undefined;
 
@@ -39,7 +47,7 @@ export class SenderTable {
     return this.#table.evictions;
   }
 
-  /** Learns from a frame of a peer; `form` is how it was encrypted, if a key decrypted it. */
+  /** Records a frame from a peer. `form` is its associated data, if a key decrypted it. */
   frame(source: FrameSource, form: SealForm | undefined): void {
     if (!isFromPeer(source)) return;
     const { address, port } = source.peer;
@@ -49,12 +57,12 @@ export class SenderTable {
     if (isGossipPort) this.#learn(endpointKey(address, port), source, form);
   }
 
-  /** What the address showed from this port, or from any with ANY_PORT. */
+  /** Returns the record for this address and port. ANY_PORT gives the record for the whole address. */
   of(address: string, port: number): SenderRecord | undefined {
     return this.#table.get(endpointKey(address, port));
   }
 
-  /** Whether the address sent our own gossip over TCP: nobody elsewhere can spoof that. */
+  /** Whether the address sent our own gossip over TCP, which cannot be spoofed. */
   isConfirmed(address: string): boolean {
     return (this.of(address, ANY_PORT)?.ownStreamMs ?? 0) > 0;
   }

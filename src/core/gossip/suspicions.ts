@@ -6,8 +6,8 @@ import { BoundedTable } from './bounded.ts';
 import { isLiving, type Members, REAPED_MS } from './members.ts';
 
 /**
- * A member is reported once it has refuted `count` suspicions that span at least `spanMs`. A restart or one slow
- * moment causes fewer. The record ends `keptMs` after the last suspicion.
+ * A member is reported once it has refuted `count` suspicions that span at least `spanMs`. A restart or one slow moment
+ * causes fewer. The record expires `keptMs` after the last suspicion.
  */
 export const REPEATED_SUSPICIONS = { count: 3, spanMs: 45_000, keptMs: 90_000 } as const;
 
@@ -23,7 +23,10 @@ export interface FlappingMember {
   /** The times of the first and the last suspicion. */
   readonly sinceMs: number;
   readonly lastMs: number;
-  /** The members that suspected it. Empty if only member tables showed the suspicions, because these name no accuser. */
+  /**
+   * The members that suspected it. Empty if the suspicions were seen only in member tables, which do not identify the
+   * accuser.
+   */
   readonly accusers: readonly string[];
 }
 
@@ -58,7 +61,7 @@ export class Suspicions {
   /** Call this before the member table gets the accusation. */
   record({ name, incarnation, accuser, atMs }: Accusation): void {
     const member = this.#members.get(name);
-    // A dead message from the member itself announces that it leaves.
+    // A dead message from the member itself announces that it is leaving.
     if (member === undefined || member.state === 'left' || accuser === name) return;
     if (incarnation < member.incarnation) return;
     let series = this.#table.get(name);
@@ -94,7 +97,10 @@ export class Suspicions {
   }
 }
 
-/** A lower incarnation number or another address means that the member was restarted. */
+/**
+ * Whether a suspicion continues the series. A lower incarnation number or a different address means that the member was
+ * restarted.
+ */
 function continues(series: Series | undefined, address: string, incarnation: number, atMs: number): series is Series {
   return (
     series?.address === address &&

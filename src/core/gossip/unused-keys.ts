@@ -16,12 +16,13 @@ export function keysWithHeartbeats(instances: readonly Heartbeat[], wallMs: numb
 }
 
 /**
- * The keys that no component uses any more, as far as gossip shows. Gossip shows who writes a key, but not who reads it.
- * So a silent ring of ingesters counts as an outage, unless another ring that holds data has replaced it.
+ * Returns the keys that no component appears to use any more. Gossip shows who writes a key, but not who reads it. A
+ * hash ring of ingesters without heartbeats therefore counts as an outage, unless another hash ring that holds data has
+ * replaced it.
  */
 export function unusedKeys(instances: readonly Heartbeat[], wallMs: number): ReadonlySet<string> {
   const live = keysWithHeartbeats(instances, wallMs);
-  // Heartbeats can be turned off, and then their age says nothing.
+  // Heartbeats can be turned off, in which case their age is meaningless.
   if (live.size === 0) return live;
   const silent = [...new Set(instances.map(({ key }) => key))].filter((key) => !live.has(key));
   return new Set([...live].some(holdsData) ? silent : silent.filter((key) => !holdsData(key)));

@@ -1,4 +1,7 @@
-/** The ring as its gossip shows it. Inspection feeds this view with what it reads in frames, and the rest of the fence queries it. */
+/**
+ * The state of the ring according to its gossip. Inspection updates this view from the frames that it reads, and the
+ * rest of the fence queries it.
+ */
 
 import { createIdentity, type IdentityRules } from '../policy/admission.ts';
 import type { KeyedInstance, KvPair } from '../protocol/dskit-ring.ts';
@@ -65,33 +68,42 @@ import { WrongAddresses } from './wrong-addresses.ts';
 export interface GossipViewOptions {
   /** When the fence started: the warm-up (MergeWatch) counts from here. */
   readonly startedMs: number;
-  /** Whether the app was gossiping before that. By default it is taken to be new. */
+  /** Whether the app was already gossiping when the fence started. Defaults to false. */
   readonly foundRunning?: boolean | undefined;
-  /** Default WARM_UP_MS; 0 where the order of all frames is known, as in a capture. */
+  /** Defaults to WARM_UP_MS. Use 0 if the order of all frames is known, as in a capture. */
   readonly warmUpMs?: number;
-  /** How long dead members are remembered, so that readiness waits for them: the window of the peer table. */
+  /**
+   * How long dead members are remembered, so that the readiness check waits for them. This is the window of the peer
+   * table.
+   */
   readonly windowMs?: number;
-  /** Converts a time of the frames to the wall clock, which dskit's timestamps use. By default they are the same, as in a capture. */
+  /**
+   * Converts a frame's time to the wall clock, which dskit's timestamps use. By default the two clocks are the same, as
+   * in a capture.
+   */
   wallTime?(ms: number): number;
   readonly identity: IdentityRules;
-  /** How long something may look foreign before a warning, in ms. */
+  /** How long a member or instance may look foreign before it causes a warning. */
   readonly graceMs: number;
   readonly limits?: Partial<RingLimits>;
-  /** Whether the address lately showed the own label (peers.ts). */
+  /** Whether the address sent our label within `memory.window` (peers.ts). */
   proven(address: string, nowMs: number): boolean;
   /** Recognises our own app's address and port. By default none matches. */
   isLocal?: IsLocal;
-  /** Recognises where the app of a listen fence listens itself. Undefined where the app cannot be reached past its fence. */
+  /**
+   * Recognises the app's own listen address and port in listen mode. Undefined if peers cannot bypass the fence to
+   * reach the app.
+   */
   isAppPort?: IsLocal | undefined;
-  /** Recognises the members that the app dials around the fence. By default there are none. */
+  /** Recognises the members that the app connects to without passing through the fence. By default there are none. */
   isUnfenced?: IsUnfenced;
-  /** Whether quarantine is in force: then our app does not see what it strips. Default: never. */
+  /** Whether quarantine is active, in which case our app does not see the stripped entries. Defaults to false. */
   quarantining?(): boolean;
   /** Which members quarantine strips. By default, all that gossip or the identity rules show as foreign. */
   quarantineScope?(): { readonly byGossip: boolean; readonly pods: OtherPods };
 }
 
-/** Bounds of the tables, in entries. */
+/** The size limits of the tables, in entries. */
 interface RingLimits {
   readonly members: number;
   readonly foreignTuples: number;
@@ -102,7 +114,10 @@ interface RingLimits {
   readonly warnings: number;
 }
 
-/** The largest rings known have some thousands of members. A foreign ring is no larger, and a merge names it whole. */
+/**
+ * The largest known rings have a few thousand members. A merge introduces all members of a foreign ring, which is no
+ * larger.
+ */
 const RING_LIMITS: RingLimits = {
   members: 10_000,
   foreignTuples: 16_384,
@@ -127,10 +142,10 @@ export interface PushPullHeader {
   readonly compressedBytes?: number | undefined;
 }
 
-/** A member table that was read whole. */
+/** A member table that was read completely. */
 export interface ReadTable {
   readonly header: Pick<PushPullHeader, 'join'>;
-  /** The first TABLE_NAMES_MAX of them (read-gossip.ts). */
+  /** The names of the members, up to TABLE_NAMES_MAX (read-gossip.ts). */
   readonly names: readonly string[];
   /** Whether a row has the address of the stream's peer. */
   readonly listsPeer?: boolean;
@@ -140,7 +155,10 @@ export function createGossipView(options: GossipViewOptions): GossipView {
   return new GossipView(options);
 }
 
-/** Its tables are bounded, and evictions are counted. It has no clock: frames carry their time, and queries take it as an argument. */
+/**
+ * The view's tables have size limits, and evictions are counted. It has no clock: frames carry their time, and queries
+ * take the time as an argument.
+ */
 export class GossipView {
   readonly #options: GossipViewOptions;
   readonly #limits: RingLimits;
@@ -165,22 +183,22 @@ export class GossipView {
   #appStateSize: AppStateSize | undefined;
   #otherPodSighting: Contact | undefined;
   #declaredLeft: QuarantineScope['declaredLeft'];
-  /** The last member or instance of another ring's pod that the app was found to have. */
+  /** The most recent member or instance of another ring's pod that was found in the app's state. */
   lastMet: { readonly name: string; readonly address: string; readonly atMs: number } | undefined;
   /** The members in our own gossip that may belong, or are proven to belong, to another cluster. */
   readonly foreigners: Foreigners;
-  /** Whether the app advertises a port that leads past the fence. Undefined where it cannot. */
+  /** Detects that the app advertises a port that bypasses the fence. Undefined if no bypass is possible. */
   readonly advertisedPort: AdvertisedPort | undefined;
   /** The peers with which a join has not succeeded. */
   readonly openJoins = new OpenJoins();
-  /** The joins that went through an address which no member has. */
+  /** The joins that went through an address that belongs to no member. */
   readonly indirectJoins: IndirectJoins;
   readonly lostDatagrams: LostDatagrams;
   readonly wrongAddresses: WrongAddresses;
   readonly suspicions: Suspicions;
-  /** When our own gossip last came from a peer, readable or not; 0: never. The pings of fences do not count. */
+  /** When our own gossip last arrived from a peer, readable or not, or 0 if never. Pings from fences do not count. */
   readonly heardMs = () => this.#heardMs;
-  /** When a whole member table was last read from somebody who was not just joining; 0: never. */
+  /** When a complete member table was last read, or 0 if never. The table of a joining member does not count. */
   readonly tableMs = () => this.#tableMs;
   /** Our own app's name; undefined until it is known. */
   readonly app = () => this.#members.app.name;
@@ -190,18 +208,21 @@ export class GossipView {
   readonly appLabel = () => this.#appLabel;
   /** The size of the state in our own app's last push/pull. */
   readonly appStateSize = () => this.#appStateSize;
-  /** The last frame that showed that the app treats another ring's pod as a living member. */
+  /** The last frame that showed that the app treats another ring's pod as an alive member. */
   readonly otherPodSighting = () => this.#otherPodSighting;
-  /** Grows whenever gossip says something new of members, instances or labels. Pings and heartbeats say nothing new. */
+  /** Increases whenever gossip changes a member, an instance or a label. Pings and heartbeats do not count. */
   readonly changes = () =>
     this.#members.changes + this.#merge.changes + this.#instances.changes + this.#senders.changes;
-  /** How many members gossip names, living or gone. */
+  /** The number of members in gossip, in any state. */
   readonly size = () => this.#members.size;
   /** The member that sends from an address which it does not advertise. */
   readonly secondAddress = (address: string) => this.#secondAddresses.of(address);
-  /** When the address last pinged the app with the own label over TCP, which cannot be spoofed; 0: never. The sender is a member or its fence. */
+  /**
+   * When the address last pinged the app with our label over TCP, which cannot be spoofed, or 0 if never. The sender is
+   * a member or its fence.
+   */
   readonly labelledPingMs = (address: string) => this.#labelledPings.get(address) ?? 0;
-  /** When the member last pinged the app, from any address; 0: never. */
+  /** When the member last pinged the app from any address, or 0 if never. */
   readonly pingedMs = (name: string) => this.#pingsByName.get(name) ?? 0;
   /** The live record of a member, which the caller must not keep. */
   readonly member = (name: string): Member | undefined => this.#members.get(name);
@@ -249,7 +270,7 @@ export class GossipView {
     const scope = (nowMs: number): QuarantineScope => {
       const { byGossip, pods } = quarantineScope();
       const names = this.#unconfirmed.passing(pods, nowMs);
-      // Until a table was read, it is not known which members an app has that ran before its fence.
+      // If the app was running before its fence, its members are unknown until a table has been read.
       const passingNames = this.#tableMs === 0 && options.foundRunning === true ? undefined : names;
       return { byGossip, pods, passingNames, declaredLeft: this.#declaredLeft };
     };
@@ -259,8 +280,8 @@ export class GossipView {
   }
 
   /**
-   * Records that a frame arrived or left. Call it before the methods for the frame's content. `form` is its associated data, if a key
-   * decrypted it.
+   * Records that a frame arrived or left. Call it before the methods for the frame's content. `form` is its associated
+   * data, if a key decrypted it.
    */
   frame(source: FrameSource, form: SealForm | undefined): void {
     this.#senders.frame(source, form);
@@ -306,7 +327,7 @@ export class GossipView {
     else if (message.type === 'dead') this.#members.dead(said, message);
   }
 
-  /** A push/pull begins; its rows follow. */
+  /** Records the header of a push/pull. Its rows follow in calls to `node`. */
   pushPull(source: FrameSource, { join, userStateBytes, compressedBytes }: PushPullHeader): void {
     if (join) this.openJoins.join(source);
     if (!isOwnGossip(source)) return;
@@ -314,7 +335,7 @@ export class GossipView {
     if (!isFromPeer(source)) this.#appStateSize = { atMs: source.atMs, bytes: userStateBytes, compressedBytes };
   }
 
-  /** A row of a push/pull. */
+  /** Records a row of a push/pull. */
   node(source: FrameSource, node: PushPullNode): void {
     if (node.State === NODE_STATE.alive && !isFromPeer(source)) this.#noteOtherPod(source, tupleOf(node.Name, node));
     const isOwn = isOwnGossip(source);
@@ -330,7 +351,7 @@ export class GossipView {
     this.#members.row({ atMs: source.atMs, byApp }, node);
   }
 
-  /** Every row that the header announced was read. */
+  /** Called after the last row of a push/pull. */
   tableRead(source: FrameSource, { header: { join }, names, listsPeer = false }: ReadTable): void {
     this.openJoins.tableRead(source);
     if (isOwnGossip(source)) this.indirectJoins.table(source, join, names, listsPeer);
@@ -345,7 +366,10 @@ export class GossipView {
     for (const { name } of foreigners) this.#members.noteBringer(name, peer);
   }
 
-  /** The app's member table, which the fence has asked for itself. It counts like the app's answer to a peer. */
+  /**
+   * Records the app's member table after the fence has requested it. The table is treated like the app's response to a
+   * peer.
+   */
   appTable({ address, transport, atMs }: Contact, rows: readonly PushPullNode[]): void {
     const source: FrameSource = {
       ...{ atMs, transport, peer: { address, port: 0 }, direction: 'inbound', kind: 'stream' },
@@ -357,7 +381,10 @@ export class GossipView {
     this.#tableMs = atMs;
   }
 
-  /** Notes those of the app's dskit instances that are other rings' pods, because quarantine can declare only a known instance left. */
+  /**
+   * Records the app's dskit instances that belong to other rings' pods, because quarantine can declare only a known
+   * instance left.
+   */
   appInstances(instances: readonly KeyedInstance[], atMs: number): void {
     const pods = this.#otherPods();
     for (const instance of instances) {
@@ -395,7 +422,10 @@ export class GossipView {
     }));
   }
 
-  /** The same signs for any member or dskit instance, also for one that only a peer's table has. Walks the tables once, and answers as of `nowMs`. */
+  /**
+   * Returns a function that gives the GossipSigns of any member or dskit instance as of `nowMs`, even one that is only
+   * in a peer's table. The tables are iterated only once.
+   */
   signs(nowMs: number): (name: string, address: string | undefined) => GossipSigns {
     this.#prune(nowMs);
     const former = new Set(
@@ -420,7 +450,10 @@ export class GossipView {
     };
   }
 
-  /** Our other members at an address, living or gone: living ones first, and of those the one named last. */
+  /**
+   * Returns our other members at an address, in any state. Alive members come first, and then the most recently
+   * mentioned.
+   */
   at(address: string, nowMs: number): readonly Tuple[] {
     return this.#members
       .all()
@@ -430,7 +463,7 @@ export class GossipView {
       .map(({ name, port }) => ({ name, address, port }));
   }
 
-  /** Living members that the app dials around the fence, because of their port. */
+  /** Returns the alive members whose port makes the app's connections bypass the fence. */
   onOtherPorts(nowMs: number): readonly Tuple[] {
     return this.#otherPorts.all(nowMs);
   }
@@ -462,12 +495,15 @@ export class GossipView {
     return this.#merge.alarms();
   }
 
-  /** How many alarms were ever raised. */
+  /** The total number of alarms raised. */
   alarmsRaised(): number {
     return this.#merge.raised;
   }
 
-  /** Those for which `skips` returns true are left out, and do not count towards the limit. */
+  /**
+   * Returns the suspected merges. Warnings for which `skips` returns true are omitted, and do not count towards the
+   * limit.
+   */
   warnings(nowMs: number, graceMs = this.#options.graceMs, skips?: (warning: MergeWarning) => boolean): MergeWarning[] {
     this.#prune(nowMs);
     const removed = this.quarantineSet(nowMs)?.instances;
@@ -483,7 +519,10 @@ export class GossipView {
     );
   }
 
-  /** False while an unlabelled merge looks like growth, because there are no identity rules and nobody showed a foreign label. */
+  /**
+   * Whether the fence can detect a merge. Without identity rules or a sighting of a foreign label, a merge of
+   * unlabelled rings looks like growth.
+   */
   canTellMerges(): boolean {
     return this.hasIdentityRules() || this.#foreign.size > 0;
   }
@@ -496,7 +535,7 @@ export class GossipView {
     return this.#merge.warmingUp(nowMs);
   }
 
-  /** At most about a second old, and the same object until something changes. */
+  /** Returns the quarantine rules. They are at most about a second old, and the same object until they change. */
   quarantineRules(nowMs: number): QuarantineRules {
     return this.#quarantineRules(nowMs);
   }
@@ -506,17 +545,23 @@ export class GossipView {
     return this.quarantineSet(nowMs) !== undefined && isOtherPod(this.#otherPods(), name, address);
   }
 
-  /** Sets the members that the fence is about to declare left to its app, so that quarantine keeps the app from passing that on. */
+  /**
+   * Sets the members that the fence is about to report to its app as having left. Quarantine keeps the app from
+   * spreading those reports.
+   */
   setDeclaredLeft(members: readonly Tuple[]): void {
     this.#declaredLeft = members.length === 0 ? undefined : members.map(({ name }) => name);
   }
 
-  /** What gossip says of addresses, for admission. At most about a second old, and the same object until something changes. */
+  /**
+   * Returns the facts about addresses that the allowlist needs. They are at most about a second old, and the same
+   * object until they change.
+   */
   addressRules(nowMs: number): AddressRules {
     return this.#addressRules(nowMs);
   }
 
-  /** Applies other identity rules to all that is known; walks every member. */
+  /** Applies new identity rules to all known members and instances. This iterates over all of them. */
   setIdentity(rules: IdentityRules): void {
     const identity = createIdentity(rules);
     this.#identity = rules;
@@ -524,7 +569,7 @@ export class GossipView {
     this.#instances.setIdentity(identity);
   }
 
-  /** Entries that were evicted or found no room, by table. */
+  /** The number of entries that were evicted or not stored, by table. */
   evictions() {
     return {
       members: this.#members.evictions,
@@ -537,8 +582,11 @@ export class GossipView {
   }
 
   /**
-   * Under quarantine only a whole table tells whether a peer's suspect and dead rows reach our app, so they count once the app repeats
-   * them. A leave counts at once: the member announced it itself, and an app that has restarted since does not repeat it.
+   * Whether the row reports that a known member has left.
+   *
+   * Under quarantine, only the complete table shows whether a peer's suspect and dead rows reach our app, so those rows
+   * are applied only when the app repeats them. A leave is applied immediately, because the member announced it itself,
+   * and an app that has restarted since would not repeat it.
    */
   #tellsOfLeave({ Name, Addr, State }: PushPullNode): boolean {
     return State === NODE_STATE.left && this.#members.get(Name)?.address === addressText(Addr);
@@ -552,7 +600,7 @@ export class GossipView {
     return this.#options.wallTime?.(ms) ?? ms;
   }
 
-  /** The members and instances that were ours, and died. */
+  /** Returns the members and instances that belonged to our ring and have died. */
   #former(nowMs: number): (Member | KvInstance)[] {
     const found = formerAmong({
       nowMs,

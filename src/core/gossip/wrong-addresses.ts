@@ -7,10 +7,15 @@ import { BoundedTable } from './bounded.ts';
 import { addressText, type FrameSource, isFromPeer } from './gossip.ts';
 import { type IsLocal, isLiving, type Members, SILENT_MS } from './members.ts';
 
-/** How long such pings must have gone on, how long after the last one the member is still named, and how long a member must stay alive to show that it is reached, ms. */
+/**
+ * Time limits for detecting a wrong address:
+ * - `lasts`: how long pings from a different address must continue before the member is reported.
+ * - `kept`: how long the member is still reported after the last such ping.
+ * - `reached`: how long a member must stay alive to count as reachable.
+ */
 export const WRONG_ADDRESS_MS = { lasts: 20_000, kept: 60_000, reached: 15_000 } as const;
 
-/** Two pings may each have met a brief suspicion. */
+/** Two pings are not enough, because each may have coincided with a brief suspicion. */
 const PINGS_MIN = 3;
 
 export interface WrongAddress {
@@ -48,15 +53,18 @@ export class WrongAddresses {
   }
 
   /**
-   * Records a member table. A table always lists its writer. So if all members in a peer's table have our app's address and
-   * port, the writer advertises those. The app's pings to such a member never leave its host.
+   * Records a member table. A table always lists its writer. If all members in a peer's table have our app's address
+   * and port, the writer must therefore advertise them too. The app's pings to such a member never leave its host.
    */
   table(source: FrameSource, names: readonly string[]): void {
     if (isFromPeer(source)) this.#tableOfPeer(source, names);
     else if (names.length === 1) this.#joiningName = names[0];
   }
 
-  /** Until the app has pinged, the member table takes any member at a local address for it. This name is more reliable then. */
+  /**
+   * Returns the app's name. Until the app has sent a ping, this is more reliable than the member table, which mistakes
+   * any member at a local address for the app.
+   */
   appName(): string | undefined {
     return this.#joiningName ?? this.#members.app.name;
   }
@@ -81,7 +89,10 @@ export class WrongAddresses {
     }
   }
 
-  /** Notes a ping of our own gossip. NAT may lead from an advertised address to its member. It does not if the app goes on taking that member for failed. */
+  /**
+   * Records a ping from our own gossip. A source address that differs from the advertised one may just be NAT, so it
+   * counts as wrong only if the app keeps considering the member failed.
+   */
   ping(source: FrameSource, { SourceNode: name, SourceAddr }: MessageOf<'ping'>): void {
     const { peer, atMs } = source;
     const member = isFromPeer(source) ? this.#members.get(name) : undefined;
@@ -116,7 +127,10 @@ export class WrongAddresses {
     return [...pinging, ...this.#sharingOwnAddress(nowMs)];
   }
 
-  /** Such members are soon declared dead, but the fault lasts. So a record outlives its member, until one is reached. */
+  /**
+   * Returns the members that advertise our app's address. They are soon declared dead, but the misconfiguration
+   * remains, so a record is kept until a member becomes reachable.
+   */
   #sharingOwnAddress(nowMs: number): readonly WrongAddress[] {
     if (this.#atOwnAddress.size === 0) return [];
     // A member that was fixed may come back under another name.

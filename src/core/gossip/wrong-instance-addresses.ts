@@ -3,10 +3,13 @@ import type { KvInstance } from './instances.ts';
 import { isLiving, type Member } from './members.ts';
 import { isHostLocal } from './wrong-addresses.ts';
 
-/** An instance counts as running for this long after a new heartbeat, in ms. This is dskit's default heartbeat timeout. */
+/** An instance counts as running for this long after a new heartbeat. This is dskit's default heartbeat timeout. */
 const RUNNING_MS = 60_000;
 
-/** How long two instances must both have sent heartbeats from one address, in ms. A successor overlaps only briefly. */
+/**
+ * How long two instances must both have sent heartbeats from one address. An instance overlaps with its replacement
+ * only briefly.
+ */
 const OVERLAP_MS = 30_000;
 
 type Instance = Pick<KvInstance, 'key' | 'address' | 'ip' | 'state' | 'firstSeenMs' | 'heartbeatMs'>;

@@ -1,6 +1,7 @@
 /**
- * Who belongs to the ring: rules about addresses (CIDRs, DNS) and about member names. createAdmission answers for the peers of frames,
- * createIdentity for members and ring instances, and mayHaveNewOwner says whether an address still belongs to its member.
+ * The allowlist: rules about addresses (CIDRs, DNS) and member names that define who belongs to the ring.
+ * createAdmission evaluates them for the peer of a frame, and createIdentity for members and hash ring instances.
+ * mayHaveNewOwner decides whether an address still belongs to its member.
  */
 import { isIPv4, isIPv6 } from 'node:net';
 import { formatAddress, isV4Mapped, parseAddress } from '../protocol/address.ts';
@@ -12,27 +13,36 @@ export interface Cidr {
   readonly family: 'ipv4' | 'ipv6';
 }
 
-/** The rules, and what DNS and gossip say at the moment. Structured-clone safe, so that every thread decides by the same data. */
+/**
+ * The configured rules, plus current data from DNS and gossip. Structured-clone safe, so that every thread uses the
+ * same data.
+ */
 export interface AdmissionRules {
   readonly cidrs: readonly Cidr[];
-  /** Whether DNS names are configured: then an empty answer admits nobody instead of everybody. */
+  /** Whether DNS names are configured. If so, an empty DNS response allows no peer instead of every peer. */
   readonly byListing: boolean;
   /**
-   * Addresses of the last good DNS answers, and those that left an answer within the grace period, as formatAddress writes them. Ignored
-   * without `byListing`.
+   * The addresses in the last successful DNS responses, plus those removed within the grace period, in the notation of
+   * formatAddress. Ignored without `byListing`.
    */
   readonly dns: readonly string[];
   /** Whether name patterns are configured. */
   readonly byName: boolean;
-  /** Addresses at which gossip has living members, none of which matches a name pattern. */
+  /** Addresses at which gossip has alive members, none of which matches a name pattern. */
   readonly misnamed: readonly string[];
-  /** Addresses with several members behind them (NAT, a host network): a foreign label from one does not count against the others. */
+  /**
+   * Addresses that several members share (NAT, a host network). A foreign label from one of these members does not
+   * count against the others.
+   */
   readonly shared: readonly string[];
   /** Whether the fence can ping members by name to check that they still have their addresses. */
   readonly asksMembers: boolean;
-  /** Addresses at which the member that gossip lists no longer answers. */
+  /** Addresses at which the member listed in gossip no longer responds. */
   readonly newOwners: readonly string[];
-  /** Whether the rules name every member now, so that the label admits nobody else. A ring in another cluster may have the same name. */
+  /**
+   * Whether the allowlist currently covers every member, so that the label alone does not allow a peer. A ring in
+   * another Kubernetes cluster may have the same name.
+   */
   readonly needsListing?: boolean;
   /** The ClusterIPs through which the app may join its ring. Only a gateway knows them. */
   readonly services?: readonly RingService[];
@@ -53,21 +63,26 @@ export const NO_ADMISSION_RULES: AdmissionRules = {
 export interface Admission {
   /** Identifies this version of the rules within the thread. Store it with any cached answer. */
   readonly revision: number;
-  /** False when nothing is configured, so that everybody is admitted: callers warn of that. */
+  /** False if no rule is configured, which allows every peer. Callers warn about that. */
   readonly hasRules: boolean;
   readonly asksMembers: boolean;
   readonly needsListing?: boolean | undefined;
-  /** Whether a CIDR or DNS names the address, and no misnamed members are known there. */
+  /** Whether a CIDR or DNS covers the address, and it is not in `misnamed`. */
   admits(address: string): boolean;
-  /** Whether only a DNS entry is missing: no CIDR could name the address, and no misnamed members are known there. */
+  /** Whether the address lacks only a DNS entry: no CIDRs are configured, and it is not in `misnamed`. */
   awaitsDns(address: string): boolean;
   shared(address: string): boolean;
   hasNewOwner(address: string): boolean;
-  /** The ring's Services. Those whose address the rules admit are left out: the operator has said that these are dialled as they are. */
+  /**
+   * The ring's Services, except those whose ClusterIP is allowlisted. Allowlisting a ClusterIP means that the fence
+   * dials it directly.
+   */
   readonly services: readonly RingService[];
 }
 
-/** Addresses whose verdict is cached: there may be thousands of CIDRs to try. */
+/**
+ * The maximum number of addresses whose verdict is cached. A cache is needed because there may be thousands of CIDRs.
+ */
 const VERDICTS_MAX = 1_024;
 
 let revisions = 0;
@@ -109,12 +124,12 @@ export function createAdmission(rules: AdmissionRules): Admission {
   };
 }
 
-/** Whether the address is kept out even if it shows the ring's label. */
+/** Whether the address is rejected even if it sends the ring's label. */
 export function lacksListing(admission: Admission, address: string): boolean {
   return admission.needsListing === true && !admission.admits(address);
 }
 
-/** Reads `10.0.0.0/8`, `fd00::/8` or an address alone, which stands for one host; undefined for anything else. */
+/** Parses `10.0.0.0/8`, `fd00::/8` or a single address. Returns undefined for anything else. */
 export function parseCidr(text: string): Cidr | undefined {
   const match = /^([^/]+)(?:\/(\d{1,3}))?$/.exec(text);
   const address = match?.[1] ?? '';
@@ -125,12 +140,13 @@ export function parseCidr(text: string): Cidr | undefined {
   return prefix > widest ? undefined : { address, prefix, family };
 }
 
-/** The bits in front of an IPv4 address in its 16 bytes. */
+/** The length of the prefix of an IPv4-mapped IPv6 address. */
 const V4_MAPPED_BITS = 96;
 
 /**
- * Returns whether 16 address bytes are in one of `cidrs`. An IPv4-mapped network is the IPv4 network that it means, and ::/0 names no IPv4 address. Node's
- * BlockList makes a native object for each question, which is too costly for thousands of peers.
+ * Returns a function that tests whether a 16-byte address is in one of `cidrs`. An IPv4-mapped network is treated as
+ * the equivalent IPv4 network, and ::/0 matches no IPv4 address. Node's BlockList allocates a native object for each
+ * query, which is too slow for thousands of peers.
  */
 function matchCidrs(cidrs: readonly Cidr[]): (address: Uint8Array) => boolean {
   const networks = cidrs.map(({ address, prefix, family }) => ({
@@ -152,14 +168,17 @@ function commonBits(a: Uint8Array, b: Uint8Array): number {
   return 8 * a.length;
 }
 
-/** An IPv4-mapped network as the IPv4 network that it means; others as they are. */
+/** Converts an IPv4-mapped network to the equivalent IPv4 network. Other networks are returned unchanged. */
 export function unmapCidr(cidr: Cidr): Cidr {
   const bytes = cidr.family === 'ipv6' && cidr.prefix >= 96 ? parseAddress(cidr.address) : undefined;
   if (bytes === undefined || !isV4Mapped(bytes)) return cidr;
   return { address: formatAddress(bytes), prefix: cidr.prefix - 96, family: 'ipv4' };
 }
 
-/** An address in the one notation that the rules use, IPv4-mapped IPv6 as IPv4; undefined for text that is no address. */
+/**
+ * Returns an address in the notation that the rules use, with IPv4-mapped IPv6 as IPv4. Returns undefined if the text
+ * is not an address.
+ */
 export function canonicalAddress(address: string): string | undefined {
   if (isIPv4(address)) return address;
   const bytes = parseAddress(address);
@@ -171,7 +190,7 @@ export interface IdentityRules {
   readonly cidrs: readonly Cidr[];
   /** Patterns for matchesName. */
   readonly names: readonly string[];
-  /** Addresses that DNS lists; undefined where no DNS name is configured, or until all of them have answered. */
+  /** The addresses that DNS lists. Undefined if no DNS name is configured, or until all names have been resolved. */
   readonly dns?: readonly string[];
   /** The name that messages use for the source of `dns`, if that is not admit.dns alone. */
   readonly listedBy?: string;
@@ -179,12 +198,15 @@ export interface IdentityRules {
 
 export const NO_IDENTITY_RULES: IdentityRules = { cidrs: [], names: [] };
 
-/** Which kind of rule a member breaks. */
+/** Which kind of rule a member violates. */
 export type Outside = 'address' | 'name';
 
 export interface Identity {
   readonly hasRules: boolean;
-  /** Which rule a member of this name and address breaks; undefined when it satisfies all that are configured. */
+  /**
+   * Returns the rule that a member with this name and address violates, or undefined if it satisfies all configured
+   * rules.
+   */
   outside(name: string, address: string): Outside | undefined;
   outsideAddress(address: string): boolean;
   outsideName(name: string): boolean;
@@ -206,8 +228,9 @@ export function createIdentity({ cidrs, names, dns }: IdentityRules): Identity {
 export const NAME_PATTERN_MAX_CHARS = 253;
 
 /**
- * Whether the whole of `name` matches `pattern`, where `*` stands for any text and `?` for one character (a UTF-16 unit, as in names from
- * decodeText). It backtracks to the last `*` only, so it takes at most pattern.length * name.length steps.
+ * Whether the whole of `name` matches `pattern`, where `*` stands for any text and `?` for one character (a UTF-16
+ * unit, as in names from decodeText). It backtracks to the last `*` only, so it takes at most pattern.length *
+ * name.length steps.
  */
 export function matchesName(pattern: string, name: string): boolean {
   let [p, n, starAt, retryAt] = [0, 0, -1, 0];
@@ -229,26 +252,31 @@ export function matchesName(pattern: string, name: string): boolean {
   return p === pattern.length;
 }
 
-/** The maximum age of a DNS answer, in ms. Once a member has been silent for longer, the rules' verdict on its address is about the current owner. */
+/**
+ * The maximum age of a DNS response. Once a member has been silent for longer, the allowlist reflects the current owner
+ * of its address.
+ */
 export const DNS_AGE_MS = 60_000;
 
 interface OwnerFacts {
-  /** Whether gossip has a member of ours at the address, living or gone. */
+  /** Whether gossip has a member of ours at the address, in any state. */
   readonly isKnown: boolean;
-  /** Whether that member answered a ping by name, or a fence of our cluster said that it guards the address. */
+  /**
+   * Whether that member responded to a ping for its name, or a fence of our ring reported that it guards the address.
+   */
   readonly answered: boolean;
-  /** Whether the address has shown the own label since the member fell silent. */
+  /** Whether the address has sent our label since the member fell silent. */
   readonly showedLabel: boolean;
-  /** How long the member has been silent, in ms. */
+  /** How long the member has been silent. */
   readonly silentMs: number;
-  /** Whether the admission rules name the address now, not counting the grace period. */
+  /** Whether the address is on the allowlist now, ignoring the grace period. */
   readonly isNamed: boolean;
 }
 
 /**
- * Whether an address may have gone from its member to somebody else; then nothing of the ring is sent there. Gossip and DNS learn of that
- * too late. But a member answers a ping only if the ping names it, so a new owner shows by its silence, whatever its label. Where gossip
- * knows no member, the admission rules alone decide.
+ * Whether a member's address may have a new owner, in which case no gossip is sent there. Gossip and DNS notice such a
+ * change too late. However, a member responds only to pings for its own name, so a missing response reveals a new
+ * owner, whatever its label. If gossip has no member at the address, the allowlist alone decides.
  */
 export function mayHaveNewOwner({ isKnown, answered, showedLabel, silentMs, isNamed }: OwnerFacts): boolean {
   return isKnown && !answered && !showedLabel && !(silentMs >= DNS_AGE_MS && isNamed);

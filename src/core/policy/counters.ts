@@ -1,6 +1,7 @@
 /**
- * The counters behind the metrics: doubles in a shared buffer. Each thread writes a buffer of its own (createCounters), and readers sum them
- * (readCounters). Every possible series has its place in the buffer, so it shows zero from the start.
+ * The counters behind the metrics, stored as doubles in shared buffers. Each thread writes its own buffer
+ * (createCounters), and readers sum the buffers (readCounters). Every possible series has a fixed position, so it reads
+ * zero from the start.
  */
 import { TRANSPORTS, type Transport } from '../protocol/stream-header.ts';
 import {
@@ -17,7 +18,10 @@ import {
 import { REASON_INDEX, REJECT_REASONS, type RejectReason } from './reason.ts';
 import { STAGE_INDEX, STAGES, type Stage } from './stage.ts';
 
-/** Frames lost by faults and overload. Those in `socket_overflow` might have passed; those in `kernel_filter` would not have. */
+/**
+ * Why frames are lost to errors or overload. Frames counted as `socket_overflow` might have been allowed. Frames
+ * counted as `kernel_filter` would have been rejected anyway.
+ */
 export const DROP_REASONS = [
   'app_unreachable',
   'peer_unreachable',
@@ -28,7 +32,10 @@ export const DROP_REASONS = [
 ] as const;
 export type DropReason = (typeof DROP_REASONS)[number];
 
-/** What decrypted an encrypted frame: a key with the label as associated data, one with none, or no key. */
+/**
+ * The result of decrypting a frame: it succeeded with the label as associated data, it succeeded with empty associated
+ * data, or no key worked.
+ */
 export const SEAL_OUTCOMES = ['label', 'empty', 'no_key'] as const;
 export type SealOutcome = (typeof SEAL_OUTCOMES)[number];
 
@@ -39,7 +46,8 @@ export interface TrafficClass {
   readonly kind: Kind;
 }
 
-// The layout: where each family of counters begins, in doubles. Within a family the last of its metric labels changes fastest.
+// The layout: where each family of counters begins, in doubles. Within a family the last of its metric labels changes
+// fastest.
 const CLASSES = DIRECTIONS.length * TRANSPORTS.length * KINDS.length;
 const FRAMES_AT = 0;
 const FRAMES_SIZE = CLASSES * LABEL_STATES.length * 2;
@@ -56,7 +64,7 @@ const FORWARD_AT = DROPPED_AT + DROP_REASONS.length;
 
 /** Upper bounds of the forward_seconds buckets; the last bucket is open. */
 export const FORWARD_BUCKETS_SECONDS = [0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.01, 0.05, 0.25, 1] as const;
-/** The buckets, the open one, and the sum of the seconds. */
+/** One cell per bucket, one for the open bucket, and one for the sum. */
 const FORWARD_CELLS = FORWARD_BUCKETS_SECONDS.length + 2;
 const FORWARD_SIZE = DIRECTIONS.length * KINDS.length * FORWARD_CELLS;
 const SEALED_AT = FORWARD_AT + FORWARD_SIZE;
@@ -66,36 +74,45 @@ const QUARANTINE_DROPPED_AT = STRIPPED_AT + 1;
 const IN_KERNEL_AT = QUARANTINE_DROPPED_AT + 1;
 const SIZE = IN_KERNEL_AT + 1;
 
-/** Bytes of one counter buffer. */
+/** The size of one counter buffer. */
 export const COUNTER_BYTES = SIZE * Float64Array.BYTES_PER_ELEMENT;
 
 /** The writing side, owned by one thread. */
 export interface Counters {
   /**
-   * Counts a decided frame by its cells (frameCells): its verdict, its reason, what later stages would do, and a fall-back. `passedBytes`
-   * is 0 for a rejected frame. Allocates nothing.
+   * Counts a frame by incrementing its cells (frameCells): its verdict, its reason, what later stages would do, and
+   * whether it is a fallback. `passedBytes` is 0 for a rejected frame. Allocates nothing.
    */
   counted(cells: FrameCells, passedBytes: number): void;
-  /** Counts what later stages would reject a frame for, when that was found after the frame was counted. */
+  /** Counts rejections by later stages that were discovered only after the frame was counted. */
   wouldReject(where: TrafficClass, wouldReject: Decision['wouldReject']): void;
   /** Counts bytes of a passing frame, as received. */
   bytes(where: TrafficClass, count: number): void;
   /** Counts a frame that was rejected by a limit before it was decided. */
   limited(where: TrafficClass, labelState: LabelState, reason: RejectReason): void;
-  /** Counts the rejection of a frame that was counted as passing, because it hit a limit while it flowed. */
+  /** Counts the rejection of a stream that was already counted as passing, and hit a limit later. */
   cut(where: TrafficClass, reason: RejectReason): void;
   dropped(reason: DropReason, count?: number): void;
   /** Counts a passing datagram that exceeds the path's MTU once its label is added. */
   oversize(): void;
-  /** Notes how long `count` frames took from their arrival (of a stream: its header's) to the other side. */
+  /**
+   * Records how long `count` frames took from arrival to being forwarded. For a stream, the time starts when its header
+   * arrives.
+   */
   forwarded(direction: Direction, kind: Kind, seconds: number, count?: number): void;
-  /** Counts an encrypted frame that the keys were tried on. */
+  /** Counts an attempt to decrypt a frame. */
   sealed(direction: Direction, kind: Kind, outcome: SealOutcome): void;
-  /** Counts a frame that was encrypted again, because its reader needs other associated data or quarantine changed it. */
+  /**
+   * Counts a frame that was re-encrypted, because its receiver needs different associated data or quarantine changed
+   * it.
+   */
   resealed(direction: Direction, kind: Kind): void;
-  /** Counts what quarantine took out of gossip: foreigners' alive entries (`stripped`), and their messages about own members (`dropped`). */
+  /**
+   * Counts what quarantine removed from gossip: foreign members' alive entries (`stripped`), and their messages about
+   * our members (`dropped`).
+   */
   quarantined(stripped: number, dropped: number): void;
-  /** Counts connections that took the kernel path. No other counter has them. */
+  /** Counts connections that took the kernel path. No other counter includes them. */
   inKernel(connections: number): void;
 }
 
@@ -118,7 +135,7 @@ export function frameCells(where: TrafficClass, state: FrameState, decision: Dec
   return { bytesAt: BYTES_AT + classIndex(where), counts };
 }
 
-/** A writer over `buffer` (COUNTER_BYTES, zeroed). */
+/** Creates a writer over `buffer`, which must have the size COUNTER_BYTES and start out zeroed. */
 export function createCounters(buffer: ArrayBufferLike): Counters {
   const cells = new Float64Array(buffer, 0, SIZE);
   const bump = (at: number, by = 1) => {
@@ -181,8 +198,8 @@ function wouldRejectAt(where: TrafficClass, reason: RejectReason, stage: Stage):
 }
 
 /**
- * Returns a function that gives how many frames `buffer` has counted as rejected for any of `reasons`. It is cheap enough to call many
- * times a second.
+ * Returns a function that gives how many frames `buffer` has counted as rejected for any of `reasons`. It is cheap
+ * enough to call many times a second.
  */
 export function createRejectedCount(
   buffer: ArrayBufferLike,
@@ -205,7 +222,10 @@ type FrameRow = TrafficClass & { readonly labelState: LabelState; readonly verdi
 type RejectedRow = TrafficClass & { readonly reason: RejectReason };
 type WouldRejectRow = RejectedRow & { readonly stage: Stage };
 
-/** A family of counters: what each counts (the same rows in every reading), and their values in the same order. */
+/**
+ * A family of counters. `rows` has the labels of each counter and is the same in every reading. `values` is in the same
+ * order.
+ */
 export interface Counts<Row> {
   readonly rows: readonly Row[];
   readonly values: Float64Array;
@@ -230,7 +250,7 @@ export interface CounterReading {
   readonly dropped: Counted<{ readonly reason: DropReason }>;
   readonly sealed: Counted<Way & { readonly outcome: SealOutcome }>;
   readonly resealed: Counted<Way>;
-  /** `buckets` are not cumulative, and one more than FORWARD_BUCKETS_SECONDS. */
+  /** `buckets` are not cumulative, and have one more entry than FORWARD_BUCKETS_SECONDS. */
   readonly forward: readonly (Way & { readonly buckets: readonly number[]; readonly sumSeconds: number })[];
   readonly fallbacks: number;
   readonly oversize: number;
@@ -238,7 +258,7 @@ export interface CounterReading {
   readonly quarantined: { readonly stripped: number; readonly dropped: number };
 }
 
-/** What the counters of each family count, in the order of the layout. */
+/** Creates the labels of each family's counters, in the order of the layout. */
 function createRows() {
   const ways: Way[] = DIRECTIONS.flatMap((direction) => KINDS.map((kind) => ({ direction, kind })));
   const classes: TrafficClass[] = DIRECTIONS.flatMap((direction) =>
@@ -260,10 +280,10 @@ function createRows() {
   };
 }
 
-/** Thousands of rows, made when somebody first reads. */
+/** Created on the first read, because there are thousands of rows. */
 let rowsOfAll: ReturnType<typeof createRows> | undefined;
 
-/** Adds what `buffers` have counted to `sum`, another such buffer. */
+/** Adds the counters in `buffers` to `sum`, which has the same layout. */
 export function addCounters(sum: ArrayBufferLike, buffers: readonly ArrayBufferLike[]): void {
   const sums = new Float64Array(sum, 0, SIZE);
   for (const buffer of buffers) {
@@ -272,7 +292,7 @@ export function addCounters(sum: ArrayBufferLike, buffers: readonly ArrayBufferL
   }
 }
 
-/** Returns only the `frames` of `readCounters`, at a small part of its cost. */
+/** Returns only the `frames` of `readCounters`, at a fraction of its cost. */
 export function readFrames(buffers: readonly ArrayBufferLike[]): CounterReading['frames'] {
   rowsOfAll ??= createRows();
   const values = new Float64Array(FRAMES_SIZE);
@@ -283,7 +303,10 @@ export function readFrames(buffers: readonly ArrayBufferLike[]): CounterReading[
   return counted({ rows: rowsOfAll.frames, values });
 }
 
-/** Whether the app has dialled with TLS that the fence did not open. Inbound TLS proves nothing, because anybody can send it. */
+/**
+ * Whether the app has opened a TLS connection that the fence did not terminate. Inbound TLS proves nothing, because
+ * anyone can send it.
+ */
 export function hasOutboundTls(buffers: readonly ArrayBufferLike[]): boolean {
   return readFrames(buffers).some(({ direction, transport }) => direction === 'outbound' && transport === 'tls');
 }

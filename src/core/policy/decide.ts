@@ -1,8 +1,9 @@
 /**
- * The one decision of every data path: what happens to a frame, by its direction, its label, its peer and the stage.
+ * The decision that all data paths share: what happens to a frame, given its direction, its label, its peer and the
+ * stage.
  *
- * All facts come from closed lists. A snapshot therefore holds the decision for every combination, made once when the policy changes,
- * and `decide` only looks it up.
+ * Every input has a finite set of values. A snapshot therefore precomputes the decision for every combination when the
+ * policy changes, and `decide` only looks it up.
  */
 
 import type { SealForm } from '../protocol/encryption.ts';
@@ -23,7 +24,7 @@ export type Kind = (typeof KINDS)[number];
 export const LABEL_STATES = ['own', 'none', 'foreign', 'malformed', 'opaque'] as const;
 export type LabelState = (typeof LABEL_STATES)[number];
 
-/** Label states, with a malformed header named by its fault. */
+/** The label states, with `malformed` expanded into the specific header errors. */
 export const FRAME_STATES = ['own', 'none', 'foreign', 'opaque', ...MALFORMED_REASONS] as const;
 export type FrameState = (typeof FRAME_STATES)[number];
 
@@ -43,26 +44,29 @@ export function labelStateOf(state: FrameState): LabelState {
 export interface Facts {
   readonly direction: Direction;
   readonly state: FrameState;
-  /** The exploit that the shield found in the frame. It scans only frames that their label lets pass. */
+  /** The exploit that the shield found in the frame. The shield scans only frames that pass the label check. */
   readonly exploit?: ShieldReason | undefined;
 }
 
 /** What is known of a frame's remote peer. */
 export interface PeerView {
-  /** The admission rules name its address. */
+  /** The peer's address is on the allowlist. */
   readonly admitted: boolean;
-  /** It lately showed the own label. */
+  /** The peer sent our label within `memory.window`. */
   readonly proven: boolean;
-  /** Its address lately showed a foreign label. Never set where several members share the address. */
+  /** The peer's address recently sent a foreign label. Never set if several members share the address. */
   readonly foreign: boolean;
-  /** The member that gossip lists at the address no longer answers there, so what is known of the address is about somebody else. */
+  /**
+   * The member that gossip lists at the address no longer responds there, so the other fields may describe a previous
+   * owner.
+   */
   readonly newOwner?: boolean;
 }
 
 /** A PeerView as a number: one bit for each field that is true. */
 export const VIEW = { admitted: 1, proven: 2, foreign: 4, newOwner: 8 } as const;
 
-/** Every PeerView, at its number. */
+/** Every PeerView, indexed by its VIEW bits. */
 export const PEER_VIEWS: readonly PeerView[] = Array.from({ length: 16 }, (_, bits) =>
   Object.freeze({
     admitted: (bits & VIEW.admitted) !== 0,
@@ -84,34 +88,42 @@ export interface Decision {
   readonly rewrite: Rewrite;
   /** Later stages that would reject the frame. */
   readonly wouldReject: readonly { readonly stage: Stage; readonly reason: RejectReason }[];
-  /** Later stages that might cut the peer off: they would label this outbound frame, although the peer has not shown that it accepts the label. */
+  /**
+   * Later stages that might cut the peer off: they would label this outbound frame, although the peer has not shown
+   * that it accepts the label.
+   */
   readonly wouldStrand: readonly Stage[];
-  /** The frame is unlabelled, and its peer lately showed the own label: it restarted or was rolled back. Counted, never rejected for it. */
+  /**
+   * The frame is unlabelled although its peer recently sent our label, so the peer was restarted or rolled back. This
+   * is only counted, and never causes a rejection.
+   */
   readonly fallback: boolean;
 }
 
 export interface PolicySettings extends AppModes {
   readonly stage: Stage;
-  /** Another ring may have the label too, so a peer must be admitted although it shows the label. */
+  /** Another ring may use the same label, so a peer must be allowlisted even if it sends the label. */
   readonly isLabelShared?: boolean | undefined;
-  /** As in AdmissionRules. */
+  /** Whether the allowlist currently covers every member, so that the label alone does not allow a peer. */
   readonly needsListing?: boolean | undefined;
-  /** An inbound frame with this label counts as `own`, and the app gets it with the label that it demands. */
+  /** An inbound frame with this label counts as `own`, and is rewritten to the label that the app requires. */
   readonly secondLabel?: Uint8Array | undefined;
-  /** What happens from `accept` on to TLS that the fence does not terminate. */
+  /** What happens at `accept` or higher to TLS that the fence does not terminate. */
   readonly unterminatedTls: 'pass' | 'reject';
-  /** Whether frames that are known to crash or exhaust receivers are rejected from `accept` on. */
+  /** Whether frames that are known to crash or exhaust receivers are rejected at `accept` or higher. */
   readonly shield: boolean;
-  /** The shield's limits as the last reload left them; without them, those that the data path was started with. */
+  /**
+   * The shield's limits after the last reload. If undefined, the data path uses the limits that it was started with.
+   */
   readonly shieldLimits?: StreamShieldLimits;
 }
 
 /** Settings, and the decision for every combination of facts. Immutable. */
 export interface Snapshot {
   readonly settings: PolicySettings;
-  /** By tableIndex. */
+  /** Indexed by tableIndex. */
   readonly table: readonly Decision[];
-  /** The app's label and its header, while the fence replaces it by the ring's. */
+  /** The app's label and its encoded header. Set while the fence replaces the app's label with the ring's. */
   readonly app?: { readonly label: Uint8Array; readonly header: Uint8Array };
 }
 
@@ -136,7 +148,9 @@ function tableIndex({ direction, state, exploit }: Facts, { admitted, proven, fo
 /** Tables are cached, because they are large and a hundred fences may have the same settings. */
 const tables = new Map<string, Snapshot['table']>();
 
-/** Decides every combination of facts. Settings that differ only in the bytes of labels, or in limits, share a table. */
+/**
+ * Decides every combination of facts. Settings that differ only in the bytes of labels, or in limits, share a table.
+ */
 export function createSnapshot(settings: PolicySettings): Snapshot {
   const { stage, takes, wire, appLabel, secondLabel, isLabelShared = false, unterminatedTls, shield } = settings;
   const labels = `${appLabel !== undefined} ${secondLabel !== undefined} ${isLabelShared} ${settings.needsListing === true}`;
@@ -150,8 +164,8 @@ export function createSnapshot(settings: PolicySettings): Snapshot {
 function tableOf(settings: PolicySettings): readonly Decision[] {
   const table = new Array<Decision>(EXPLOITS.length * DIRECTIONS.length * FRAME_STATES.length * PEER_VIEWS.length);
   const shared = new Map<string, Decision>();
-  // The decisions with an exploit follow from the decision without one. Every start waits for this table, so they are
-  // computed only once for each such decision.
+  // The decisions with an exploit follow from the decision without one. Startup waits for this table, so they are
+  // computed only once for each distinct decision.
   const byExploit = new Map<Decision, readonly Decision[]>();
   for (const direction of DIRECTIONS) {
     for (const state of FRAME_STATES) {
@@ -204,7 +218,7 @@ type StageVerdict =
   | { readonly verdict: 'pass'; readonly rewrite: Rewrite }
   | { readonly verdict: 'reject'; readonly reason: RejectReason };
 
-/** What one stage does with a frame: the label and the peer decide, then the shield. */
+/** Returns what one stage does with a frame. The label and the peer are checked first, then the shield. */
 export function verdictAt(stage: Stage, facts: Facts, view: PeerView, settings: PolicySettings): StageVerdict {
   if (stage === 'observe') return { verdict: 'pass', rewrite: 'keep' };
   const byLabel = labelVerdict(stage, facts, view, settings);
@@ -235,19 +249,22 @@ function labelVerdict(
   return admissionVerdict(view, rewrite);
 }
 
-/** A peer passes by its address, unless another cluster's member lately answered there. */
+/** Allows an allowlisted peer, unless its address recently sent a foreign label. */
 function admissionVerdict(view: PeerView, rewrite: Rewrite): StageVerdict {
   if (view.foreign) return { verdict: 'reject', reason: 'peer_foreign' };
   return view.admitted ? { verdict: 'pass', rewrite } : { verdict: 'reject', reason: 'peer_not_admitted' };
 }
 
-/** The app may send to admitted and to proven peers, as long as the address has not gone to somebody else. */
+/** The app may send to allowlisted and proven peers, unless the address has a new owner. */
 function outboundVerdict(view: PeerView, rewrite: Rewrite): StageVerdict {
   if (view.newOwner) return { verdict: 'reject', reason: 'peer_changed' };
   return view.proven ? { verdict: 'pass', rewrite } : admissionVerdict(view, rewrite);
 }
 
-/** `mayDiffer`: the label that counts as `own` on the frame may be another than the one that it must leave with. */
+/**
+ * `mayDiffer` is true if the frame's label may count as `own` and yet differ from the label that it must be forwarded
+ * with.
+ */
 function rewriteTo(target: LabelMode, state: LabelMode, mayDiffer: boolean): Rewrite {
   if (target === state && (state === 'none' || !mayDiffer)) return 'keep';
   return target === 'own' ? 'add' : 'strip';
@@ -259,17 +276,20 @@ function mayCutOff(stage: Stage, { direction, state }: Facts, view: PeerView, { 
 }
 
 /**
- * The associated data with which the app decrypts an encrypted frame that reaches it `labelled` or not. An app that sends its label
- * decrypts with it even where the frame has no header: memberlist net.go `ingestPacket` and `handleConn` set the label under
- * SkipInboundLabelCheck "so that the auth data assertions work", and Grafana's fork does the same. An app that predates labels uses none.
+ * Returns the associated data that the app uses to decrypt a frame. `labelled` is whether the frame reaches the app
+ * with a label header.
+ *
+ * An app that sends its label also decrypts with it, even if the frame has no header: memberlist net.go `ingestPacket`
+ * and `handleConn` set the label under SkipInboundLabelCheck "so that the auth data assertions work", and Grafana's
+ * fork does the same. An app that predates labels uses no associated data.
  */
 export function appSealForm({ sends }: Pick<LabelModes, 'sends'>, labelled: boolean): SealForm {
   return labelled || sends === 'own' ? 'label' : 'empty';
 }
 
 /**
- * The same for a member without a fence and a frame on the wire: a native member demands the label both as header and as associated data,
- * an older one as neither.
+ * Returns the associated data that an unfenced member uses to decrypt a frame. A member with native label support
+ * requires the label both as a header and as associated data. An older member accepts neither.
  */
 export function wireSealForm(labelled: boolean): SealForm {
   return labelled ? 'label' : 'empty';

@@ -1,42 +1,58 @@
-/** What follows from the label that a fence has learned from its app: the label modes, and whether one label is replaced by another. Pure. */
+/**
+ * Pure functions that derive settings from the label that a fence has learned from its app: the label modes, and
+ * whether the fence replaces that label with the ring's.
+ */
 import { sameBytes } from '../protocol/label.ts';
 import type { LabelMode, LabelModes, Stage } from './stage.ts';
 
 export interface LearnedLabel {
-  /** The label that the app sends and demands. Empty: none. */
+  /** The label that the app sends and requires. Empty if it uses none. */
   readonly label: Uint8Array;
-  /** As in LabelModes. */
+  /** The label mode of the members that have no fence. */
   readonly wire: LabelMode;
-  /** The app accepts other labels too. It still gets its own, because it may begin to verify without showing that. */
+  /**
+   * The app also accepts other labels. The fence still gives it its own label, because the app may start verifying
+   * labels without any visible sign.
+   */
   readonly takesAny?: boolean;
 }
 
-/** The label modes in force. */
+/** The effective label modes. */
 export interface AppModes extends LabelModes {
-  /** Whether the fence learns its app's label. A stream of the app with an unexpected label then waits until the app was asked. */
+  /**
+   * Whether the fence learns its app's label. If so, an outbound stream with an unexpected label waits until the fence
+   * has probed the app.
+   */
   readonly learnsLabel?: boolean | undefined;
-  /** The app's label where it is not the ring's. From `accept` on it counts as `own` on the app's side, and the fence replaces it in both directions. */
+  /**
+   * The app's label, if it differs from the ring's. At `accept` or higher it counts as `own` on the app's side, and the
+   * fence translates it in both directions.
+   */
   readonly appLabel?: Uint8Array | undefined;
-  /** As in LearnedLabel. */
+  /** Whether the app also accepts labels other than its own. */
   readonly takesAny?: boolean | undefined;
 }
 
 interface WrittenModes {
-  /** The ring's. */
+  /** The ring's label. */
   readonly label: Uint8Array;
   readonly labelModes: LabelModes;
   readonly learnedModes: readonly (keyof LabelModes)[];
 }
 
 /**
- * What is learned once the app is known to have `label`. At `accept` the wire stays as it was, because members without a fence depend on it. Every other stage
- * sends either the app's frames as they are, or the ring's label.
+ * Returns the learned state for an app that has `label`. Every stage except `accept` sends either the app's frames
+ * unchanged or the ring's label.
+ *
+ * At `accept`, unfenced members depend on the `wire` mode, so the fence keeps its previous mode until the ring adopts
+ * the app's label. A new pod's fence has no previous mode, so `wire` must be configured while a ring at `accept` has
+ * unfenced members.
  */
 export function learnedAt(stage: Stage, label: Uint8Array, before: LearnedLabel | undefined): LearnedLabel {
   return { label, wire: stage === 'accept' && before !== undefined ? before.wire : modeOf(label) };
 }
 
-/** What is written wins over what was learned. */
+/** Returns the effective label modes. Configured modes override learned ones. */
 export function appModesOf(written: WrittenModes, learned: LearnedLabel | undefined): AppModes {
   const { label, labelModes, learnedModes } = written;
   if (learnedModes.length === 0) return labelModes;
@@ -51,7 +67,10 @@ export function appModesOf(written: WrittenModes, learned: LearnedLabel | undefi
   };
 }
 
-/** Whether a fence that learns must ask its app about a frame of the app with `label`. `ringLabel` is the fence's own. */
+/**
+ * Whether a fence that learns its app's label must probe the app after the app sent a frame with `label`. `ringLabel`
+ * is the fence's own label.
+ */
 export function isUnexpectedLabel(modes: AppModes, ringLabel: Uint8Array, label: Uint8Array): boolean {
   if (modes.learnsLabel !== true) return false;
   return modes.sends === 'none' ? label.length > 0 : !sameBytes(label, modes.appLabel ?? ringLabel);

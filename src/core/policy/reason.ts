@@ -1,6 +1,6 @@
 /**
- * Why a frame is rejected: a closed list, with the same words in code, metrics, logs and docs. Faults of the fence or the app are not
- * rejections; they are counted by DROP_REASONS (counters.ts).
+ * The complete list of reasons for rejecting a frame. Code, metrics, logs and docs use the same codes. Failures of the
+ * fence or the app are not rejections, and are counted under DROP_REASONS (counters.ts).
  */
 import { MALFORMED_REASONS } from '../protocol/reason.ts';
 
@@ -14,7 +14,7 @@ export const REFUSED_REASONS = [
   'peer_changed',
 ] as const;
 
-/** The frame is known to crash or exhaust receivers (shield.ts). Only append. */
+/** The frame is known to crash or exhaust receivers (shield.ts). Add new reasons only at the end. */
 export const SHIELD_REASONS = [
   'shield_empty_message',
   'shield_bad_version',
@@ -56,10 +56,13 @@ export const REASON_INDEX = Object.fromEntries(REJECT_REASONS.map((reason, i) =>
   number
 >;
 
-/** Shown instead of the reason's sentence for a peer that only lacks its DNS entry: most often a new member of ours. */
+/**
+ * Shown instead of the reason's sentence for a peer that only lacks its DNS entry. Such a peer is usually a new member
+ * of ours.
+ */
 export const NOT_LISTED_YET = 'not in DNS yet';
 
-/** What each reason means, for people: the status and docs/reference/metrics.md show it. */
+/** The explanation of each reason, as shown in the status and in docs/reference/metrics.md. */
 export const REASON_SENTENCES = {
   label_empty: 'The label header declares an empty label, which memberlist also rejects.',
   label_truncated: 'The packet or connection ended inside its label header.',

@@ -1,7 +1,7 @@
 /**
- * Joins through the ClusterIP of a Service. Nobody can tell where the cluster's network routes such a connection: after a power cut a
- * Service's endpoints are stale, and may be another ring's pods. So the fence picks one of the ring's pods itself, and treats the stream as
- * one that the app sent there.
+ * Handles joins through the ClusterIP of a Service. The destination of such a connection is unpredictable: after a
+ * power cut, a Service's endpoints are stale and may be another ring's pods. The fence therefore picks one of the
+ * ring's pods itself, and treats the stream as if the app had dialled that pod.
  */
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeText } from '../protocol/codec/text.ts';
@@ -13,17 +13,18 @@ export interface PodEndpoint {
 
 /** One ClusterIP and TCP port of a Service that leads to the gossip port of one ring's pods. Structured-clone safe. */
 export interface RingService {
-  /** "default/tempo-gossip". */
+  /** The namespace and name, such as "default/tempo-gossip". */
   readonly name: string;
   readonly address: string;
   readonly port: number;
-  /** Where a connection may go; at least one. */
+  /** The possible destinations. Never empty. */
   readonly pods: readonly PodEndpoint[];
 }
 
 /**
- * Picks the pod for one connection: the first one that `isFit`, beginning at the share `start` (0 to 1) of the list. If none is fit it picks one all the
- * same, so that the stream is judged and its rejection has a reason. Undefined if the only pod is the one that dials, at the address `own`.
+ * Picks the pod for one connection: the first for which `isFit` is true, starting at the fraction `start` (0 to 1) of
+ * the list. If no pod is fit, it still picks one, so that the stream is evaluated and rejected with a reason. Returns
+ * undefined if the only pod is the caller itself, at the address `own`.
  */
 export function choosePod(
   { pods }: RingService,
@@ -37,7 +38,10 @@ export function choosePod(
   return inTurn.find(isFit) ?? inTurn[0];
 }
 
-/** One line, escaped, about the Services whose port the kernel rules do not bring to the fence. Empty when there are none. */
+/**
+ * Returns one escaped line about the Services whose port the nftables rules do not redirect to the fence, or no line if
+ * there are none.
+ */
 export function unfencedServicesNote(
   services: readonly RingService[],
   port: number,

@@ -1,7 +1,10 @@
 /**
- * The shield: finds exploits, which are frames that are known to crash or exhaust receivers. It reads the plaintext payload, after the
- * label: exploitInPacket a whole packet, and createStreamShield a stream as it arrives. They report what harms at least one release of
- * memberlist. A frame that every release merely logs passes.
+ * The shield finds exploits: frames that are known to crash or exhaust at least one release of memberlist. Input that
+ * memberlist cannot parse and merely logs is allowed.
+ *
+ * It reads the plaintext payload after the label. exploitInPacket scans a whole packet, and createStreamShield scans a
+ * stream as it arrives. The responses on streams that the app dialled are scanned too. A stream is buffered only until
+ * the header and member rows of a push/pull have been read, or the whole of a compressed push/pull.
  */
 import { ADDRESS_BYTES } from '../protocol/address.ts';
 import { COMPRESS_ALGORITHM } from '../protocol/codec/compression.ts';
@@ -35,14 +38,14 @@ import { createStreamReader, type StreamProgress, type StreamVisitor } from '../
 import type { ShieldReason } from './reason.ts';
 
 /**
- * Whether the app may send to an address (16 bytes, valid during the call) because a packet asks for it. `port` is that of a member to
- * probe, and 0 where an answer goes.
+ * Whether a packet may make the app send to `address` (16 bytes, valid only during the call). `port` is the port of the
+ * member to probe, or 0 if the address is the destination of a response.
  */
 export type MayReach = (address: Uint8Array, port: number) => boolean;
 
 const CRC_HEADER_BYTES = 5;
 
-/** The state of a packet's scan, and of the message that it is in. */
+/** The state of the scan of a packet, including its current message. */
 interface Scan {
   /** Undefined before the first scan. */
   mayReach: MayReach | undefined;
@@ -50,11 +53,11 @@ interface Scan {
   expandedLeft: number;
   visitsLeft: number;
   exploit: ShieldReason | undefined;
-  /** Body.watches of the message. */
+  /** The Body.watches of the current message. */
   watches: Uint8Array;
-  /** Whether an alive message has shown its versions. */
+  /** Whether the current alive message has a Vsn field. */
   versions: boolean;
-  /** Where an indirect ping's Target is (-1: nowhere), and its Port. */
+  /** The offset of an indirect ping's Target (-1 if absent), and its Port. */
   targetAt: number;
   port: number;
   /** Where the content of a compress message's Buf begins and ends, and its Algo (NaN if that is no number). */
@@ -63,7 +66,10 @@ interface Scan {
   algorithm: number;
 }
 
-/** Every scan uses this object, because every inbound packet waits for one: a scan ends before the next begins. */
+/**
+ * Scans are synchronous and never overlap, so they all reuse this object. That avoids an allocation for every inbound
+ * packet.
+ */
 const SCANNING: Scan = {
   mayReach: undefined,
   datagram: true,
@@ -79,17 +85,19 @@ const SCANNING: Scan = {
   algorithm: COMPRESS_ALGORITHM.lzw,
 };
 
-/** The address to ask MayReach about. A 4-byte one goes behind the prefix of IPv4-mapped addresses. */
+/** Reusable buffers for the address passed to MayReach. A 4-byte address is written after the IPv4-mapped prefix. */
 const ADDRESS = new Uint8Array(ADDRESS_BYTES);
 const ADDRESS_IPV4 = Uint8Array.from({ length: ADDRESS_BYTES }, (_, i) => (i === 10 || i === 11 ? 0xff : 0));
 
 /**
- * Returns the first exploit in the packet between `at` and `end` of `bytes`; undefined when there is none. Never throws. Do not call it for
- * encrypted packets: they start like a ping, and one in a hundred would look harmful.
+ * Returns the first exploit in the packet between `at` and `end` of `bytes`, or undefined if there is none. Never
+ * throws. Do not call it for encrypted packets: they start like a ping, and one in a hundred would look harmful.
  *
- * It reads as far as the most permissive release (net.go `handleCommand` and below) and copies nothing but what it has to unpack: a ping
- * takes 0.15 microseconds, a ping with an alive 0.3. `datagram`: the packet came over UDP. There every release ignores an empty packet, and
- * releases before v0.2.4 misread a compound of 128 parts and more.
+ * It reads as far as the most permissive release (net.go `handleCommand` and below), and copies only what it has to
+ * decompress. A ping takes 0.15 microseconds, and a ping with an alive message 0.3.
+ *
+ * `datagram` is true if the packet came over UDP. Over UDP, every release ignores an empty packet, and releases before
+ * v0.2.4 misread a compound of 128 or more parts.
  */
 export function exploitInPacket(
   bytes: Uint8Array,
@@ -128,7 +136,7 @@ function visit(bytes: Uint8Array, at: number, end: number, depth: number, scan: 
   scan.watches = body.watches;
   const code = scanStruct(bytes, at + 1, end, body.plan, visitField, scan);
   if (code === STOP) return scan.exploit;
-  // The Target comes last, because its Port may come after it.
+  // The Target is checked last, because its Port may follow it in the message.
   if (code >= 0 && scan.targetAt >= 0 && visitAddress(bytes, scan.targetAt, scan.port, scan) === STOP)
     return scan.exploit;
   if (code < 0) return exploitInScan(code);
@@ -136,7 +144,7 @@ function visit(bytes: Uint8Array, at: number, end: number, depth: number, scan: 
   return eludesDecoder(bytes, at + 1, code, body.schema) ? 'shield_disguised' : undefined;
 }
 
-/** util.go `decodeCompoundMessage`. */
+/** Follows memberlist util.go `decodeCompoundMessage`. */
 function visitCompound(
   bytes: Uint8Array,
   at: number,
@@ -176,7 +184,7 @@ function visitParts(
   return undefined;
 }
 
-/** util.go `decompressPayload`, and the fork's Snappy. */
+/** Follows memberlist util.go `decompressPayload`, including Snappy from Grafana's fork. */
 function visitCompress(
   bytes: Uint8Array,
   at: number,
@@ -195,7 +203,7 @@ function visitCompress(
   const buf = bytes.subarray(scan.bufAt, scan.bufEnd);
   const inner = algorithm === COMPRESS_ALGORITHM.lzw ? decodeLzw(buf, expandedLeft) : decodeSnappy(buf, expandedLeft);
   if (!inner.ok) {
-    // A layer that does not unpack costs as much, and a packet may hold thousands of them.
+    // A layer that fails to decompress can cost as much as one that succeeds, and a packet may hold thousands of them.
     scan.expandedLeft = expandedLeft >>> 1;
     return inner.reason === 'expanded_limit' ? 'shield_bomb' : undefined;
   }
@@ -220,7 +228,10 @@ function visitCompressField(field: number, bytes: Uint8Array, at: number, end: n
   return 0;
 }
 
-/** net.go `handlePing` answers at SourceAddr; `handleIndirectPing` probes Target, and passes the answer on to SourceAddr. */
+/**
+ * Checks an address that the app would send to. net.go `handlePing` responds to SourceAddr. `handleIndirectPing` probes
+ * Target, and forwards the response to SourceAddr.
+ */
 function visitAddress(bytes: Uint8Array, at: number, port: number, scan: Scan): number {
   const size = bytesLength(bytes, at);
   // Go sends nothing to an address of another length.
@@ -248,9 +259,9 @@ function visitField(field: number, bytes: Uint8Array, at: number, end: number, s
 /** What the shield checks in the fields of a message. */
 interface Body {
   readonly schema: Schema;
-  /** Stops at the checked fields only. */
+  /** A plan that visits only the checked fields. */
   readonly plan: ScanPlan;
-  /** The check of each field, as a number of WATCH. */
+  /** The check for each field, as a WATCH value. */
   readonly watches: Uint8Array;
 }
 
@@ -274,7 +285,7 @@ function bodyOf(type: keyof typeof MESSAGE_SCHEMAS): Body {
   };
 }
 
-/** By type byte. memberlist logs other types, or hands them to the app unread. */
+/** Indexed by the message type byte. memberlist logs other types, or passes them to the app unparsed. */
 const BODIES: readonly (Body | undefined)[] = Array.from({ length: 256 }, (_, byte) => {
   const type = (['ping', 'indirectPing', 'ackResp', 'nackResp', 'suspect', 'alive', 'dead'] as const).find(
     (name) => MESSAGE_TYPE[name] === byte,
@@ -282,16 +293,23 @@ const BODIES: readonly (Body | undefined)[] = Array.from({ length: 256 }, (_, by
   return type === undefined ? undefined : bodyOf(type);
 });
 
-/** memberlist state.go `BuildVsnArray`: every release since v0.1.0 writes six bytes, in alive messages and in push/pull rows. */
+/**
+ * memberlist state.go `BuildVsnArray`: every release since v0.1.0 writes six bytes, in alive messages and in push/pull
+ * rows.
+ */
 const VERSION_BYTES = 6;
 
-/** A member refutes with a higher incarnation, so one near 2^32 shuts it out permanently. No release up to v0.7.0 has such a limit itself. */
+/**
+ * A member refutes an accusation with a higher incarnation, so an incarnation near 2^32 excludes it permanently. No
+ * memberlist release up to v0.7.0 has such a limit.
+ */
 export const INCARNATION_MAX = 0xffff_ffff - 2 ** 16;
 
 /**
- * Checks the list of versions at `at`, a complete value. Releases up to v0.6.0 read past the end of one that is shorter than six bytes
- * (state.go `aliveNode`, `verifyProtocol`). An empty list harms only releases up to v0.1.3, in an alive message, where the app sets an
- * Alive delegate; `verifyProtocol` refuses a push/pull with such a row.
+ * Checks the list of versions at `at`, which must be a complete value. Releases up to v0.6.0 read past the end of a
+ * list that is shorter than six bytes (state.go `aliveNode`, `verifyProtocol`). An empty list harms only releases up to
+ * v0.1.3, and only in an alive message if the app sets an Alive delegate. `verifyProtocol` refuses a push/pull with an
+ * empty list in a row.
  */
 function exploitInVersions(
   bytes: Uint8Array,
@@ -309,7 +327,10 @@ function exploitInIncarnation(incarnation: number): ShieldReason | undefined {
   return incarnation > INCARNATION_MAX ? 'shield_bad_incarnation' : undefined;
 }
 
-/** The exploit in a scan's result (msgpack-scan.ts); undefined for a struct that is fine, cut off or unreadable. */
+/**
+ * Maps a scan's result (msgpack-scan.ts) to an exploit. Returns undefined for a struct that is valid, truncated or
+ * unreadable.
+ */
 function exploitInScan(code: number): ShieldReason | undefined {
   if (code === SCAN.claim || code === SCAN.entries) return 'shield_bad_length';
   if (code === SCAN.depth) return 'shield_bomb';
@@ -319,31 +340,38 @@ function exploitInScan(code: number): ShieldReason | undefined {
 export interface StreamShieldLimits {
   /** The most members that a push/pull may announce. */
   readonly pushPullNodes: number;
-  /** The largest user state or user message. */
+  /** The maximum size of a user state or user message. */
   readonly userStateBytes: number;
-  /** The most that a compressed message may decompress to. */
+  /** The maximum size of a compressed message after decompression. */
   readonly decompressedBytes: number;
 }
 
 export const DEFAULT_STREAM_SHIELD_LIMITS: StreamShieldLimits = {
-  // Ten times the largest rings known; at most 7.3 MB reserved for one push/pull, where memberlist itself lets 117 MB pass.
+  // Ten times the largest known rings. One push/pull can then reserve at most 7.3 MB, whereas memberlist itself allows
+  // 117 MB.
   pushPullNodes: 65_536,
   userStateBytes: USER_STATE_MAX_BYTES,
   decompressedBytes: DECOMPRESSED_MAX_BYTES,
 };
 
 export interface StreamShieldState {
-  /** `hold`: more has to be read. `clear` and `exploit` are final. */
+  /** `hold` means that more input is needed. `clear` and `exploit` are final. */
   readonly state: 'hold' | 'clear' | 'exploit';
   readonly reason?: ShieldReason;
 }
 
-/** Reads one message of a native stream until nothing that follows can harm: user states and user messages may flow, since their lengths are known. */
+/**
+ * Scans one message of a native stream until the rest is harmless. User states and user messages need no scan, because
+ * their lengths are known.
+ */
 export interface StreamShield {
   push(chunk: Uint8Array): StreamShieldState;
-  /** No more bytes will come. A message that is cut off harms nobody. */
+  /** Signals the end of the input. A truncated message is harmless. */
   end(): StreamShieldState;
-  /** How many bytes the message makes memberlist reserve, as far as it was read: for rows, the user state or message, and decompression. */
+  /**
+   * How many bytes memberlist would allocate for the part of the message read so far: for rows, the user state or
+   * message, and decompression.
+   */
   announcedBytes(): number;
 }
 
@@ -353,7 +381,7 @@ const ROW_BYTES = 112;
 const HOLD: StreamShieldState = Object.freeze({ state: 'hold' });
 const CLEAR: StreamShieldState = Object.freeze({ state: 'clear' });
 
-/** Other failures harm nobody: memberlist cannot read such a message either, and logs it. */
+/** Other failures are harmless: memberlist cannot parse such a message either, and only logs it. */
 const EXPLOIT_OF_FAILURE: Partial<Record<CodecReason, ShieldReason>> = {
   empty: 'shield_empty_message',
   length_claim: 'shield_bad_length',
@@ -386,7 +414,8 @@ export function createStreamShield(limits: StreamShieldLimits = DEFAULT_STREAM_S
       announced += bytes * copies;
     },
     compressed(_algorithm, bytes) {
-      // The compressed bytes, the decompressed ones and what is read from them exist side by side.
+      // memberlist holds the compressed bytes, the decompressed bytes and the decoded values in memory at the same
+      // time.
       announced += bytes;
       copies = 2;
     },

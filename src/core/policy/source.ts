@@ -10,12 +10,15 @@ export interface Source {
 /** Do not reword: commands of earlier releases recognise a pod source in the admin API by this prefix. */
 const PODS_OF = 'pods of ';
 
-/** What messages and the admin API call a source. No two sources have the same text, because a DNS name has no space. */
+/**
+ * Returns the name of a source in messages and the admin API. Pod sources cannot collide with DNS names, because a DNS
+ * name has no space.
+ */
 export function sourceText({ kind, name }: Source): string {
   return kind === 'pods' ? `${PODS_OF}${name}` : name;
 }
 
-/** The kinds of a fence's sources. Messages choose their words by it. */
+/** The kinds of sources that a fence has. The wording of messages depends on it. */
 export type Listing = 'dns' | 'pods' | 'both';
 
 export function listingOf(sources: readonly Source[]): Listing {

@@ -18,11 +18,11 @@ export function highestOf(stages: readonly (Stage | undefined)[]): Stage | undef
   return STAGES.findLast((stage) => stages.includes(stage));
 }
 
-/** What a sender's frames carry: no label, or the own one. */
+/** What a sender's frames carry: no label, or the ring's own label. */
 export const LABEL_MODES = ['none', 'own'] as const;
 export type LabelMode = (typeof LABEL_MODES)[number];
 
-/** What an app accepts: unlabelled frames only, own-labelled ones only, or both. */
+/** What an app accepts: only unlabelled frames, only frames with the ring's own label, or both. */
 export const TAKES = ['none', 'own', 'any'] as const;
 export type Takes = (typeof TAKES)[number];
 
@@ -36,25 +36,25 @@ export interface LabelModes {
 }
 
 /**
- * Whether the app's label mode differs from the network's. `observe` rewrites nothing and would cut such an app off, so its fence starts at
- * `accept`.
+ * Whether the app's label mode differs from the network's. `observe` rewrites nothing and would cut such an app off, so
+ * its fence starts at `accept`.
  */
 export function needsTranslation({ sends, takes, wire }: LabelModes): boolean {
   return sends !== wire || (takes !== wire && takes !== 'any');
 }
 
-/** Why a fence cannot be at `observe` with these label modes, in one line; undefined when it can. */
+/** Returns one line on why a fence cannot be at `observe` with these label modes, or undefined if it can. */
 export function whyNotObserve(labelModes: LabelModes): string | undefined {
   if (!needsTranslation(labelModes)) return undefined;
   const { sends, takes, wire } = labelModes;
   return `observe is not possible: the app (sends ${sends}, takes ${takes}) and the wire (${wire}) use different label modes, and observe does not add or strip the cluster label`;
 }
 
-/** The label mode that a fence puts on the wire, from `accept` on. */
+/** Returns the label mode that a fence uses on the wire at `accept` or higher. */
 export function wireLabelMode(stage: Exclude<Stage, 'observe'>, wire: LabelMode): LabelMode {
   return stage === 'accept' ? wire : 'own';
 }
 
-/** The values of `transparent.whenDown`: what the kernel passes while a fence is away. */
+/** The values of `transparent.whenDown`, which sets what the kernel forwards while a fence is down. */
 export const WHEN_DOWN = ['closed', 'open', 'hold'] as const;
 export type WhenDown = (typeof WHEN_DOWN)[number];

@@ -1,4 +1,7 @@
-/** IP addresses as text and as 16 bytes, IPv4 as ::ffff:a.b.c.d: the one form by which peers are looked up. */
+/**
+ * Converts IP addresses between text and 16 bytes, with IPv4 as ::ffff:a.b.c.d. Peers are always looked up by the
+ * 16-byte form.
+ */
 
 const V4_MAPPED_PREFIX = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff] as const;
 
@@ -10,7 +13,7 @@ export function isV4Mapped(bytes: Uint8Array, offset = 0): boolean {
   return true;
 }
 
-/** The 16 bytes of an address; undefined when `text` is none. A zone (`%eth0`) is ignored. */
+/** Returns the 16 bytes of an address, or undefined if `text` is not an address. A zone (`%eth0`) is ignored. */
 export function parseAddress(text: string): Uint8Array | undefined {
   const zone = text.indexOf('%');
   const bare = zone < 0 ? text : text.slice(0, zone);
@@ -69,7 +72,10 @@ function hex16(bytes: Uint8Array, at: number): string {
   return (((bytes[at] ?? 0) << 8) | (bytes[at + 1] ?? 0)).toString(16);
 }
 
-/** The 16 bytes at `offset` as text: dotted for IPv4-mapped, otherwise as RFC 5952 says (lower case, the longest run of zeros as `::`). */
+/**
+ * Formats the 16 bytes at `offset`. IPv4-mapped addresses are dotted, and others follow RFC 5952 (lower case, the
+ * longest run of zeros as `::`).
+ */
 export function formatAddress(bytes: Uint8Array, offset = 0): string {
   if (isV4Mapped(bytes, offset)) {
     return `${bytes[offset + 12]}.${bytes[offset + 13]}.${bytes[offset + 14]}.${bytes[offset + 15]}`;

@@ -3,11 +3,12 @@
  *
  *   len32 (little-endian) MemberlistMessage{1 version, 2 kind (0 STREAM, 1 PACKET), 3 from_addr, 4 msg}
  *
- * A connection carries any number of PACKET frames, each with a packet and its label header in `msg`, or one STREAM frame and then a native
- * stream.
+ * A connection carries either any number of PACKET frames, or one STREAM frame followed by a native stream. The `msg`
+ * of a PACKET frame is a packet with its label header.
  *
- * Alertmanager's `read` makes a new buffered reader for each frame, so it loses whatever shares a TLS record with the end of the frame before.
- * Whoever forwards frames therefore waits until one is written before writing the next: node:tls joins waiting writes into one record.
+ * Alertmanager's `read` creates a new buffered reader for each frame, so it loses any bytes that follow a frame in the
+ * same TLS record. node:tls joins pending writes into one record, so code that forwards frames must wait for each
+ * write to finish before it starts the next.
  */
 
 import { encodeProto, ProtoReader } from './codec/protobuf.ts';
@@ -16,16 +17,18 @@ import { type CodecFailure, failed, type MalformedReason } from './reason.ts';
 
 const LENGTH_BYTES = 4;
 
-/** tls_connection.go `version`: Alertmanager refuses any other. */
+/** The `version` in tls_connection.go. Alertmanager refuses any other. */
 const VERSION = 'v0.1.0';
 /** Indexed by the kind's number in a frame. */
 const KINDS = ['stream', 'packet'] as const;
 
 export interface AlertmanagerMessage {
   readonly kind: (typeof KINDS)[number];
-  /** The sender's listen address as it wrote it, unverified; empty for a stream. */
+  /** The listen address that the sender claims, unverified. Empty for a stream. */
   readonly from: string;
-  /** A packet, its label header first, as a view; empty for a stream, whose `msg` Alertmanager ignores. */
+  /**
+   * A view of the packet, starting with its label header. Empty for a stream, because Alertmanager ignores its `msg`.
+   */
   readonly msg: Uint8Array;
 }
 
@@ -42,13 +45,14 @@ export interface AlertmanagerFrame extends AlertmanagerMessage {
 interface PartialFrame {
   readonly ok: true;
   readonly done: false;
-  /** Do not try again with fewer bytes than these. */
+  /** The minimum number of bytes needed before decoding is worth retrying. */
   readonly needBytes: number;
 }
 
 /**
- * Reads the frame at the start of `bytes`. Never throws. A frame over ALERTMANAGER_FRAME_MAX_BYTES is refused by its length alone. A known field of
- * the wrong wire type is refused, as gogo/protobuf does in Alertmanager up to 0.31; the library of later releases skips it.
+ * Reads the frame at the start of `bytes`. Never throws. A frame over ALERTMANAGER_FRAME_MAX_BYTES is refused by its
+ * length alone. A known field of the wrong wire type is refused, as gogo/protobuf does in Alertmanager up to 0.31; the
+ * library of later releases skips it.
  */
 export function decodeAlertmanagerFrame(
   bytes: Uint8Array,
@@ -83,8 +87,8 @@ export function decodeAlertmanagerFrame(
 }
 
 /**
- * A frame as Alertmanager writes it, a new buffer; `from` and `msg` are written for packets only. Throws a RangeError for a frame over
- * ALERTMANAGER_FRAME_MAX_BYTES.
+ * Encodes a frame as Alertmanager does, into a new buffer. `from` and `msg` are written only for packets. Throws a
+ * RangeError for a frame over ALERTMANAGER_FRAME_MAX_BYTES.
  */
 export function encodeAlertmanagerFrame({ kind, from, msg }: AlertmanagerMessage): Uint8Array {
   const isPacket = kind === 'packet';

@@ -1,4 +1,7 @@
-/** dskit's partition ring, by which Tempo 3, and Mimir and Loki with Kafka, route their data. Mirrors ring/partition_ring_desc.proto. */
+/**
+ * Decodes dskit's partition ring, which routes data in Tempo 3, and in Mimir and Loki with Kafka. Mirrors
+ * ring/partition_ring_desc.proto.
+ */
 
 import { ProtoReader } from './codec/protobuf.ts';
 import { decodeSnappy } from './codec/snappy.ts';
@@ -23,7 +26,7 @@ export interface Partition {
 }
 
 export interface PartitionOwner {
-  /** The ID of its instance in a hash ring. An instance that owns several partitions appends `/PARTITION`. */
+  /** The ID of the owner's instance in a hash ring. An instance that owns several partitions appends `/PARTITION`. */
   readonly id: string;
   readonly partition: number;
   readonly isDeleted: boolean;
@@ -37,7 +40,10 @@ export interface PartitionRingDesc {
   readonly owners: readonly PartitionOwner[];
 }
 
-/** Decodes the value of a key with PARTITION_RING_CODEC. Accepts at most RING_ENTRIES_MAX partitions and owners together. Never throws. */
+/**
+ * Decodes the value of a key with PARTITION_RING_CODEC. Accepts at most RING_ENTRIES_MAX partitions and owners
+ * together. Never throws.
+ */
 export function decodePartitionRing(value: Uint8Array, maxBytes = RING_DESC_MAX_BYTES): Parsed<PartitionRingDesc> {
   const desc = decodeSnappy(value, maxBytes);
   if (!desc.ok) return desc;

@@ -1,6 +1,7 @@
 /**
- * What dskit gossips: key-value pairs, and the ring of instances that is the value of a ring key. Mirrors dskit kv/memberlist/kv.pb.go
- * `Unmarshal`, memberlist_client.go `NotifyMsg`, `LocalState` and `MergeRemoteState`, and ring/ring.proto.
+ * Decodes dskit's gossip: key-value pairs, and the hash rings that are stored in their values. Mirrors dskit
+ * kv/memberlist/kv.pb.go `Unmarshal`, memberlist_client.go `NotifyMsg`, `LocalState` and `MergeRemoteState`, and
+ * ring/ring.proto.
  */
 
 import { ByteQueue } from './codec/byte-queue.ts';
@@ -12,15 +13,18 @@ import { type CodecFailure, failed, type Parsed } from './reason.ts';
 /** `KeyValuePair{1 key, 2 value, 3 codec, 4 deleted, 5 update_time_millis}`. */
 export interface KvPair {
   readonly key: string;
-  /** Encoded as `codec` says; for ring keys see decodeRingDesc. A view of the input's memory. */
+  /** A view of the input's memory, in the encoding given by `codec`. decodeRingDesc decodes hash rings. */
   readonly value: Uint8Array;
   readonly codec: string;
   readonly deleted: boolean;
-  /** When the pair was last changed; 0 when the writer does not say. */
+  /** When the pair was last changed, or 0 if the writer did not set it. */
   readonly updateTimeMs: number;
 }
 
-/** Reads one pair: a whole user message. Never throws. A pair may have no key: dskit drops it from a message and accepts it in a push/pull. */
+/**
+ * Decodes one pair, which is a whole user message. The key may be empty: dskit drops such a pair from a message, but
+ * accepts it in a push/pull. Never throws.
+ */
 export function decodeKvPair(bytes: Uint8Array): Parsed<KvPair> {
   const reader = new ProtoReader(bytes);
   let key = '';
@@ -38,7 +42,7 @@ export function decodeKvPair(bytes: Uint8Array): Parsed<KvPair> {
   return reader.failure ?? { ok: true, value: { key, value, codec, deleted, updateTimeMs } };
 }
 
-/** A pair as dskit writes it, a new buffer. */
+/** Encodes a pair as dskit does, into a new buffer. */
 export function encodeKvPair({ key, value, codec, deleted, updateTimeMs }: KvPair): Uint8Array {
   return encodeProto([
     [1, key],
@@ -62,24 +66,33 @@ export interface KvResult {
   readonly pairs: number;
   /** Pairs over the limit, which were skipped. */
   readonly oversize: number;
-  /** Why the rest was not read: dskit too stops at the first pair that it cannot read. `truncated` when the last one is incomplete. */
+  /**
+   * Why reading stopped early. Like dskit, the reader stops at the first unreadable pair. The reason is `truncated` if
+   * the last pair is incomplete.
+   */
   readonly failure: CodecFailure | undefined;
 }
 
-/** Reads the user state of a push/pull as it arrives. Holds at most one pair, and never more than twice what has arrived of it. */
+/**
+ * A streaming reader for the user state of a push/pull. It buffers at most one pair, and never allocates more than
+ * twice the bytes received.
+ */
 export interface KvReader {
-  /** The next bytes, which are not kept. */
+  /** Reads the next bytes, without keeping a reference to them. */
   push(piece: Uint8Array): void;
   end(): KvResult;
 }
 
-/** `onPair` is called with each complete pair, whose `value` is valid until it returns. Pairs over `maxPairBytes` are skipped and counted. */
+/**
+ * `onPair` is called with each complete pair, whose `value` is valid until it returns. Pairs over `maxPairBytes` are
+ * skipped and counted.
+ */
 export function createKvReader(onPair: (pair: KvPair) => void, maxPairBytes = KV_PAIR_MAX_BYTES): KvReader {
   /** The start of an incomplete pair. */
   let held = new ByteQueue();
   /** Bytes of an oversize pair that are still to come. */
   let skipLeft = 0;
-  /** Bytes of the user state that are done with. */
+  /** The number of bytes of the user state that were consumed. */
   let done = 0;
   let pairs = 0;
   let oversize = 0;
@@ -118,7 +131,7 @@ export function createKvReader(onPair: (pair: KvPair) => void, maxPairBytes = KV
     push(piece) {
       let rest = piece;
       while (held.length > 0 && rest.length > 0 && failure === undefined) {
-        // Only what completes the length, then the pair: what follows is read in place.
+        // Buffer only the bytes that complete the length prefix or the pair. The rest is read in place.
         const next = rest.subarray(0, missingBytes(held.view()));
         held.append(next);
         rest = rest.subarray(next.length);
@@ -133,16 +146,22 @@ export function createKvReader(onPair: (pair: KvPair) => void, maxPairBytes = KV
   };
 }
 
-/** How many bytes an incomplete pair lacks: of its length prefix if that is incomplete, otherwise of the pair. */
+/** Returns how many more bytes are needed to complete the length prefix or, once that is complete, the pair. */
 function missingBytes(start: Uint8Array): number {
   if (start.length < LENGTH_BYTES) return LENGTH_BYTES - start.length;
   return LENGTH_BYTES + new DataView(start.buffer, start.byteOffset).getUint32(0) - start.length;
 }
 
-/** The codec of a key whose value is a ring: Snappy around a protobuf `Desc`, a map of instances (dskit kv/codec/codec.go `Proto`). */
+/**
+ * The codec of a key whose value is a hash ring: a Snappy-compressed protobuf `Desc`, which is a map of instances
+ * (dskit kv/codec/codec.go `Proto`).
+ */
 export const RING_CODEC = 'ringDesc';
 
-/** ring.proto `InstanceState`, by number; any other number is `unknown` here. Only append. */
+/**
+ * ring.proto `InstanceState`, indexed by number. Any other number is decoded as `unknown`. Add new values only at the
+ * end.
+ */
 export const INSTANCE_STATES = ['ACTIVE', 'LEAVING', 'PENDING', 'JOINING', 'LEFT'] as const;
 
 export interface RingInstance {
@@ -154,18 +173,19 @@ export interface RingInstance {
   readonly state: (typeof INSTANCE_STATES)[number] | 'unknown';
   /** Unix seconds of the last heartbeat. */
   readonly timestamp: number;
-  /** Unix seconds; 0 when unknown. */
+  /** When the instance registered, in Unix seconds, or 0 if unknown. */
   readonly registered: number;
   readonly readOnly: boolean;
   readonly tokens: number;
 }
 
-/** `key` names its ring. */
+/** An instance with the KV key of its hash ring. */
 export type KeyedInstance = RingInstance & { readonly key: string };
 
 /**
- * The instances of a ring key's value, at most RING_ENTRIES_MAX (`entries_limit`); `type_unexpected` for any codec but RING_CODEC. Never throws. The
- * length that the value claims is checked against `maxBytes` before it is decompressed.
+ * Decodes the instances in a hash ring's value. Fails with `entries_limit` above RING_ENTRIES_MAX instances, and with
+ * `type_unexpected` for any codec but RING_CODEC. The declared length is checked against `maxBytes` before
+ * decompression. Never throws.
  */
 export function decodeRingDesc(
   codec: string,
@@ -176,7 +196,7 @@ export function decodeRingDesc(
   const desc = decodeSnappy(value, maxBytes);
   if (!desc.ok) return desc;
   const reader = new ProtoReader(desc.value);
-  // Of a repeated key the last entry counts.
+  // If a key is repeated, its last entry wins.
   const instances = new Map<string, RingInstance>();
   while (reader.next()) {
     const instance = reader.field === 1 ? readInstance(reader) : undefined;
@@ -195,8 +215,8 @@ const ZERO_INSTANCE: RingInstance = {
 };
 
 /**
- * Reads the map entry at the cursor of `desc`, which may lack its key or its value. If it cannot be read, this fails `desc` and returns
- * undefined.
+ * Reads the map entry at the cursor of `desc`, which may lack its key or its value. If it cannot be read, this fails
+ * `desc` and returns undefined.
  */
 function readInstance(desc: ProtoReader): RingInstance | undefined {
   const entry = desc.entry('bytes', 'bytes');
@@ -210,7 +230,7 @@ function readInstance(desc: ProtoReader): RingInstance | undefined {
   return desc.failure === undefined ? { ...instance, id } : undefined;
 }
 
-/** Reads all fields, also those that nobody needs: dskit drops a ring that it cannot read whole. */
+/** dskit drops a hash ring in which any field is malformed, so the fields that we do not use are checked too. */
 function readInstanceDesc(entry: ProtoReader): RingInstance {
   const instance: { -readonly [K in keyof RingInstance]: RingInstance[K] } = { ...ZERO_INSTANCE };
   const reader = entry.message();
@@ -235,14 +255,14 @@ function readInstanceDesc(entry: ProtoReader): RingInstance {
 }
 
 interface InstanceFilter {
-  /** Whether an instance of this id may be dropped; the others stay, unread. */
+  /** Whether an instance with this ID may be dropped. Other instances are kept without being decoded. */
   mayDrop(id: string): boolean;
   drops(instance: RingInstance): boolean;
 }
 
 /**
- * A decompressed `Desc` without the instances that `filter` drops; the others keep their bytes. The same object when none is dropped,
- * undefined when dskit could not read it.
+ * Removes the instances that `filter` drops from a decompressed `Desc`. The others keep their exact bytes. Returns the
+ * same object if none is dropped, or undefined if dskit could not parse it.
  */
 export function filterRingDesc(desc: Uint8Array, filter: InstanceFilter): Uint8Array | undefined {
   const reader = new ProtoReader(desc);
@@ -267,8 +287,9 @@ function readId(desc: ProtoReader): string {
 }
 
 /**
- * A `Desc` that removes one instance from rings that it is merged into. dskit's `Merge` (ring/model.go) takes the newer heartbeat, and LEFT if
- * both are the same: with the instance's own `timestamp` this removes that very entry, and none that is newer.
+ * Encodes a `Desc` that removes one instance from any hash ring that it is merged into. dskit's `Merge` (ring/model.go)
+ * keeps the newer heartbeat, and prefers LEFT in a tie. With the instance's own `timestamp`, the tombstone therefore
+ * removes exactly that entry, and no newer one.
  */
 export function encodeTombstone({
   id,

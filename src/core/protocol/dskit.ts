@@ -1,11 +1,12 @@
 /**
- * dskit's own parts of the protocol: the label of a packet connection rewritten as it passes, and the metadata of members.
+ * dskit's additions to the protocol: rewrites the label of a packet connection as it streams through, and decodes the
+ * metadata of members. A packet connection has this format:
  *
  *   1 len8 addr[len8] [244 len8 label] message … digest(16)
  *                     `------ packet --------'
  *
- * The digest is the MD5 of the packet and ends the connection. Mirrors dskit kv/memberlist/tcp_transport.go `writeTo` and
- * `handleConnection`.
+ * The digest is the MD5 of the packet and ends the connection. Mirrors dskit kv/memberlist/tcp_transport.go `writeTo`
+ * and `handleConnection`.
  */
 import { createHash } from 'node:crypto';
 import { decodeText } from './codec/text.ts';
@@ -21,25 +22,29 @@ export interface DskitRewriterOptions {
   readonly rewrite: 'keep' | 'add' | 'strip';
   /** From encodeLabelHeader; used by `add` only, and not copied. */
   readonly labelHeader: Uint8Array;
-  /** The longest packet to take, as received. Smaller than DSKIT_PACKET_MAX_BYTES in tests. */
+  /** The maximum size of a packet as received. Defaults to DSKIT_PACKET_MAX_BYTES, and tests lower it. */
   readonly maxPacketBytes?: number;
 }
 
-/** The bytes to forward, in order: views of the pushed chunk, or new buffers. Do not change a chunk before they are written. */
+/**
+ * The bytes to forward, in order. They may be views of the pushed chunk, so do not modify that chunk until they are
+ * written.
+ */
 type DskitChunks = Parsed<readonly Uint8Array[], MalformedReason>;
 
-/** Rewrites one connection, from its first byte on. Holds at most 16 bytes between calls. */
+/** Rewrites one connection from its first byte. It buffers at most 16 bytes between calls. */
 interface DskitRewriter {
-  /** Takes what arrived. A failure is final: every later call returns it again. */
+  /** Processes the next chunk. A failure is permanent: every later call returns it again. */
   push(chunk: Uint8Array): DskitChunks;
   /**
-   * Takes the sender's FIN, and returns what is left: the digest of the rewritten packet. If this fails, and at any abort, the caller must
-   * reset the other side, because a dskit reader delivers whatever a FIN ended.
+   * Call this on the sender's FIN. Returns the remaining output, which is the digest of the rewritten packet. If this
+   * fails or the connection is aborted, the caller must reset the other side, because dskit delivers any packet that
+   * ends with a FIN.
    */
   end(): DskitChunks;
 }
 
-/** Starts to rewrite one connection. The result is the same however its bytes are cut into chunks. */
+/** Creates a rewriter for one connection. The output does not depend on how the input is split into chunks. */
 export function createDskitRewriter(options: DskitRewriterOptions): DskitRewriter {
   const { header, rewrite, labelHeader, maxPacketBytes = DSKIT_PACKET_MAX_BYTES } = options;
   const { labelAt, bodyAt } = header;
@@ -64,7 +69,7 @@ export function createDskitRewriter(options: DskitRewriterOptions): DskitRewrite
     out.push(labelHeader);
   };
 
-  /** Passes on bytes that come before the digest. */
+  /** Outputs bytes that are known to precede the digest. */
   const release = (bytes: Uint8Array, out: Uint8Array[]): void => {
     const packetStart = clamp(labelAt - releasedBytes, bytes.length);
     const bodyStart = clamp(bodyAt - releasedBytes, bytes.length);
@@ -96,7 +101,7 @@ export function createDskitRewriter(options: DskitRewriterOptions): DskitRewrite
     },
     end() {
       if (failure !== undefined) return failure;
-      // Shorter than its prefix and a digest, or cut inside the label that is to be stripped: no valid packet can result.
+      // The connection is shorter than its prefix plus a digest, or it ended inside the label that must be stripped.
       if (releasedBytes < bodyAt || held.length < DSKIT_DIGEST_BYTES) return fail('dskit_truncated');
       const out: Uint8Array[] = [];
       // The packet is empty.
@@ -112,8 +117,8 @@ function clamp(value: number, max: number): number {
 }
 
 /**
- * The digest to send behind a changed packet that came with the digest `received`. If that was wrong, so is the new one: the receiver's
- * check is the only sign that the packet was damaged, and a correct digest would hide it.
+ * Returns the digest to send after a rewritten packet. If the `received` digest was wrong, the new one is wrong too.
+ * The receiver's check is the only sign that the packet was damaged, and a correct digest would hide that.
  */
 export function rewriteDigest(received: Uint8Array, ofReceived: Uint8Array, ofSent: Uint8Array): Uint8Array {
   if (sameBytes(received, ofReceived)) return ofSent;
@@ -127,7 +132,7 @@ export function rewriteDigest(received: Uint8Array, ofReceived: Uint8Array, ofSe
 const META_HEADER_BYTES = 3;
 const META_VERSION = 1;
 
-/** node_zone_aware_routing.go `NodeRole`, from 1 on. Only append. */
+/** node_zone_aware_routing.go `NodeRole`, numbered from 1. Add new values only at the end. */
 const NODE_ROLES = ['member', 'bridge'] as const;
 
 export interface NodeMeta {
@@ -137,9 +142,9 @@ export interface NodeMeta {
 }
 
 /**
- * Reads the metadata of dskit's zone-aware routing, `1 role len8 zone[len8]` (kv/memberlist/node_meta.go `EncodeNodeMetadata`). Never throws;
- * undefined for all else. Other apps put bytes of any kind there, so only exactly that format is accepted, and nothing is concluded from
- * any other.
+ * Decodes the metadata of dskit's zone-aware routing, `1 role len8 zone[len8]` (kv/memberlist/node_meta.go
+ * `EncodeNodeMetadata`). Other apps put arbitrary bytes there, so anything but this exact format returns undefined.
+ * Never throws.
  */
 export function decodeNodeMeta(meta: Uint8Array): NodeMeta | undefined {
   const [version, roleNumber = 0, zoneBytes = 0] = meta;

@@ -1,12 +1,14 @@
 /**
- * Gossip encryption: AES-GCM under one of several keys, with the label as associated data. As in Go's cipher.AEAD, identifiers say `seal` for encrypt and `open` for decrypt.
+ * Gossip encryption: AES-GCM under one of several keys, with the label as associated data. As in Go's cipher.AEAD,
+ * identifiers use `seal` for encrypt and `open` for decrypt.
  *
- *   sealed         vsn(1) nonce(12) ciphertext tag(16)                 vsn 0: the plaintext is padded with PKCS#7 to 16 bytes
- *   packet         sealed                                              associated data: label
- *   stream         10 len32 sealed[len32]                              associated data: 10 len32 label
+ *   sealed   vsn(1) nonce(12) ciphertext tag(16)   vsn 0: the plaintext is padded with PKCS#7 to 16 bytes
+ *   packet   sealed                                associated data: label
+ *   stream   10 len32 sealed[len32]                associated data: 10 len32 label
  *
- * Mirrors memberlist security.go `encryptPayload` and `decryptPayload`, net.go `encryptLocalState` and `decryptRemoteState`. A member that
- * predates labels has no label in its associated data, even if a fence puts one in front of its frames: both forms are tried.
+ * Mirrors memberlist security.go `encryptPayload` and `decryptPayload`, and net.go `encryptLocalState` and
+ * `decryptRemoteState`. A member that predates labels has no label in its associated data, even if a fence adds a
+ * label header to its frames. Decryption therefore tries both forms.
  */
 import { createCipheriv, createDecipheriv, createSecretKey, type KeyObject, randomBytes } from 'node:crypto';
 import { COMPRESS_ALGORITHM, compressMessage } from './codec/compression.ts';
@@ -23,7 +25,7 @@ const TAG_BYTES = 16;
 const BLOCK_BYTES = 16;
 const CIPHER_AT = VERSION_BYTES + NONCE_BYTES;
 
-/** security.go `encryptOverhead`: what encryption adds at least; version 0 adds 1 to 16 bytes of padding. */
+/** The minimum overhead of encryption (security.go `encryptOverhead`). Version 0 also adds 1 to 16 bytes of padding. */
 const OVERHEAD_BYTES = CIPHER_AT + TAG_BYTES;
 
 /** Type byte and length of an encrypted stream. */
@@ -38,7 +40,9 @@ interface Key {
   readonly cipher: (typeof CIPHER_OF_KEY_BYTES)[keyof typeof CIPHER_OF_KEY_BYTES];
 }
 
-/** Keys, the preferred one first. They are private, so that they show in no log, JSON or copy. */
+/**
+ * The gossip keys, preferred key first. They are in a private field, so that they never appear in logs, JSON or copies.
+ */
 class PrivateKeyring {
   readonly #keys: readonly Key[];
 
@@ -57,11 +61,15 @@ class PrivateKeyring {
     return this.#keys.length;
   }
 
-  /** The plaintext under one key, with its padding; undefined when the key or the associated data is wrong. */
+  /**
+   * Decrypts with one key, and returns the plaintext including its padding. Returns undefined if the key or the
+   * associated data is wrong.
+   */
   open(index: number, sealed: Uint8Array, aad: Uint8Array): Buffer | undefined {
     const { secret, cipher } = this.#at(index);
     const tagAt = sealed.length - TAG_BYTES;
-    // node:crypto throws for a wrong tag. Without a stack trace that costs half, which counts in a flood of forged packets.
+    // node:crypto throws for a wrong tag. Omitting the stack trace halves that cost, which matters in a flood of forged
+    // packets.
     const { stackTraceLimit } = Error;
     Error.stackTraceLimit = 0;
     try {
@@ -79,7 +87,7 @@ class PrivateKeyring {
     }
   }
 
-  /** `head`, then the encrypted form of `plain` under a fresh nonce. */
+  /** Encrypts `plain` with a fresh nonce, and returns it prefixed with `head`. */
   seal(index: number, plain: Uint8Array, aad: Uint8Array, version: EncryptionVersion, head: Uint8Array): Uint8Array {
     const { secret, cipher } = this.#at(index);
     const nonce = randomBytes(NONCE_BYTES);
@@ -101,7 +109,10 @@ class PrivateKeyring {
 /** Made by createKeyring. */
 export type Keyring = PrivateKeyring;
 
-/** Whether the label is in a frame's associated data, or not: the sender predates labels, or the frame has none. */
+/**
+ * A frame's associated data: `label` if it includes the label, and `empty` if the sender predates labels or the frame
+ * has none.
+ */
 export type SealForm = 'label' | 'empty';
 
 export interface OpenedFrame {
@@ -113,17 +124,22 @@ export interface OpenedFrame {
   readonly form: SealForm;
 }
 
-/** A keyring of up to KEYRING_SIZE_MAX keys of 16, 24 or 32 bytes, which it copies. Throws a RangeError otherwise, whose text shows no key. */
+/**
+ * Creates a keyring from copies of up to KEYRING_SIZE_MAX keys of 16, 24 or 32 bytes. Throws a RangeError for other
+ * input. The error never contains a key.
+ */
 export function createKeyring(keys: readonly Uint8Array[]): Keyring {
   return new PrivateKeyring(keys);
 }
 
 /**
- * Decrypts a packet (after its label header). Tries every key with the label as associated data, then every key without. Never throws.
- * `otherLabel` is tried last: where a fence replaces labels, the receiver decrypts with that one, so no such frame may pass unread.
- *
- * `no_key`: no key decrypts it. `plaintext_empty`, `padding`: a holder of a key crafted a packet that crashes the members that decrypt it
- * (memberlist reads the first byte of nothing, or slices to before the start). `truncated`, `encryption_version`: it is not encrypted.
+ * Decrypts a packet's payload after the label header. It tries every key with the label as associated data, and then
+ * every key without it. `otherLabel` is tried last: if a fence replaces labels, the receiver decrypts with that label,
+ * so such frames must not pass uninspected. Never throws. The failures are:
+ * - `no_key`: no key decrypts the packet.
+ * - `plaintext_empty`, `padding`: someone with a key crafted a packet that crashes the members that decrypt it.
+ *   memberlist would index an empty buffer, or slice with a negative length.
+ * - `truncated`, `encryption_version`: the packet is not encrypted.
  */
 export function openSealedPacket(
   keyring: Keyring,
@@ -134,7 +150,10 @@ export function openSealedPacket(
   return openSealed(keyring, sealed, NO_BYTES, label, otherLabel);
 }
 
-/** Encrypts a packet as a member would, a new buffer. Throws a RangeError when the keyring has no key at position `key`. */
+/**
+ * Encrypts a packet as a member would, into a new buffer. Throws a RangeError if the keyring has no key at position
+ * `key`.
+ */
 export function sealPacket(
   keyring: Keyring,
   plain: Uint8Array,
@@ -145,15 +164,19 @@ export function sealPacket(
   return keyring.seal(key, plain, aad, version, NO_BYTES);
 }
 
-/** The length that an encrypted stream announces, header included; undefined before all five header bytes are there. No limit is checked. */
+/**
+ * Returns the length that an encrypted stream declares, including its header, or undefined until all five header bytes
+ * have arrived. No limit is checked.
+ */
 export function sealedStreamBytes(head: Uint8Array): number | undefined {
   if (head.length < SEALED_STREAM_HEADER_BYTES) return undefined;
   return SEALED_STREAM_HEADER_BYTES + new DataView(head.buffer, head.byteOffset, head.byteLength).getUint32(1);
 }
 
 /**
- * Decrypts an encrypted stream, its type byte (10) first; what follows it is ignored, as memberlist does. Fails as openSealedPacket does,
- * and with `sealed_limit` when it announces more than memberlist accepts.
+ * Decrypts an encrypted stream message that starts with its type byte (10). Like memberlist, it ignores any bytes after
+ * the message. It has the same failures as openSealedPacket, plus `sealed_limit` if the declared length exceeds
+ * memberlist's limit.
  */
 export function openSealedStream(
   keyring: Keyring,
@@ -170,7 +193,7 @@ export function openSealedStream(
   return openSealed(keyring, frame.subarray(SEALED_STREAM_HEADER_BYTES, size), head, label, otherLabel);
 }
 
-/** Encrypts a stream message, with its header; otherwise as sealPacket. */
+/** Like sealPacket, for a stream message. The result includes the stream header. */
 export function sealStream(
   keyring: Keyring,
   plain: Uint8Array,
@@ -186,10 +209,12 @@ export function sealStream(
 }
 
 /**
- * Guesses, without a key, whether a packet (after its label) is encrypted. Versions 0 and 1 are also the types of pings and indirect pings, so
- * a packet counts as encrypted when it has a length that the version can have and does not read as such a ping. An encrypted packet reads as
- * one less than once in 2^40. A ping counts as encrypted when it is broken, has neither number nor node, or is a msgpack array: no member
- * writes those.
+ * Guesses without a key whether a packet's payload is encrypted.
+ *
+ * The encryption versions 0 and 1 are also the message types of pings and indirect pings. A packet therefore counts as
+ * encrypted if its length is valid for the version and it does not parse as such a ping. The chance that an encrypted
+ * packet parses as a ping is below 1 in 2^40. A ping counts as encrypted if it is malformed, has neither a number nor a
+ * node, or is a msgpack array. No member writes such pings.
  */
 export function looksEncrypted(packet: Uint8Array): boolean {
   const [version] = packet;
@@ -203,7 +228,7 @@ export function looksEncrypted(packet: Uint8Array): boolean {
   return message.value.SeqNo === 0 && message.value.Node === '';
 }
 
-/** Whether the message, read as plaintext, has its fields by name: in a msgpack fixmap of at least one entry, a map16 or a map32. */
+/** Whether the message, read as plaintext, is a msgpack map: a non-empty fixmap, a map16 or a map32. */
 export function namesFields(message: Uint8Array): boolean {
   const head = message[1] ?? 0;
   return (head > 0x80 && head <= 0x8f) || head === 0xde || head === 0xdf;
@@ -219,7 +244,7 @@ function openSealed(
   const version = sealed[0];
   if (version === undefined) return failed('truncated', OVERHEAD_BYTES);
   if (version !== 0 && version !== 1) return failed('encryption_version', 0);
-  // security.go encryptedLength(vsn, 0): the padding of nothing is a whole block.
+  // This is security.go encryptedLength(vsn, 0). Empty plaintext is padded to a whole block.
   const least = version === 0 ? OVERHEAD_BYTES + BLOCK_BYTES : OVERHEAD_BYTES;
   if (sealed.length < least) return failed('truncated', least);
   const withLabel = (one: Uint8Array): Parsed<OpenedFrame> | undefined =>
@@ -254,15 +279,18 @@ function paddingOf(size: number): Uint8Array {
 }
 
 /**
- * security.go `pkcs7decode`: removes as many bytes as the last byte says, even 0 or more than a block. Undefined where memberlist slices to
- * before the start, and crashes.
+ * Mirrors security.go `pkcs7decode`: removes as many bytes as the last byte specifies, even 0 or more than a block.
+ * Returns undefined if that exceeds the length, which crashes memberlist.
  */
 function unpad(padded: Uint8Array): Uint8Array | undefined {
   const size = padded.length - (padded[padded.length - 1] as number);
   return size < 0 ? undefined : padded.subarray(0, size);
 }
 
-/** The error with which memberlist answers a stream that it cannot decrypt: up to v0.5, and since. */
+/**
+ * The error that memberlist returns for a stream that it cannot decrypt: first as in versions up to v0.5, then as in
+ * later ones.
+ */
 const SENTENCES = [
   'No installed keys could decrypt the message',
   'no installed keys could decrypt the message',
@@ -270,8 +298,8 @@ const SENTENCES = [
 
 let refusals: ReadonlySet<number> | undefined;
 /**
- * Lengths of that answer, encrypted in version 1, from members that compress and from those that do not. Computed on first use, so that no
- * start waits for it.
+ * Returns the possible lengths of that error response in encryption version 1, with and without compression. They are
+ * computed on first use, to keep startup fast.
  */
 function refusalBytes(): ReadonlySet<number> {
   refusals ??= new Set(
@@ -287,19 +315,25 @@ function refusalBytes(): ReadonlySet<number> {
 }
 
 /**
- * An answer of this length is a push/pull: every error is shorter, compressed or not ("encryption is configured but remote state is not
- * encrypted" has 58 characters). The push/pull of a single member with a short name is shorter too, and is `unknown`.
+ * A response of at least this length is a push/pull, because every error is shorter, compressed or not ("encryption is
+ * configured but remote state is not encrypted" has 58 characters). A push/pull with a single, short-named member is
+ * also shorter, and counts as `unknown`.
  */
 const OPENED_MIN_BYTES = SEALED_STREAM_HEADER_BYTES + OVERHEAD_BYTES + 130;
 
-/** What readSealedAnswer needs: the frame's header, and the encryption version. */
+/** The number of bytes that readSealedAnswer needs: the frame's header and the encryption version. */
 export const SEALED_ANSWER_HEAD_BYTES = SEALED_STREAM_HEADER_BYTES + 1;
 
 /**
- * Tells without a key whether a member could decrypt a stream, by the length of its encrypted answer (`10 len32 vsn …`, of which `head` is the
- * start). A member that could not decrypt it answers with an error of one fixed sentence (net.go `handleConn`), and no other answer has
- * exactly its length: an ack is shorter, a push/pull longer. The answer does not say whether the key or the label was wrong. `unknown` as
- * long as bytes are missing, and for version 0 (members of protocol version 1), whose padding gives different answers the same length.
+ * Determines without a key whether a member could decrypt a stream, from the length of its encrypted response. `head`
+ * is the start of that response (`10 len32 vsn …`).
+ *
+ * A member that cannot decrypt a stream responds with a fixed error message (net.go `handleConn`). No other response
+ * has exactly that length: an ack is shorter, and a push/pull is longer. The response does not show whether the key or
+ * the label was wrong.
+ *
+ * Returns `unknown` if `head` is too short. It also does so for version 0 (members with protocol version 1), whose
+ * padding gives different responses the same length.
  */
 export function readSealedAnswer(head: Uint8Array): 'refused' | 'opened' | 'unknown' {
   const bytes = sealedStreamBytes(head);
@@ -308,7 +342,7 @@ export function readSealedAnswer(head: Uint8Array): 'refused' | 'opened' | 'unkn
   return bytes >= OPENED_MIN_BYTES ? 'opened' : 'unknown';
 }
 
-/** How an encrypted message was encrypted, so that its answer can be encrypted the same way. */
+/** How a message was encrypted, so that its response can be encrypted the same way. */
 export interface OpenedSeal {
   readonly keyring: Keyring;
   readonly form: SealForm;

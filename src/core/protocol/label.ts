@@ -1,4 +1,6 @@
-/** The label header in front of a packet: `244 len8 label[len8] rest`. Streams have the same one, see stream-header.ts. */
+/**
+ * The label header in front of a packet: `244 len8 label[len8] rest`. Streams have the same one, see stream-header.ts.
+ */
 import { LABEL_HEADER_BYTES, LABEL_MAX_BYTES } from './limits.ts';
 import { MESSAGE_TYPE } from './message-type.ts';
 import { failed, type MalformedReason, type Parsed } from './reason.ts';
@@ -13,8 +15,9 @@ interface PacketLabel {
 const NO_LABEL: Parsed<PacketLabel, MalformedReason> = { ok: true, value: { label: new Uint8Array(0), bodyAt: 0 } };
 
 /**
- * Reads the label header of `packet` as memberlist does (label.go `RemoveLabelHeaderFromPacket`), without copying. An empty packet has no
- * label. A second header is malformed: memberlist refuses it later, in net.go `ingestPacket` and `handleCommand`.
+ * Reads the label header of `packet` as memberlist does (label.go `RemoveLabelHeaderFromPacket`), without copying. An
+ * empty packet has no label. A second header is malformed: memberlist refuses it later, in net.go `ingestPacket` and
+ * `handleCommand`.
  */
 export function peekPacketLabel(packet: Uint8Array): Parsed<PacketLabel, MalformedReason> {
   if (packet[0] !== MESSAGE_TYPE.hasLabel) return NO_LABEL;
@@ -47,11 +50,11 @@ export function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
 
 /** How a datagram and its label compare with the MTU of its route. */
 export interface DatagramSizes {
-  /** Its payload without the label. */
+  /** The payload size without the label. */
   readonly bytes: number;
-  /** What the label header adds. */
+  /** The size of the label header. */
   readonly labelBytes: number;
   readonly mtu: number;
-  /** The largest payload that the MTU holds beside the headers of IP and UDP. */
+  /** The largest payload that fits into the MTU after the IP and UDP headers. */
   readonly roomBytes: number;
 }

@@ -1,4 +1,6 @@
-/** The first byte of every message and of every layer around one: memberlist net.go `messageType`. Only append. */
+/**
+ * The first byte of every message and wrapping layer (memberlist net.go `messageType`). Add new values only at the end.
+ */
 export const MESSAGE_TYPE = {
   ping: 0,
   indirectPing: 1,

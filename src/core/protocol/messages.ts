@@ -1,6 +1,6 @@
 /**
- * memberlist's messages as objects: those of packets, those that only streams carry, and the fence's own ping. Mirrors the structs and
- * handlers of memberlist net.go. What follows a message is ignored, as there.
+ * Encodes and decodes memberlist's packet and stream messages, and the fence's own ping. Mirrors the structs and
+ * handlers in memberlist net.go. As in memberlist, bytes after a message are ignored.
  */
 
 import { decompressMessage } from './codec/compression.ts';
@@ -13,7 +13,10 @@ const SOURCE = { SourceAddr: 'bytes', SourcePort: 'u16', SourceNode: 'text' } as
 const SOURCE_NAMES: ReadonlySet<string> = new Set(Object.keys(SOURCE));
 const ACCUSATION = { fields: { Incarnation: 'u32', Node: 'text', From: 'text' } } as const satisfies Schema;
 
-/** Fields of every message whose body is one msgpack struct, in Go's order. Only append. */
+/**
+ * The fields of every message whose body is one msgpack struct, in Go's declaration order. Add new fields only at the
+ * end.
+ */
 export const MESSAGE_SCHEMAS = {
   ping: { fields: { SeqNo: 'u32', Node: 'text', ...SOURCE }, omitEmpty: SOURCE_NAMES },
   indirectPing: {
@@ -47,8 +50,8 @@ const SCHEMA_OF_BYTE: readonly (Schema | undefined)[] = Array.from({ length: 256
 });
 
 /**
- * Reads one message, `type(1) msgpack`, or `8 bytes` for an application's. Never throws. `type_unexpected` for a push/pull (decodePushPull) and
- * for the layers around messages (packet.ts).
+ * Decodes one message: `type(1) msgpack`, or `8 bytes` for a user message. Fails with `type_unexpected` for a push/pull
+ * (see decodePushPull) and for wrapping layers (see packet.ts). Never throws.
  */
 export function decodeMessage(bytes: Uint8Array): Parsed<Message> {
   const first = bytes[0];
@@ -64,7 +67,10 @@ export function decodeMessage(bytes: Uint8Array): Parsed<Message> {
   return body.ok ? { ok: true, value: body.value.fields as unknown as Message } : body;
 }
 
-/** A message as bytes, a new buffer. Throws a RangeError for a number outside its Go type: messages are our own. */
+/**
+ * Encodes a message into a new buffer. Throws a RangeError for a number that does not fit its Go type, which is a
+ * programming error.
+ */
 export function encodeMessage(message: Message): Uint8Array {
   const head = Uint8Array.of(MESSAGE_TYPE[message.type]);
   if (message.type === 'user') return Buffer.concat([head, message.data]);
@@ -92,7 +98,7 @@ export const COMPRESS = { fields: { Algo: 'u8', Buf: 'bytes' } } as const satisf
 /** memberlist net.go `userMsgHeader`. */
 export const USER_HEADER = { fields: { UserMsgLen: 'int' } } as const satisfies Schema;
 
-/** memberlist state.go `NodeStateType`: what a push/pull says of a member. Only append. */
+/** A member's state in a push/pull (memberlist state.go `NodeStateType`). Add new values only at the end. */
 export const NODE_STATE = { alive: 0, suspect: 1, dead: 2, left: 3 } as const;
 
 /** One member in a push/pull. Byte fields are views of the input's memory. `State` may be any integer. */
@@ -107,8 +113,9 @@ export interface PushPull {
 }
 
 /**
- * The message of a native stream (after its label, not encrypted), its type byte first, without the compress layer that memberlist net.go
- * `readStream` takes around it. A new buffer if it was compressed, otherwise `bytes` itself.
+ * Removes the optional compress layer from a native stream's plaintext message, as memberlist net.go `readStream` does.
+ * `bytes` starts after the label. The result starts with its type byte. It is a new buffer if the message was
+ * compressed, and `bytes` itself otherwise.
  */
 export function decompressStream(
   bytes: Uint8Array,
@@ -121,9 +128,11 @@ export function decompressStream(
 }
 
 /**
- * Reads a whole push/pull, `6 msgpack{Nodes, UserStateLen, Join}`, then Nodes states, then UserStateLen bytes, as memberlist net.go
- * `readRemoteState` does; stream-message.ts reads one as it arrives. Never throws. `maxNodes` and `maxUserBytes` can only lower the limits of the
- * protocol. The count of nodes reserves nothing: memberlist reserves about 117 MB for the largest.
+ * Decodes a complete push/pull, as memberlist net.go `readRemoteState` does. The format is `6 msgpack{Nodes,
+ * UserStateLen, Join}`, then Nodes states, then UserStateLen bytes. stream-message.ts has the streaming reader.
+ *
+ * `maxNodes` and `maxUserBytes` can only lower the protocol's limits. Nothing is allocated for the declared node count,
+ * whereas memberlist allocates about 117 MB for the maximum. Never throws.
  */
 export function decodePushPull(
   message: Uint8Array,
@@ -152,7 +161,10 @@ export function decodePushPull(
   return { ok: true, value: { join: Join, nodes, userState: message.subarray(at, end) } };
 }
 
-/** A push/pull as bytes, uncompressed, which every memberlist accepts; a new buffer. Throws a RangeError as encodeStruct does. */
+/**
+ * Encodes a push/pull into a new buffer, uncompressed, which every memberlist accepts. Throws a RangeError as
+ * encodeStruct does.
+ */
 export function encodePushPull({ join, nodes, userState }: PushPull): Uint8Array {
   const header = encodeStruct({ Nodes: nodes.length, UserStateLen: userState.length, Join: join }, PUSH_PULL_HEADER);
   return Buffer.concat([
@@ -163,12 +175,13 @@ export function encodePushPull({ join, nodes, userState }: PushPull): Uint8Array
   ]);
 }
 
-/** Bytes of an error text: an escaped label of 255 bytes at four characters each, and a sentence around it. */
+/** The maximum size of an error text. It fits a 255-byte label escaped at four characters per byte, plus a sentence. */
 export const ERROR_TEXT_MAX_BYTES = 1_280;
 
 /**
- * The error message with which memberlist answers a stream that it refuses (net.go `errResp`, without a label header); the dialler logs it as
- * "remote error: …". `text` is cut to ERROR_TEXT_MAX_BYTES of UTF-8, between two characters. A new buffer.
+ * Encodes the error message that memberlist sends when it refuses a stream (net.go `errResp`, without a label header).
+ * The dialling member logs it as "remote error: …". `text` is truncated to ERROR_TEXT_MAX_BYTES of UTF-8 at a character
+ * boundary. Returns a new buffer.
  */
 export function encodeErrorFrame(text: string): Uint8Array {
   const bytes = Buffer.from(text, 'utf8');
@@ -178,21 +191,27 @@ export function encodeErrorFrame(text: string): Uint8Array {
   return encodeMessage({ type: 'err', Error: bytes.toString('utf8', 0, end) });
 }
 
-/** The msgpack entry `Ringfence: nil`, and its offset in a fence's ping: behind the type byte and the head of the map. */
+/**
+ * The msgpack entry `Ringfence: nil`, and its offset in a fence's ping: after the type byte and the head of the map.
+ */
 const FENCE_MARK = Buffer.from('\xa9Ringfence\xc0', 'latin1');
 const FENCE_MARK_AT = 2;
 
 export interface FencePing {
-  /** 0..2^32-1; the answer carries it. */
+  /** A sequence number from 0 to 2^32-1, which the response echoes. */
   readonly seqNo: number;
-  /** The name of the member, which ignores a ping for another name. If it is empty, any member at the address answers. */
+  /**
+   * The name of the target member. A member ignores a ping for another name. If the name is empty, any member at the
+   * address responds.
+   */
   readonly node: string;
 }
 
 /**
- * A ping that members answer like any other. Fences recognise it, so that they do not mistake its label for the label mode of the app
- * behind its sender. It is memberlist's `ping` with an extra first field, which every release skips as unknown. It names no source, so the
- * answer comes to the socket that sent it. Returns a new buffer. Throws a RangeError for a number that is not a u32.
+ * Encodes a fence's ping into a new buffer. It is memberlist's `ping` with an extra first field, which every release
+ * skips as unknown, so members respond as usual. Fences recognise that field, so that they do not mistake the ping's
+ * label for the label mode of the sender's app. The ping specifies no source, so the response goes to the sending
+ * socket. Throws a RangeError if `seqNo` is not a u32.
  */
 export function encodeFencePing({ seqNo, node }: FencePing): Uint8Array {
   const source = { SourceAddr: new Uint8Array(0), SourcePort: 0, SourceNode: '' };
@@ -202,8 +221,8 @@ export function encodeFencePing({ seqNo, node }: FencePing): Uint8Array {
 }
 
 /**
- * Whether the message from `at` to `end` (after its label, not encrypted) is a fence's ping. Never throws. It looks at the mark alone: a forged
- * mark only keeps the fence from learning about the sender, which gains nothing.
+ * Whether the plaintext message from `at` to `end` is a fence's ping. Only the mark is checked. Forging it gains
+ * nothing, because it only keeps the fence from learning about the sender. Never throws.
  */
 export function isFencePing(bytes: Uint8Array, at = 0, end = bytes.length): boolean {
   if (end - at < FENCE_MARK_AT + FENCE_MARK.length || bytes[at] !== MESSAGE_TYPE.ping) return false;

@@ -1,9 +1,13 @@
 /**
- * Names what came to a gossip port in place of gossip: a scrape, a probe, a client of another service. Such bytes may hold passwords and tokens,
- * and anybody can read the admin API. So only fields that are known to be harmless are shown, and nothing of an unknown protocol.
+ * Describes traffic on a gossip port that is not gossip, such as a scrape, a probe or a client of another service. Such
+ * traffic may contain passwords and tokens, and anyone can read the admin API. Only fields that are known to be
+ * harmless are therefore shown, and nothing from an unknown protocol.
  */
 
-/** How much of a connection's start is read: enough for the headers of a request, and for a ClientHello with post-quantum keys. */
+/**
+ * How much of a connection's start is read: enough for the headers of a request, and for a ClientHello with
+ * post-quantum keys.
+ */
 export const NOT_GOSSIP_HEAD_BYTES = 4_096;
 
 export const HTTP2_TEXT = 'HTTP/2 without TLS, probably from a gRPC client or probe';
@@ -17,7 +21,10 @@ const PREFIXES: readonly (readonly [prefix: string, name: string])[] = [
   ['\r\n\r\n\0\r\nQUIT\n', 'PROXY protocol v2 header from a load balancer'],
 ];
 
-/** One line of printable ASCII that names the protocol of `bytes`, the start of a connection or a packet; undefined if it is not known. Never throws. */
+/**
+ * Identifies the protocol of `bytes`, which is the start of a connection or a packet. Returns one line of printable
+ * ASCII, or undefined if the protocol is unknown. Never throws.
+ */
 function nameProtocol(bytes: Uint8Array): string | undefined {
   const head = Buffer.from(bytes.subarray(0, NOT_GOSSIP_HEAD_BYTES));
   const text = head.toString('latin1');
@@ -29,7 +36,7 @@ function nameProtocol(bytes: Uint8Array): string | undefined {
   return PREFIXES.find(([prefix]) => text.startsWith(prefix))?.[1] ?? describeHttp(text);
 }
 
-/** The same for any bytes. For an unknown protocol it says whether they are text or binary. */
+/** Describes any bytes in one line. For an unknown protocol, it reports whether they are text or binary. */
 export function describeNotGossip(bytes: Uint8Array): string {
   const name = nameProtocol(bytes);
   if (name !== undefined || bytes.length === 0) return name ?? '0 bytes';
@@ -38,7 +45,10 @@ export function describeNotGossip(bytes: Uint8Array): string {
   return `${bytes.length} bytes, ${isText ? 'text' : `binary, first byte 0x${head.toString('hex', 0, 1)}`}`;
 }
 
-/** Method, path and the client's product name. Never the query, the authority or another header. */
+/**
+ * Describes an HTTP request by its method, path and the client's product name. The query, the authority and other
+ * headers are never included.
+ */
 function describeHttp(text: string): string | undefined {
   const request = /^(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS|CONNECT|TRACE) (?:https?:\/\/[^/\s]*)?(\/[^\s?#;]*)?/.exec(
     text,
@@ -52,12 +62,12 @@ function describeHttp(text: string): string | undefined {
   return `HTTP request ${method}${path === undefined ? '' : ` ${harmlessPath(path)}`}${agent === undefined ? '' : ` from ${agent}`}`;
 }
 
-/** Segments of the paths that scrapers, probes and clients of memberlist's usual apps ask for. */
+/** Path segments that scrapers, probes and clients of common memberlist apps request. */
 const PLAIN_SEGMENT =
   /^(|-|v\d|api|metrics|federate|prometheus|stats|status|ping|health(z|y|check)?|readyz?|readiness|livez?|liveness|actuator|debug|pprof|memberlist|ring|loki|push|traces|logs|alerts|agent|leader|favicon\.ico)$/;
 const SEGMENTS_MAX = 6;
 
-/** A path up to its first unusual segment, because webhooks have their secret in the path. */
+/** Truncates a path at its first unusual segment, because webhooks have their secret in the path. */
 function harmlessPath(path: string): string {
   const segments = path.split('/');
   const cut = segments.findIndex((segment, i) => i === SEGMENTS_MAX || !PLAIN_SEGMENT.test(segment));
@@ -68,7 +78,10 @@ function harmlessPath(path: string): string {
 const HANDSHAKE_TYPE_AT = 5;
 const SESSION_ID_AT = 43;
 const CLIENT_HELLO = 1;
-/** RFC 6066: the name follows the extension's type (2) and length (2), the list's length (2), and its own type (1) and length (2). */
+/**
+ * RFC 6066: the name follows the extension's type (2) and length (2), the list's length (2), and its own type (1) and
+ * length (2).
+ */
 const SERVER_NAME = { type: 0, at: 9 } as const;
 
 function describeTls(record: Buffer): string {
@@ -77,11 +90,11 @@ function describeTls(record: Buffer): string {
   return /^[\w.-]{1,160}$/.test(name) ? `TLS ClientHello for ${name}` : 'TLS ClientHello';
 }
 
-/** Empty if the ClientHello has none, or is cut off before its end. */
+/** Returns the SNI name, or an empty string if the ClientHello has none or is truncated. */
 function serverName(hello: Buffer): string {
   const skip = (at: number, lengthBytes: number): number =>
     at + lengthBytes + (at + lengthBytes > hello.length ? 0 : hello.readUIntBE(at, lengthBytes));
-  // Session id, cipher suites, compression methods, and the length of the extensions.
+  // Skip the session ID, cipher suites, compression methods and the length of the extensions.
   let at = skip(skip(skip(SESSION_ID_AT, 1), 2), 1) + 2;
   for (let end = skip(at + 2, 2); end <= hello.length; at = end, end = skip(at + 2, 2)) {
     if (hello.readUInt16BE(at) === SERVER_NAME.type) return hello.toString('latin1', at + SERVER_NAME.at, end);

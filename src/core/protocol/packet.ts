@@ -1,6 +1,7 @@
 /**
- * The layers around the messages of a packet: a checksum outermost, then compress and compound messages in any nesting. Mirrors memberlist
- * net.go `ingestPacket` and `handleCommand`, which recurse without a bound; here depth, messages and decompressed bytes have one.
+ * Decodes the layers around a packet's messages: an outermost checksum, then compress and compound messages in any
+ * nesting. Mirrors memberlist net.go `ingestPacket` and `handleCommand`. Unlike memberlist, it limits the depth, the
+ * number of messages and the decompressed size.
  */
 
 import { crc32 } from 'node:zlib';
@@ -19,13 +20,16 @@ import { type CodecFailure, failed, type Parsed } from './reason.ts';
 interface PacketContent {
   /** In the order of the packet. */
   readonly messages: readonly Message[];
-  /** One for each part that cannot be read: memberlist handles the others. Offsets count from the start of the part. */
+  /**
+   * One failure for each unreadable part. As in memberlist, the other parts are still decoded. Offsets are relative to
+   * the start of the part.
+   */
   readonly failures: readonly CodecFailure[];
-  /** Compound parts that were announced and are missing. */
+  /** The number of compound parts that were declared but are missing. */
   readonly truncatedParts: number;
 }
 
-/** The content so far, and how much more may come. */
+/** The content decoded so far, and the remaining budgets. */
 interface Decoding extends PacketContent {
   readonly messages: Message[];
   readonly failures: CodecFailure[];
@@ -36,8 +40,9 @@ interface Decoding extends PacketContent {
 }
 
 /**
- * Reads every message of `packet` (after its label, not encrypted). Never throws; byte fields are views of the packet's memory where possible.
- * `expandedMaxBytes` bounds what all compress layers together may decompress to; it can only lower PACKET_EXPANDED_MAX_BYTES.
+ * Decodes every message in `packet`, which is the plaintext after the label. Byte fields are views of the packet's
+ * memory where possible. `expandedMaxBytes` limits the total decompressed size, and can only lower
+ * PACKET_EXPANDED_MAX_BYTES. Never throws.
  */
 export function decodePacket(packet: Uint8Array, expandedMaxBytes = PACKET_EXPANDED_MAX_BYTES): PacketContent {
   const decoding: Decoding = {
@@ -55,7 +60,8 @@ export function decodePacket(packet: Uint8Array, expandedMaxBytes = PACKET_EXPAN
 
 function decodePart(part: Uint8Array, depth: number, decoding: Decoding): void {
   const { messages, failures } = decoding;
-  // An empty part takes two bytes and adds a failure: the limit bounds that list too, and is reported once.
+  // An empty part takes only two bytes but adds a failure, so the limit must cover failures too. It is reported only
+  // once.
   if (decoding.seen === PACKET_MESSAGES_MAX) return;
   if (++decoding.seen === PACKET_MESSAGES_MAX) {
     failures.push(failed('messages_limit', 0));
@@ -87,14 +93,14 @@ function decodePart(part: Uint8Array, depth: number, decoding: Decoding): void {
 interface Compound {
   /** Views of the packet's memory. A part may be empty: memberlist before v0.2.4 crashes on one. */
   readonly parts: readonly Uint8Array[];
-  /** Parts that were announced and are missing or cut short. */
+  /** The number of parts that were declared but are missing or truncated. */
   readonly truncated: number;
 }
 
 /**
- * Reads a compound message, `7 n8 len16[n8] part[n8]`, its type byte included. Never throws. Exactly as lenient as memberlist util.go
- * `decodeCompoundMessage`, because a parser that differs is a bypass: when a part is cut short, the whole parts before it count, and what
- * follows the last part is ignored.
+ * Decodes a compound message, `7 n8 len16[n8] part[n8]`, including its type byte. It is exactly as lenient as
+ * memberlist util.go `decodeCompoundMessage`, because any difference would allow a bypass. If a part is truncated, the
+ * complete parts before it still count, and bytes after the last part are ignored. Never throws.
  */
 export function decodeCompound(message: Uint8Array): Parsed<Compound> {
   if (message[0] !== MESSAGE_TYPE.compound) return failed(message.length === 0 ? 'empty' : 'type_unexpected', 0);
@@ -112,12 +118,15 @@ export function decodeCompound(message: Uint8Array): Parsed<Compound> {
   return { ok: true, value: { parts, truncated: count - parts.length } };
 }
 
-/** Bytes of a compound message of these parts: what a sender counts against its packet size. */
+/** Returns the size of a compound message with these parts, which a sender counts against its packet size. */
 export function compoundBytes(parts: readonly Uint8Array[]): number {
   return parts.reduce((sum, part) => sum + 2 + part.length, 2);
 }
 
-/** A compound message of 1 to 255 parts, a new buffer. Throws a RangeError for parts that it cannot hold: they are our own. */
+/**
+ * Encodes a compound message of 1 to 255 parts into a new buffer. Throws a RangeError if the parts do not fit, which is
+ * a programming error.
+ */
 export function encodeCompound(parts: readonly Uint8Array[]): Uint8Array {
   if (parts.length < 1 || parts.length > COMPOUND_PARTS_MAX) {
     throw new RangeError(`a compound has 1 to ${COMPOUND_PARTS_MAX} parts, not ${parts.length}`);
@@ -140,8 +149,9 @@ export function encodeCompound(parts: readonly Uint8Array[]): Uint8Array {
 const CRC_HEADER_BYTES = 5;
 
 /**
- * Checks the checksum in front of `packet` (after its label), `12 crc32-IEEE(4) rest`, and returns the rest, a view; `packet` itself when
- * it has none. memberlist net.go `ingestPacket` looks for it on the outermost layer only, and only when all five bytes are there.
+ * Verifies and removes the checksum of a packet's payload, `12 crc32-IEEE(4) rest`. Returns a view of the rest, or
+ * `packet` itself if it has no checksum. memberlist net.go `ingestPacket` recognises a checksum only as the outermost
+ * layer, and only if all five bytes are present.
  */
 export function removeCrc(packet: Uint8Array): Parsed<Uint8Array> {
   if (packet[0] !== MESSAGE_TYPE.hasCrc || packet.length < CRC_HEADER_BYTES) return { ok: true, value: packet };
@@ -150,7 +160,10 @@ export function removeCrc(packet: Uint8Array): Parsed<Uint8Array> {
   return crc32(rest) === expected ? { ok: true, value: rest } : failed('crc_mismatch', 1);
 }
 
-/** `message` behind its checksum, as memberlist net.go `rawSendMsgPacket` sends it to peers of protocol 5 and later; a new buffer. */
+/**
+ * Prefixes `message` with its checksum in a new buffer, as memberlist net.go `rawSendMsgPacket` does for peers with
+ * protocol 5 or later.
+ */
 export function addCrc(message: Uint8Array): Uint8Array {
   const out = new Uint8Array(CRC_HEADER_BYTES + message.length);
   out[0] = MESSAGE_TYPE.hasCrc;

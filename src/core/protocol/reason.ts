@@ -1,12 +1,20 @@
-/** Why bytes cannot be read, and the form in which every decoder says so: a value or a reason, never an exception. */
+/**
+ * The result type of all decoders, and their failure reasons. A decoder returns a value or a reason, and never throws.
+ */
 
-/** What a decoder returns. The reason is a MalformedReason for the headers in front of a message, and a CodecReason for the message itself. */
+/**
+ * What a decoder returns. The reason is a MalformedReason for the headers in front of a message, and a CodecReason for
+ * the message itself.
+ */
 export type Parsed<T, Reason = CodecReason> = { readonly ok: true; readonly value: T } | CodecFailure<Reason>;
 
 export interface CodecFailure<Reason = CodecReason> {
   readonly ok: false;
   readonly reason: Reason;
-  /** Offset of the offending byte. For the CodecReason `truncated`: how many bytes the input needs, at least, to get any further. */
+  /**
+   * The offset of the offending byte. For the CodecReason `truncated`, it is the minimum input length needed to make
+   * progress.
+   */
   readonly at: number;
 }
 
@@ -15,8 +23,8 @@ export function failed<Reason extends string>(reason: Reason, at: number): Codec
 }
 
 /**
- * Why a label header or a transport's framing is malformed. Users see these words: each is also a rejection reason (policy/reason.ts), a
- * metric label and a log field. Only append.
+ * Why a label header or a transport's framing is malformed. Users see these codes: each is also a rejection reason
+ * (policy/reason.ts), a metric label and a log field. Add new values only at the end.
  */
 export const MALFORMED_REASONS = [
   'label_empty',
@@ -32,8 +40,8 @@ export const MALFORMED_REASONS = [
 export type MalformedReason = (typeof MALFORMED_REASONS)[number];
 
 /**
- * Why a message cannot be read. A fence forwards what it cannot read, just as memberlist would receive it: these words become rejection
- * reasons only where a rule of policy says so.
+ * Why a message cannot be read. A fence forwards unreadable messages unchanged, so these codes cause a rejection only
+ * if a policy rule maps them to one.
  */
 export type CodecReason =
   | 'empty'
@@ -61,7 +69,7 @@ export type CodecReason =
   | 'plaintext_empty'
   | 'protobuf_truncated'
   | 'protobuf_invalid'
-  /** A length that the input does not hold, and for which some releases reserve memory. */
+  /** A declared length that exceeds the input, and for which some releases allocate memory. */
   | 'length_claim'
-  /** Some releases read it, and no member writes it: meant to be read in two ways. */
+  /** An encoding that some releases accept but no member writes. It can be used to make two parsers disagree. */
   | 'disguised';

@@ -1,19 +1,22 @@
 /**
- * Two readers look at msgpack structs. The shield's scan reads what any release of memberlist reads, and the decoder, on which quarantine
- * and the merge alarm rest, reads what members write and a little more. A struct that only the scan can read would tell a member something
- * that those two never see, so the shield rejects it.
+ * Detects msgpack structs that our two readers treat differently. The shield's scanner accepts everything that any
+ * memberlist release accepts. The decoder, which quarantine and merge detection use, accepts little more than what
+ * members actually write. A struct that only the scanner can read would reach the app unseen by quarantine and merge
+ * detection, so the shield rejects it.
  */
 import { decodeStruct, type Schema } from './codec/msgpack.ts';
 import { skipValue } from './codec/msgpack-scan.ts';
 
-/** Whether the decoder cannot read the struct from `at` to `end`, which a scan has read whole. Never throws. */
+/**
+ * Whether the decoder cannot read the struct from `at` to `end`, which the scanner has read completely. Never throws.
+ */
 export function eludesDecoder(bytes: Uint8Array, at: number, end: number, schema: Schema): boolean {
   return !isSpelledAsUsual(bytes, at, end) && !decodeStruct(bytes.subarray(at, end), 0, schema).ok;
 }
 
 /**
- * Whether the struct is a short map of short keys and plain values, as members write it. The decoder refuses such a struct only where
- * memberlist does too, so most structs need not be decoded.
+ * Whether the struct is a short map of short keys and plain values, as members write it. The decoder refuses such a
+ * struct only if memberlist does too, so this check avoids decoding most structs.
  */
 function isSpelledAsUsual(bytes: Uint8Array, at: number, end: number): boolean {
   if (((bytes[at] as number) & 0xf0) !== 0x80) return false;
@@ -26,7 +29,7 @@ function isSpelledAsUsual(bytes: Uint8Array, at: number, end: number): boolean {
   return true;
 }
 
-/** By its first byte: an unsigned integer of up to 32 bits, nil, a boolean, or raw bytes. */
+/** Whether `byte` starts an unsigned integer of up to 32 bits, nil, a boolean, or raw bytes. */
 function isPlainValue(byte: number): boolean {
   return (
     byte < 0x80 || (byte >= 0xa0 && byte <= 0xc3) || (byte >= 0xcc && byte <= 0xce) || byte === 0xda || byte === 0xdb

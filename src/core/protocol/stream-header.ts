@@ -15,8 +15,9 @@ import { MESSAGE_TYPE } from './message-type.ts';
 import type { MalformedReason } from './reason.ts';
 
 /**
- * The most bytes that a header needs: type byte, address length and address, label header, the first byte after it, and a digest. For
- * Alertmanager a frame of up to ALERTMANAGER_FRAME_MAX_BYTES takes the place of dskit's prefix.
+ * The maximum number of bytes needed to decode a header: the type byte, address length, address, label header, the
+ * first byte after it, and a digest. For Alertmanager, a frame of up to ALERTMANAGER_FRAME_MAX_BYTES replaces dskit's
+ * prefix.
  */
 export const STREAM_HEADER_MAX_BYTES = 1 + 1 + 255 + LABEL_HEADER_BYTES + LABEL_MAX_BYTES + 1 + DSKIT_DIGEST_BYTES;
 
@@ -25,7 +26,7 @@ export interface StreamHeader {
   readonly transport: Transport;
   /** A dskit packet connection carries one packet; everything else is a stream. */
   readonly kind: 'packet' | 'stream';
-  /** A copy; empty when there is no label, when the header is malformed, and for TLS. */
+  /** A copy of the label. Empty if there is no label, if the header is malformed, and for TLS. */
   readonly label: Uint8Array;
   /** Where the label header starts or would start: after the dskit prefix, or after Alertmanager's STREAM frame. */
   readonly labelAt: number;
@@ -42,9 +43,12 @@ const NEED_MORE: StreamHeaderState = { done: false };
 const NO_BYTES = new Uint8Array(0);
 
 /**
- * Reads the header at the start of `bytes`, which are all that have arrived; `ended`: no more will come. Never throws. It waits for the first byte
- * after a label, because a second label header is malformed. An Alertmanager connection of packets is malformed here: a caller that accepts
- * those recognises them by their first frame (alertmanager.ts).
+ * Decodes the header at the start of `bytes`, which must hold everything received so far. `ended` means that no more
+ * bytes will come. The decoder waits for the first byte after a label, because a second label header is malformed.
+ * Never throws.
+ *
+ * An Alertmanager connection that carries packets counts as malformed here. A caller that accepts such connections must
+ * recognise them by their first frame (alertmanager.ts).
  */
 export function decodeStreamHeader(bytes: Uint8Array, ended: boolean, setting: TransportSetting): StreamHeaderState {
   const first = bytes[0];
@@ -58,7 +62,10 @@ export function decodeStreamHeader(bytes: Uint8Array, ended: boolean, setting: T
   return decodeDskitPacket(bytes, ended);
 }
 
-/** The `ip:port` that the sender of a dskit packet advertises, unverified, one character a byte; empty for other connections. */
+/**
+ * Returns the unverified `ip:port` that the sender of a dskit packet advertises, decoded as Latin-1. Empty for other
+ * connections.
+ */
 export function advertisedAddress({ transport, kind, labelAt }: StreamHeader, bytes: Uint8Array): string {
   if (transport !== 'dskit' || kind !== 'packet') return '';
   return Buffer.from(bytes.subarray(2, labelAt)).toString('latin1');
@@ -77,7 +84,8 @@ function decodeAlertmanagerStream(bytes: Uint8Array, ended: boolean): StreamHead
 function decodeDskitPacket(bytes: Uint8Array, ended: boolean): StreamHeaderState {
   const addressBytes = bytes[1];
   const labelAt = 2 + (addressBytes ?? 0);
-  // dskit refuses less than a digest too ("not enough data received"). The digest must not be read as a label.
+  // dskit also refuses a packet that is shorter than a digest ("not enough data received"). The digest must not be read
+  // as a label.
   if (addressBytes === undefined || bytes.length < labelAt + DSKIT_DIGEST_BYTES) {
     return ended ? done('dskit', 'packet', 0, 'dskit_truncated', undefined) : NEED_MORE;
   }
@@ -116,14 +124,14 @@ function decodeLabel(
 }
 
 /**
- * Whether a native stream would be dskit's or TLS once the fence has stripped its label. The app would then read a second label, or a packet,
- * that no rule has seen. memberlist itself refuses a stream of these types.
+ * Whether a native stream would look like dskit or TLS after the fence strips its label. The app would then read a
+ * second label or a packet that the fence never checked. memberlist itself refuses streams of these types.
  */
 function startsOtherTransport(messageType: number | undefined): boolean {
   return messageType === DSKIT_PACKET || messageType === DSKIT_STREAM || messageType === TLS_HANDSHAKE;
 }
 
-/** A header without a label, or with one that cannot be read. */
+/** Builds the result for a header that has no label, or a malformed one. */
 function done(
   transport: Transport,
   kind: StreamHeader['kind'],
@@ -139,7 +147,10 @@ function done(
 export const TRANSPORTS = ['native', 'dskit', 'alertmanager', 'tls', 'unknown'] as const;
 export type Transport = (typeof TRANSPORTS)[number];
 
-/** What a connection may speak inside its TLS, if any: `app.transport` of the configuration without its `-tls`. */
+/**
+ * The protocol that a connection may use, inside TLS if any. These are the values of `app.transport` without the suffix
+ * `-tls`.
+ */
 export const TRANSPORT_SETTINGS = ['auto', 'native', 'dskit', 'alertmanager'] as const;
 export type TransportSetting = (typeof TRANSPORT_SETTINGS)[number];
 
@@ -160,9 +171,10 @@ const NATIVE_FIRST_BYTES: ReadonlySet<number> = new Set([
   MESSAGE_TYPE.encrypt,
 ]);
 
-/** The transport of a connection by its first byte; `unknown` when `setting` rules that out. */
+/** Returns the transport of a connection from its first byte, or `unknown` if `setting` rules that transport out. */
 export function detectTransport(firstByte: number, setting: TransportSetting): Transport {
-  // A frame of Alertmanager starts with a length, so with any byte: only the setting can tell it, and `auto` never means it.
+  // An Alertmanager frame starts with a length, so its first byte can be anything. It must be configured, and `auto`
+  // never detects it.
   if (setting === 'alertmanager') return 'alertmanager';
   if (firstByte === TLS_HANDSHAKE) return 'tls';
   if (setting !== 'dskit' && NATIVE_FIRST_BYTES.has(firstByte)) return 'native';

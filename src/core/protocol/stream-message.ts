@@ -1,7 +1,7 @@
 /**
- * Reads the message of a native stream (after its label, not encrypted) as it arrives, in bounded memory: a push/pull node by node, a user
- * message, or one of the small ones, with or without a compress layer around it. Mirrors memberlist net.go `readStream`, `handleConn`,
- * `readRemoteState` and `readUserMsg`.
+ * A streaming reader with limited memory use for the plaintext message of a native stream, after its label. It reads a
+ * push/pull row by row, a user message, or one of the small messages, each with or without a compress layer. Mirrors
+ * memberlist net.go `readStream`, `handleConn`, `readRemoteState` and `readUserMsg`.
  */
 
 import { ByteQueue } from './codec/byte-queue.ts';
@@ -54,12 +54,15 @@ interface PushPullHead {
 }
 
 /**
- * Is called with what is read, in order; views are valid until the call returns. When a message turns out to be unreadable further on, its
- * first part has been passed already: only the reader's last state tells.
+ * Receives the parts of a message in order. Views are valid only during the call. A message may turn out to be
+ * unreadable after its first parts were delivered, so only the reader's final state shows whether it was valid.
  */
 export interface StreamVisitor {
   pushPull?(head: PushPullHead): void;
-  /** A node's msgpack, from `at` to `end` of `bytes`; also for one that `node` is not called with, because its fields have wrong types. */
+  /**
+   * Receives a row's raw msgpack, from `at` to `end` of `bytes`. Unlike `node`, it is also called for rows whose fields
+   * have wrong types.
+   */
   row?(bytes: Uint8Array, at: number, end: number): void;
   node?(node: PushPullNode): void;
   /** The header of a user message: how many bytes follow. */
@@ -68,24 +71,33 @@ export interface StreamVisitor {
   userData?(piece: Uint8Array): void;
   /** A ping, its ack, or an error. */
   message?(message: Message): void;
-  /** The start of a compress layer: its algorithm (COMPRESS_ALGORITHM, or an unknown number), and the length of the compressed bytes. */
+  /**
+   * The start of a compress layer: its algorithm (COMPRESS_ALGORITHM, or an unknown number), and the length of the
+   * compressed bytes.
+   */
   compressed?(algorithm: number, bytes: number): void;
 }
 
-/** The defaults are the limits of today's memberlist. Older releases have none for bytes, so those two can be raised. */
+/**
+ * The defaults are the limits of current memberlist. Older releases have no byte limits, so `userBytes` and
+ * `expandedBytes` can be raised.
+ */
 export interface StreamBounds {
-  /** PUSH_PULL_NODES_MAX. */
+  /** Defaults to PUSH_PULL_NODES_MAX. */
   readonly nodes?: number;
-  /** USER_STATE_MAX_BYTES, for user messages too. */
+  /** The limit for user states and user messages. Defaults to USER_STATE_MAX_BYTES. */
   readonly userBytes?: number;
-  /** DECOMPRESSED_MAX_BYTES: what a compress layer may decompress to. */
+  /** The maximum decompressed size of a compress layer. Defaults to DECOMPRESSED_MAX_BYTES. */
   readonly expandedBytes?: number;
 }
 
 export interface StreamProgress {
   /**
-   * `reading`: more may turn out to be unreadable. `body`: only raw user bytes of an allowed length are missing, which never happens inside a
-   * compress layer. `done`: the message is complete; what follows is ignored, as memberlist does. `failed`: it cannot be read, and never will.
+   * The state of the reader:
+   * - `reading`: the rest of the message may still turn out to be unreadable.
+   * - `body`: only raw user data of an allowed length is missing. This state never occurs inside a compress layer.
+   * - `done`: the message is complete. As in memberlist, any further bytes are ignored.
+   * - `failed`: the message cannot be read. This is permanent.
    */
   readonly state: 'reading' | 'body' | 'done' | 'failed';
   readonly failure?: CodecFailure;
@@ -101,7 +113,10 @@ const READING: StreamProgress = Object.freeze({ state: 'reading' });
 const BODY: StreamProgress = Object.freeze({ state: 'body' });
 const DONE: StreamProgress = Object.freeze({ state: 'done' });
 
-/** Failures inside a compress layer that end it at once. After any other it is read to its end, because a decompression bomb may follow. */
+/**
+ * Failures inside a compress layer that stop the reader immediately. After any other failure, the layer is still read
+ * to its end, because a decompression bomb may follow.
+ */
 const FINAL: ReadonlySet<CodecReason> = new Set([
   'length_claim',
   'disguised',
@@ -123,7 +138,8 @@ export function createStreamReader(visitor: StreamVisitor, bounds: StreamBounds 
       if (inner !== undefined) return { state: 'failed', failure: inner };
       return message.done ? DONE : message.verified ? BODY : READING;
     }
-    // A final failure comes first, so that it does not matter whether a later fault of the compress layer arrives in the same chunk.
+    // A FINAL failure takes precedence, so that the result is the same whether or not a later error in the compress
+    // layer arrives in the same chunk.
     const final = inner !== undefined && FINAL.has(inner.reason) ? inner : undefined;
     const failure = final ?? compress.failure ?? (compress.done ? inner : undefined);
     if (failure !== undefined) return { state: 'failed', failure };
@@ -157,7 +173,7 @@ export function createStreamReader(visitor: StreamVisitor, bounds: StreamBounds 
 
 type MessagePhase = 'type' | 'header' | 'rows' | 'body' | 'done';
 
-/** Why a scan ended with a number below zero. */
+/** Maps the scanner's error codes to failure reasons. */
 const REASON_OF_SCAN: Readonly<Record<number, CodecReason>> = {
   [SCAN.truncated]: 'truncated',
   [SCAN.invalid]: 'field_type',
@@ -167,7 +183,7 @@ const REASON_OF_SCAN: Readonly<Record<number, CodecReason>> = {
   [SCAN.disguised]: 'disguised',
 };
 
-/** What streams carry, by type. */
+/** The schemas of the messages that streams carry, by message type. */
 const SCHEMAS: Readonly<Record<number, Schema>> = {
   [MESSAGE_TYPE.pushPull]: PUSH_PULL_HEADER,
   [MESSAGE_TYPE.user]: USER_HEADER,
@@ -205,7 +221,7 @@ class MessageReader {
     return this.#failure;
   }
 
-  /** Nothing but bytes of the body is missing. */
+  /** Whether the header and rows are complete, so that at most user data is missing. */
   get verified(): boolean {
     return this.#failure === undefined && (this.#phase === 'body' || this.#phase === 'done');
   }
@@ -214,7 +230,7 @@ class MessageReader {
     return this.#failure === undefined && this.#phase === 'done';
   }
 
-  /** Reads what it can; what follows the message, or a failure, is ignored. */
+  /** Reads as much as possible. Bytes after the end of the message, or after a failure, are ignored. */
   push(chunk: Uint8Array): void {
     if (this.verified) this.#body(chunk);
     if (this.#failure !== undefined || this.verified) return;
@@ -236,7 +252,7 @@ class MessageReader {
     if (this.#phase !== 'done') this.#failure ??= failed('truncated', 0);
   }
 
-  /** Reads what is complete; returns how many bytes that is. */
+  /** Parses the complete structs in `bytes`, and returns the number of bytes consumed. */
   #parse(bytes: Uint8Array): number {
     let at = 0;
     if (this.#phase === 'type') {
@@ -255,8 +271,9 @@ class MessageReader {
   }
 
   /**
-   * An incomplete struct is scanned from its start with every piece, so its entries (structHead) and its length are limited. The limits hold
-   * for a struct that arrives whole too, so that the chunks do not decide.
+   * An incomplete struct is rescanned from its start for every chunk, so its entries (structHead) and its length are
+   * limited. The limits also apply to a struct that arrives in one piece, so that the result does not depend on
+   * chunking.
    */
   #scan<C>(bytes: Uint8Array, at: number, plan: ScanPlan, visit: FieldVisitor<C>, context: C): number {
     const end = Math.min(bytes.length, at + STREAM_STRUCT_MAX_BYTES);
@@ -327,7 +344,7 @@ class MessageReader {
     this.#phase = this.#bodyLeft > 0 ? 'body' : 'done';
   }
 
-  /** Passes on what belongs to the body; the rest is ignored. */
+  /** Passes the user data to the visitor, and ignores any bytes after it. */
   #body(chunk: Uint8Array): void {
     const piece = chunk.subarray(0, this.#bodyLeft);
     this.#bodyLeft -= piece.length;
@@ -340,21 +357,24 @@ function noField(): number {
   return 0;
 }
 
-/** Notes the integers of a header; booleans count as 0 and 1. */
+/** Stores the integer fields of a header. Booleans are stored as 0 and 1. */
 function noteNumber(field: number, bytes: Uint8Array, at: number, _end: number, numbers: number[]): number {
   if (field < numbers.length) numbers[field] = bytes[at] === 0xc3 ? 1 : integerAt(bytes, at) || 0;
   return 0;
 }
 
 const COMPRESS_PLAN = scanPlan(COMPRESS);
-/** In front of a map's entry, or of a list's element, these make a struct with that one unknown field. */
+/** Prefixes that turn a single map entry or list element into a struct with that one unknown field. */
 const ONE_ENTRY = Uint8Array.of(0x81);
 const ONE_ELEMENT = Uint8Array.of(0x81, 0xa0);
 /** Positions of the fields. */
 const ALGO = 0;
 const BUF = 1;
 
-/** Reads a compress layer, `msgpack{Algo, Buf}`, and decompresses Buf while it arrives: LZW in pieces, a Snappy block once it is complete. */
+/**
+ * Reads a compress layer, `msgpack{Algo, Buf}`, and decompresses Buf while it arrives: LZW in pieces, a Snappy block
+ * once it is complete.
+ */
 class CompressReader {
   readonly #visitor: StreamVisitor;
   readonly #maxBytes: number;
@@ -373,7 +393,7 @@ class CompressReader {
   readonly #block: Uint8Array[] = [];
   #expanded = 0;
   #failure: CodecFailure | undefined;
-  /** What is wrong with Buf, which Go finds once the struct is complete. */
+  /** The error in Buf, if any. It is reported only once the struct is complete, because Go decompresses only then. */
   #verdict: CodecReason | undefined = 'lzw_truncated';
 
   /** `emit` is called with the decompressed bytes, in pieces that are valid until it returns. */
@@ -398,7 +418,7 @@ class CompressReader {
     if (rest.length > 0 && this.#failure === undefined && this.#phase !== 'done') {
       this.#pending.append(rest);
       this.#parse();
-      // What follows the struct is ignored, however much of it the chunk has.
+      // Bytes after the struct are ignored, so they do not count against the limit.
       if (!this.done && this.#pending.length > STREAM_STRUCT_MAX_BYTES) this.#failure ??= failed('entries_limit', 0);
     }
   }
@@ -427,7 +447,7 @@ class CompressReader {
     return found.next;
   }
 
-  /** Reads one entry, of Buf only the head. */
+  /** Reads one entry of the struct. For Buf, it reads only the head. */
   #next(bytes: Uint8Array): number {
     let at = 0;
     let field = this.#isMap || this.#entry >= COMPRESS_PLAN.fields.length ? -1 : this.#entry;
@@ -455,7 +475,7 @@ class CompressReader {
     return next;
   }
 
-  /** Skips the value at `at` of an unknown field, whose entry begins at 0. */
+  /** Skips an unknown field. Its entry starts at offset 0, and its value at `at`. */
   #unknown(bytes: Uint8Array, at: number): number {
     const next = skipValue(bytes, at, bytes.length);
     if (next < 0) return next;
@@ -478,7 +498,7 @@ class CompressReader {
     return start;
   }
 
-  /** Takes what belongs to Buf; returns how many bytes that is. */
+  /** Consumes the bytes that belong to Buf, and returns their number. */
   #takeBuf(bytes: Uint8Array): number {
     const piece = bytes.subarray(0, this.#bufLeft);
     this.#bufLeft -= piece.length;

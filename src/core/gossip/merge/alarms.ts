@@ -1,4 +1,6 @@
-/** Raises the merge alarm when a member that is alive in our own gossip belongs to another cluster. */
+/**
+ * Raises the merge alarm (a confirmed merge) when a member that is alive in our own gossip belongs to another cluster.
+ */
 import { BoundedTable } from '../bounded.ts';
 import { NAME_MAX_CHARS, type Tuple, tupleKey } from '../gossip.ts';
 import {
@@ -9,29 +11,35 @@ import {
   type Mention,
 } from './foreign-table.ts';
 
-/** How long a member counts as ours after our own gossip last named it alive, in ms. */
+/** How long a member counts as ours after our own gossip last reported it alive. */
 export const OWN_TUPLE_MS = 60 * 60_000;
 
-/** The warm-up lasts two push/pull intervals, so that our app's whole table is seen: memberlist config.go PushPullInterval is 30 s. */
+/**
+ * The warm-up lasts two push/pull intervals, so that the fence sees our app's full table. PushPullInterval is 30 s
+ * (memberlist config.go).
+ */
 export const WARM_UP_MS = 60_000;
 
 /**
- * Large rings exchange tables less often (util.go `pushPullScale`). The warm-up continues until a table was seen, up to this many times its
- * length.
+ * Large rings exchange tables less often (util.go `pushPullScale`). The warm-up is therefore extended until a table was
+ * seen, by up to this factor.
  */
 const WARM_UP_STRETCH = 5;
 
-/** The warm-up lasts at least this long after the first table of our own gossip began, in ms, because its rows arrive after its header. */
+/**
+ * The warm-up lasts at least this long after the header of the first table in our own gossip, because the rows arrive
+ * after the header.
+ */
 const FIRST_TABLE_MS = 10_000;
 
-/** A proven merge: this member is in our gossip and belongs to another cluster. */
+/** A confirmed merge: this member is in our gossip and belongs to another cluster. */
 export interface MergeAlarm extends Tuple {
   readonly atMs: number;
-  /** How it first got into our own gossip. */
+  /** The frame that first introduced the member to our own gossip. */
   readonly broughtBy: Mention;
-  /** Where it was named under its own cluster's label. */
+  /** Where the member was mentioned under its own cluster's label. */
   readonly foreign: ForeignSighting;
-  /** When our own gossip last named it alive. */
+  /** When our own gossip last reported the member alive. */
   readonly lastOwnMs: number;
 }
 
@@ -40,17 +48,17 @@ interface MergeOptions {
   readonly warmUpMs: number;
   readonly ownTuples: number;
   readonly alarms: number;
-  /** Whether the address showed the own label after `sinceMs`, and lately. */
+  /** Whether the address sent our label both after `sinceMs` and within `memory.window`. */
   provenSince(address: string, sinceMs: number, nowMs: number): boolean;
-  /** As in MembersOptions. */
+  /** Whether the address was confirmed in a way that cannot be spoofed. */
   isConfirmed(address: string, nowMs: number): boolean;
 }
 
-/** A member that our own gossip named alive. */
+/** A member that our own gossip reported alive. */
 interface OwnTuple extends Tuple {
-  /** False when it belongs to another cluster. */
+  /** False if the member belongs to another cluster. */
   own: boolean;
-  /** The first frame that named it. */
+  /** The first frame that mentioned the member. */
   broughtBy: Mention;
   lastMs: number;
 }
@@ -58,15 +66,17 @@ interface OwnTuple extends Tuple {
 type Alarm = { -readonly [K in keyof MergeAlarm]: MergeAlarm[K] };
 
 /**
- * Detects that a member in our gossip belongs to another cluster, by either of two signs:
+ * Detects that a member in our gossip belongs to another cluster. Either of two kinds of evidence is enough.
  *
- * Order. Frames under a foreign label named the member before our own gossip did. Their times count, not the order in which they are read.
- * This proves nothing if the member's address has shown the own label since, or if that cluster had heard of our members by then, because
- * the member may be a newcomer of ours (InformedClusters). After a start the order is unknown. So whatever our own gossip lists during the
- * warm-up counts as ours, and a restarted fence accuses nobody.
+ * Order: frames with a foreign label mentioned the member before our own gossip did. The frames' timestamps count, not
+ * the order in which they are read. The order proves nothing if the member's address has sent our label since. It also
+ * proves nothing if the other cluster already knew our members, because the member may then be a new one of ours
+ * (InformedClusters). After a start the order is unknown, so every member in our own gossip during the warm-up counts
+ * as ours. This keeps a restarted fence from raising false alarms.
  *
- * Proof. The member answers a ping by name at an address that shows a foreign label, or its fence says that it guards it for another
- * cluster (Foreigners). This holds until the address shows the own label, or the fence says that it guards the member for ours.
+ * Proof: the member responds to a ping for its name at an address that sends a foreign label, or its fence reports that
+ * it belongs to another cluster (Foreigners). A proof is valid until the address sends our label, or the member's fence
+ * reports that it belongs to our ring.
  */
 export class MergeWatch {
   readonly #options: MergeOptions;
@@ -89,17 +99,17 @@ export class MergeWatch {
     return this.#own.evictions;
   }
 
-  /** How many alarms were ever raised. */
+  /** The total number of alarms raised. */
   get raised(): number {
     return this.#raised;
   }
 
-  /** Grows whenever a member may have changed between ours and foreign. */
+  /** Increases whenever a member may have changed between ours and foreign. */
   get changes(): number {
     return this.#changes;
   }
 
-  /** A push/pull of our own gossip begins, which lists the whole ring. */
+  /** Records the start of a push/pull in our own gossip, which lists the whole ring. */
   ownTable(atMs: number): void {
     this.#firstTableMs ??= atMs;
   }
@@ -114,7 +124,7 @@ export class MergeWatch {
     );
   }
 
-  /** Our own gossip names `tuple` alive. */
+  /** Records that our own gossip reports `tuple` as alive. */
   ownAlive(tuple: Tuple, broughtBy: Mention): void {
     if (tuple.name.length > NAME_MAX_CHARS) return;
     const { atMs } = broughtBy;
@@ -129,8 +139,8 @@ export class MergeWatch {
       const alarm = this.#alarms.get(key);
       if (alarm === undefined) return;
       alarm.lastOwnMs = known.lastMs;
-      // Frames are not read in the order in which they came: the app's packet that repeats the alive message may be
-      // read before the table that brought it.
+      // Frames are not read in order of arrival. The app's packet that repeats the alive message may be read before the
+      // table that introduced the member.
       if (atMs < alarm.broughtBy.atMs) Object.assign(alarm, { atMs, broughtBy });
       return;
     }
@@ -145,7 +155,7 @@ export class MergeWatch {
     if (sighting !== undefined) this.#changes++;
   }
 
-  /** A peer's foreign-labelled frame names `tuple` alive. */
+  /** Records that a peer's frame with a foreign label reports `tuple` as alive. */
   foreignAlive(tuple: Tuple, label: Uint8Array, broughtBy: Mention): void {
     if (this.#foreign.note(tuple, label, broughtBy)) this.#changes++;
     const key = tupleKey(tuple);
@@ -156,7 +166,7 @@ export class MergeWatch {
     else if (sighting !== undefined && this.#isForeign(own, sighting)) this.#accuse(key, own, sighting);
   }
 
-  /** `tuple` is proven to belong to the cluster with `label`. */
+  /** Records proof that `tuple` belongs to the cluster with `label`. */
   prove(tuple: Tuple, label: Uint8Array, by: Mention): void {
     const key = tupleKey(tuple);
     const sighting = this.#foreign.prove(tuple, label, by);
@@ -164,7 +174,10 @@ export class MergeWatch {
     this.#accuse(key, this.#own.get(key) ?? { ...tuple, own: false, broughtBy: by, lastMs: by.atMs }, sighting);
   }
 
-  /** The member's fence says that it is ours. That revokes what a fence said before, and no other proof. */
+  /**
+   * Records that the member's fence reports it as ours. This revokes an earlier proof from a fence, but no other kind
+   * of proof.
+   */
   clearFenceProof(tuple: Tuple): void {
     const key = tupleKey(tuple);
     if (this.#foreign.get(key)?.proof?.message !== 'fence') return;
@@ -175,12 +188,15 @@ export class MergeWatch {
     this.#changes++;
   }
 
-  /** Whether a member (`key`: tupleKey) that was named under a foreign label belongs to that cluster. */
+  /** Whether a member that was mentioned under a foreign label belongs to that cluster. `key` is its tupleKey. */
   isForeigner(key: string, sighting: KeptSighting, nowMs: number): boolean {
     return (sighting.proof !== undefined || this.#own.get(key)?.own !== true) && !this.#provenOwn(sighting, nowMs);
   }
 
-  /** The label of a member's cluster; undefined for a member that is ours or was never named under a foreign label. */
+  /**
+   * Returns the label of a member's cluster. Returns undefined if the member is ours, or was never mentioned under a
+   * foreign label.
+   */
   foreignLabel(key: string, nowMs: number): Uint8Array | undefined {
     const sighting = this.#foreign.get(key);
     return sighting !== undefined && this.isForeigner(key, sighting, nowMs) ? sighting.label : undefined;
@@ -191,7 +207,10 @@ export class MergeWatch {
     for (const tuple of this.#own.values()) if (tuple.own) yield tuple;
   }
 
-  /** The active alarms, the newest first. An alarm ends when neither side names its member any more. */
+  /**
+   * Returns the active alarms, newest first. An alarm clears when neither cluster's gossip mentions its member any
+   * more.
+   */
   alarms(): MergeAlarm[] {
     return [...this.#alarms.values()].sort((a, b) => b.atMs - a.atMs);
   }
@@ -212,7 +231,7 @@ export class MergeWatch {
     return this.#options.provenSince(address, proof?.atMs ?? firstMs, nowMs);
   }
 
-  /** Whether a member that was named under a foreign label first belongs to that cluster. */
+  /** Whether a member that was first mentioned under a foreign label belongs to that cluster. */
   #isForeign({ broughtBy: { atMs } }: OwnTuple, sighting: KeptSighting): boolean {
     const { label, firstMs, proof } = sighting;
     if (this.#provenOwn(sighting, atMs)) return false;
@@ -221,7 +240,8 @@ export class MergeWatch {
   }
 
   #accuse(key: string, own: OwnTuple, sighting: KeptSighting): void {
-    // The alarm may still be active although our gossip has forgotten the member, because its foreign sighting is remembered longer.
+    // The alarm may still be active although our gossip has forgotten the member, because its foreign sighting is
+    // remembered longer.
     const standing = this.#alarms.get(key);
     if (own.own || standing === undefined) this.#changes++;
     own.own = false;
@@ -238,10 +258,13 @@ export class MergeWatch {
   }
 }
 
-/** The time in which every member of ours hears of a newcomer, in ms. Rings of a thousand exchange their tables every three minutes. */
+/**
+ * The time within which all of our members learn of a new member. Rings of a thousand exchange their tables every three
+ * minutes.
+ */
 export const PROPAGATION_MS = 5 * 60_000;
 
-/** With more clusters than this, each counts as one that has heard of our members. */
+/** The maximum number of clusters tracked. Above this limit, every cluster is assumed to know our members. */
 const LABELS_MAX = 64;
 
 interface Informed {
@@ -250,15 +273,15 @@ interface Informed {
 }
 
 /**
- * Which clusters have heard of our members. Their frames may name a newcomer of ours before our own gossip does, so what they name proves nothing
- * until it is older than PROPAGATION_MS.
+ * Tracks which clusters know our members. Their frames may mention a new member of ours before our own gossip does, so
+ * a mention by them proves nothing until it is older than PROPAGATION_MS.
  */
 class InformedClusters {
   readonly #labels = new BoundedTable<Informed>(LABELS_MAX);
-  /** Since when every cluster counts as informed. */
+  /** Since when every cluster is assumed to know our members, because LABELS_MAX was exceeded. */
   #allSinceMs = Number.POSITIVE_INFINITY;
 
-  /** A frame under `label` names a member of ours. */
+  /** Records that a frame with `label` mentions a member of ours. */
   note(label: Uint8Array, atMs: number): void {
     const key = keyOf(label);
     const known = this.#labels.get(key) ?? { sinceMs: atMs, lastMs: atMs };
@@ -268,7 +291,9 @@ class InformedClusters {
     else this.#labels.put(key, known, true);
   }
 
-  /** Whether a member that was first named under `label` at `firstMs` may be a newcomer of ours at `nowMs`. */
+  /**
+   * Whether a member that was first mentioned under `label` at `firstMs` may still be a new member of ours at `nowMs`.
+   */
   mayBeNewcomer(label: Uint8Array, firstMs: number, nowMs: number): boolean {
     if (nowMs - firstMs > PROPAGATION_MS) return false;
     const sinceMs = this.#labels.get(keyOf(label))?.sinceMs ?? Number.POSITIVE_INFINITY;

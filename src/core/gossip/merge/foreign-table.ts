@@ -1,21 +1,26 @@
-/** Remembers the members that were named under a foreign label, and who named them. */
+/** Stores the members that were mentioned under a foreign label, and the senders that mentioned them. */
 import { LruMap } from '../bounded.ts';
 import { type FrameSource, isFromPeer, NAME_MAX_CHARS, type Tuple, tupleKey } from '../gossip.ts';
 
-/** How long a foreign member is remembered after it was last named, in ms: long enough for tables that are sent once an hour. */
+/**
+ * How long a foreign member is kept after its last mention. This is long enough for tables that are sent once an hour.
+ */
 export const FOREIGN_TUPLE_MS = 2 * 60 * 60_000;
 
-/** The part of the table for members that were only named in packets. */
+/** The fraction of the table for members that were mentioned only in packets. */
 const PACKET_SHARE = 1 / 4;
 
-/** What told us of a member: an alive message or push/pull row that names it, a frame of its own, or its fence. */
+/**
+ * How the fence learned of a member: from an alive message, a push/pull row, a frame that the member sent, or the
+ * member's fence.
+ */
 export type MentionedBy = 'alive' | 'pushPull' | 'frame' | 'fence';
 
-/** Who told us of a member, and in which frame. */
+/** The sender and the frame from which the fence learned of a member. */
 export interface Mention
   extends Pick<FrameSource, 'atMs' | 'direction' | 'transport' | 'kind' | 'peer' | 'answer' | 'rejected'> {
   readonly message: MentionedBy;
-  /** Whether the remote member wrote it, or our own app. */
+  /** Whether the remote member or our own app wrote the message. */
   readonly by: 'peer' | 'app';
 }
 
@@ -25,21 +30,21 @@ export function mentionIn(source: FrameSource, message: MentionedBy): Mention {
   return { atMs, direction, transport, kind, peer, answer, rejected, message, by };
 }
 
-/** A member that was named under a foreign label. */
+/** A member that was mentioned under a foreign label. */
 export interface ForeignSighting extends Tuple {
-  /** The first such label; a copy, chosen by its sender. */
+  /** A copy of the first foreign label under which it was mentioned. The sender chooses these bytes. */
   readonly label: Uint8Array;
   readonly firstMs: number;
-  /** When it was last named, under a foreign label or in our own gossip. */
+  /** When the member was last mentioned, under a foreign label or in our own gossip. */
   readonly lastMs: number;
-  /** The first frame that named it so. */
+  /** The first frame that mentioned the member under a foreign label. */
   readonly broughtBy: Mention;
 }
 
 export interface KeptSighting extends ForeignSighting {
-  /** When a connection from the member's own address last named it, which cannot be spoofed; 0: never. */
+  /** When the member was last mentioned on a connection from its own address, which cannot be spoofed. 0 if never. */
   readonly spokeMs: number;
-  /** The last proof that it belongs to the other cluster. */
+  /** The latest proof that the member belongs to the other cluster. */
   readonly proof: Mention | undefined;
 }
 
@@ -50,11 +55,11 @@ interface ForeignLimits {
 
 type Row = { -readonly [K in keyof KeptSighting]: KeptSighting[K] } & { readonly key: string; sender: Sender };
 
-/** The members that one address named. */
+/** The members that one sender address mentioned. */
 interface Sender {
   readonly address: string;
   readonly share: Share;
-  /** The one named longest ago comes first. */
+  /** Ordered by last mention, oldest first. */
   readonly rows: LruMap<Row>;
 }
 
@@ -65,11 +70,11 @@ interface Share {
 }
 
 /**
- * Members that were named alive under a foreign label, also in rejected frames.
+ * The members that were reported alive under a foreign label, including in rejected frames.
  *
- * Anybody can invent any number of them, so a flood must displace only its own entries. Entries that came over TCP have a larger share of
- * the table, because a connection cannot be spoofed. In each share a sender has a limit, and in a full share entries of the sender with the
- * most members are evicted.
+ * Anyone can invent any number of members, so a flood must displace only its own entries. The table has one share for
+ * packets and a larger share for TCP, because a connection cannot be spoofed. Each sender has a limit within a share.
+ * When a share is full, entries are evicted from the sender that has the most.
  */
 export class ForeignTable {
   readonly #limits: ForeignLimits;
@@ -106,7 +111,7 @@ export class ForeignTable {
     return this.#rows.entries();
   }
 
-  /** Notes a member that was named under a foreign label. Returns whether it is new. */
+  /** Records a member that was mentioned under a foreign label. Returns whether it is new. */
   note(tuple: Tuple, label: Uint8Array, broughtBy: Mention): boolean {
     if (tuple.name.length > NAME_MAX_CHARS) {
       this.#evictions++;
@@ -130,7 +135,7 @@ export class ForeignTable {
       return true;
     }
     known.lastMs = Math.max(known.lastMs, atMs);
-    // Frames are not read in the order in which they came.
+    // Frames are not read in order of arrival.
     if (atMs < known.firstMs) Object.assign(known, { firstMs: atMs, broughtBy, label: Uint8Array.from(label) });
     known.spokeMs = Math.max(known.spokeMs, spokeMs);
     if (share === this.#streams) this.#keep(known);
@@ -138,7 +143,9 @@ export class ForeignTable {
     return false;
   }
 
-  /** Notes a member that is proven to belong to the cluster with `label`; undefined when there is no room. */
+  /**
+   * Records a member that is proven to belong to the cluster with `label`. Returns undefined if it could not be stored.
+   */
   prove(tuple: Tuple, label: Uint8Array, broughtBy: Mention): KeptSighting | undefined {
     this.note(tuple, label, broughtBy);
     const row = this.#rows.get(tupleKey(tuple));
@@ -149,13 +156,16 @@ export class ForeignTable {
     return row;
   }
 
-  /** The member turned out to be ours. */
+  /** Removes a member that turned out to be ours. */
   forget(key: string): void {
     const row = this.#rows.get(key);
     if (row !== undefined) this.#remove(row);
   }
 
-  /** Our own gossip names the member too, so it is worth keeping even if a packet brought it. */
+  /**
+   * Records that our own gossip also mentions the member. Its entry is then worth keeping even if it came from a
+   * packet.
+   */
   touch(key: string, atMs: number): void {
     const known = this.#rows.get(key);
     if (known === undefined) return;
@@ -209,7 +219,7 @@ export class ForeignTable {
   }
 }
 
-/** The sender with most rows in the share; `other` if none has more. */
+/** Returns the sender with the most rows in the share, or `other` if no sender has more. */
 function largest({ senders }: Share, other: Sender): Sender {
   let most = other;
   for (const sender of senders.values()) if (sender.rows.size > most.rows.size) most = sender;

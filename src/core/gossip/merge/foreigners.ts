@@ -1,6 +1,6 @@
 /**
- * Tracks members of other clusters in our own gossip: which members look foreign and must be pinged by name, which are proven foreign, and
- * under which label. MergeWatch raises the resulting alarms.
+ * Tracks members of other clusters in our own gossip: which members look foreign and must be pinged by name, which are
+ * proven foreign, and which label they use. MergeWatch raises the resulting alarms.
  */
 import { sameBytes } from '../../protocol/label.ts';
 import type { AddressRules } from '../address-rules.ts';
@@ -11,18 +11,20 @@ import { ANY_PORT, type SenderTable } from '../senders.ts';
 import type { MergeWatch } from './alarms.ts';
 import { type ForeignSighting, type ForeignTable, type Mention, type MentionedBy, mentionIn } from './foreign-table.ts';
 
-/** The last frame of an address under a foreign label. */
+/** The last frame with a foreign label from an address. */
 interface ForeignLabel {
   readonly label: Uint8Array;
   readonly shownIn: Mention;
 }
 
-/** A member of our own gossip whose address has shown a foreign label. This is not memberlist's `suspect` state. */
+/**
+ * A member in our own gossip whose address has sent a foreign label. This is unrelated to memberlist's `suspect` state.
+ */
 interface Suspect extends ForeignLabel, Tuple {}
 
-/** A member that was named under a foreign label. */
+/** A member that was mentioned under a foreign label. */
 export interface ForeignTuple extends ForeignSighting {
-  /** Whether it counts as ours nevertheless. */
+  /** Whether the member still counts as ours. */
   readonly own: boolean;
 }
 
@@ -35,23 +37,23 @@ interface ForeignersOptions {
 }
 
 /**
- * How many addresses' foreign labels are remembered. A label that was seen on a connection is not evicted for one from a datagram, which
- * anybody can spoof.
+ * The maximum number of addresses whose foreign label is stored. Anyone can spoof a datagram, so a label from a
+ * datagram never evicts one that was seen on a connection.
  */
 const LABELS_MAX = 2_048;
 
 export class Foreigners {
   readonly #options: ForeignersOptions;
-  /** By endpointKey: by address alone where the port says nothing. */
+  /** Keyed by endpointKey. The port is ANY_PORT if the frame's source port does not identify the member. */
   readonly #labels = new BoundedTable<ForeignLabel>(LABELS_MAX);
-  /** The Mention of the current frame, which all members that it names share. */
+  /** The Mention of the current frame, shared by all members in that frame. */
   #last: { readonly source: FrameSource; readonly mention: Mention } | undefined;
 
   constructor(options: ForeignersOptions) {
     this.#options = options;
   }
 
-  /** Notes the label of a frame. An answer on a stream has none of its own. */
+  /** Records the label of a frame. Responses on a stream are skipped, because they carry no label. */
   frame(source: FrameSource): void {
     if (!isForeignGossip(source) || source.answer) return;
     const { kind, transport, peer, atMs } = source;
@@ -64,7 +66,10 @@ export class Foreigners {
     this.#labels.put(key, { label, shownIn: mentionIn(source, 'frame') }, !isDatagram);
   }
 
-  /** `source`, which is our own gossip or a peer's under a foreign label, names `tuple` alive. */
+  /**
+   * Records that a frame reports `tuple` as alive. The frame must be our own gossip, or a peer's frame with a foreign
+   * label.
+   */
   alive(source: FrameSource, tuple: Tuple, message: MentionedBy): void {
     const { merge } = this.#options;
     if (this.#last?.source !== source || this.#last.mention.message !== message) {
@@ -76,8 +81,9 @@ export class Foreigners {
   }
 
   /**
-   * Living members at whose address only a foreign label was shown since gossip lists them there. That proves nothing yet: a member of ours
-   * may have died and its address gone to somebody else before gossip knows. So each has to be asked by name (address-owners.ts).
+   * Returns the alive members whose address has sent only a foreign label since gossip listed them there. This is not
+   * yet proof: a member of ours may have died, and its address may have been reused before gossip noticed. Each suspect
+   * must therefore be pinged by name (address-owners.ts).
    */
   suspects(nowMs: number): readonly Suspect[] {
     if (this.#labels.size === 0) return [];
@@ -92,7 +98,7 @@ export class Foreigners {
         if (shown === undefined || shown.shownIn.atMs < addressSinceMs) return undefined;
         return (senders.of(address, from)?.ownRequestMs ?? 0) < addressSinceMs ? shown : undefined;
       };
-      // Behind a shared address only the port of a datagram tells the members apart.
+      // At a shared address, only a datagram's source port identifies the member.
       const shown = shownAt(port) ?? (shared.includes(address) ? undefined : shownAt(ANY_PORT));
       if (shown !== undefined && this.labelOf(member, nowMs) === undefined)
         found.push({ name, address, port, ...shown });
@@ -100,7 +106,10 @@ export class Foreigners {
     return found;
   }
 
-  /** Call when a suspected member answered a ping by name. That proves that the foreign label at its address is its own. */
+  /**
+   * Call this when a suspect responds to a ping for its name. The response proves that the foreign label from its
+   * address is the member's own.
+   */
   answered(suspect: Tuple, nowMs: number): void {
     const key = tupleKey(suspect);
     const still = this.suspects(nowMs).find((other) => tupleKey(other) === key);
@@ -108,13 +117,13 @@ export class Foreigners {
   }
 
   /**
-   * Records that the fence at `address` reported at `atMs` that it guards the member `name` for the cluster with `label`, or for our
-   * cluster if `label` is undefined.
+   * Records that the fence at `address` reported at `atMs` that it guards the member `name` for the cluster with
+   * `label`, or for our cluster if `label` is undefined.
    */
   guarded(name: string, address: string, label: Uint8Array | undefined, atMs: number): void {
     const { members, merge, addressRules } = this.#options;
     const member = members.get(name);
-    // A report from before gossip listed the member at that address is about somebody else.
+    // A report from before gossip listed the member at this address is about the previous owner.
     if (member?.address !== address || atMs < member.addressSinceMs || members.isApp(name)) return;
     if (label === undefined) merge.clearFenceProof(member);
     else if (isLiving(member) && !addressRules(atMs).shared.includes(address)) {
@@ -124,13 +133,16 @@ export class Foreigners {
     }
   }
 
-  /** The label of a member's cluster; undefined for a member of ours. */
+  /** Returns the label of a foreign member's cluster, or undefined for a member of ours. */
   labelOf(member: Tuple, nowMs: number): Uint8Array | undefined {
     const { foreign, merge } = this.#options;
     return foreign.size === 0 ? undefined : merge.foreignLabel(tupleKey(member), nowMs);
   }
 
-  /** The labels of other clusters' members and of their dskit instances, by "address name". Either of the two alone may be ours too. */
+  /**
+   * Returns the labels of foreign members and their dskit instances, keyed by "address name". The key needs both parts,
+   * because one of our members may have the same address or the same name.
+   */
   labelsByPlace(nowMs: number): ReadonlyMap<string, Uint8Array> {
     const { members, foreign, merge } = this.#options;
     const labels = new Map<string, Uint8Array>();
@@ -139,7 +151,7 @@ export class Foreigners {
     for (const { name, address, label, own } of this.tuples(nowMs)) {
       const member = members.get(name);
       const isMember = member?.address === address;
-      // Another cluster's gossip may name members of ours, which the fence does not know yet during the warm-up.
+      // Another cluster's gossip may mention members of ours that the fence does not know yet during the warm-up.
       if (own || (!isMember && merge.warmingUp(nowMs))) continue;
       if (isMember && this.labelOf(member, nowMs) !== undefined) labels.set(`${address} ${name}`, label);
       if (!ours.has(address)) for (const id of instanceIds(name)) labels.set(`${address} ${id}`, label);
@@ -147,7 +159,7 @@ export class Foreigners {
     return labels;
   }
 
-  /** All members that were named under a foreign label. */
+  /** Returns all members that were mentioned under a foreign label. */
   tuples(nowMs: number): ForeignTuple[] {
     const { foreign, merge } = this.#options;
     return Array.from(foreign.entries(), ([key, sighting]) => {

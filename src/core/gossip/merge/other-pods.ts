@@ -1,21 +1,28 @@
 /**
- * The pods of other rings, as one fence sees them. A member that has both the name and an address of such a pod is certainly foreign. An address alone
- * proves nothing, because the API server names old addresses for a while after a power cut. A fence copies no pods: it looks each name up in the directory.
+ * One fence's view of the pods of other rings. A member that has both the name and an address of one of these pods is
+ * certainly foreign. An address alone proves nothing, because the API server lists stale addresses for a while after a
+ * power cut. The fence keeps no copy of the pods, and looks up each name in the PodDirectory.
  */
 import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../policy/admission.ts';
 import type { PodDirectory } from './pod-directory.ts';
 
-/** What a fence knows besides the API server's list of pods. Structured-clone safe. */
+/** What a fence knows in addition to the API server's list of pods. Structured-clone safe. */
 export interface PodScope {
   /** The name of the fence's ring. */
   readonly ring: string;
-  /** Whether the stage is `observe`. A pod that the selector misses may then be a real member, and it must block the ring's next stage. */
+  /**
+   * Whether the stage is `observe`. A pod that the selector misses may then be a real member, and it must block the
+   * ring's next stage.
+   */
   readonly isObserving: boolean;
-  /** The configured CIDRs. They admit members whose names nobody knows. */
+  /** The configured CIDRs. They allow members whose names are not known. */
   readonly cidrs: readonly Cidr[];
   /** The addresses that DNS lists for the ring, without those in their grace period. */
   readonly dns: readonly string[];
-  /** Members and instances that are proven to be of other rings' pods, although they have other names (identity/neighbours.ts), by `placeOf`. */
+  /**
+   * Members and instances that are proven to belong to other rings' pods although their names differ from the pod names
+   * (identity/neighbours.ts). Each entry is a result of `placeOf`.
+   */
   readonly places?: readonly string[] | undefined;
 }
 
@@ -24,15 +31,18 @@ export function placeOf(name: string, address: string | undefined): string {
 }
 
 export interface OtherPods {
-  /** Undefined where no pod of another ring is known. */
+  /** Undefined if no pod of another ring is known. */
   readonly scope: PodScope | undefined;
-  /** As in PodDirectory. */
+  /** The PodDirectory's revision, which increases with every change. */
   revision(): number;
   /** Whether a pod of another ring has the name. */
   hasName(name: string): boolean;
-  /** Whether such a pod has the name and the address, and is certainly foreign there. */
+  /** Whether a pod of another ring has this name and address, so that the member is certainly foreign. */
   has(name: string, address: string | undefined): boolean;
-  /** Whether it has both, and may be a member of ours all the same: admission rules name the address, or it has shown our label. */
+  /**
+   * Whether a pod of another ring has this name and address, but the member may still be ours, because the address is
+   * allowlisted or has sent our label.
+   */
   isExempt(name: string, address: string | undefined): boolean;
   /** Whether the name looks foreign at any address (unconfirmed-pods.ts). */
   looksForeign(name: string): boolean;
@@ -45,36 +55,39 @@ export const NO_OTHER_PODS: OtherPods = {
   ...{ hasName: never, has: never, isExempt: never, looksForeign: never },
 };
 
-/** When the address last showed the own label; 0: never. */
+/** Returns when the address last sent our label, or 0 if never. */
 type OwnLabelMs = (address: string) => number;
 
-/** The result follows the directory's changes. */
+/** Returns a view that reflects later changes to the directory. */
 export function otherPodsOf(directory: PodDirectory, scope: PodScope, ownLabelMs: OwnLabelMs): OtherPods {
   const { ring, isObserving, cidrs } = scope;
   const { admits: isInCidrs } = createAdmission({ ...NO_ADMISSION_RULES, cidrs, byListing: true });
   const dns = new Set(scope.dns);
-  // Our own pods come from the directory too, so that an address which changes hands never looks like ours and theirs in turn.
+  // Our own pods are also read from the directory, so that a reused address never flips between ours and foreign.
   const isListed = (address: string): boolean => dns.has(address) || directory.hasAddress(ring, address);
   const hasName = (name: string): boolean => directory.named(name).some((pod) => directory.isOutside(ring, pod));
 
-  /** The addresses of the other rings' pods of that name. */
+  /** Returns the addresses of the other rings' pods that have this name. */
   const placesOf = (name: string): { readonly address: string; readonly isExempt: boolean }[] => {
     const pods = directory.named(name);
     const ours = pods.filter(({ rings }) => rings.includes(ring));
-    // Two releases of one chart have pods of the same names. Our ring may still have the instance of its own pod at an address that the other has by now.
+    // Two releases of one chart have pods with the same names. Our ring may still list its own pod's instance at an
+    // address that the other release's pod has taken over.
     const doubted = ours.flatMap(({ addresses }) => addresses.map(({ address }) => address));
     return pods
       .filter((pod) => directory.isOutside(ring, pod) && pod.listing !== 'unlisted' && (pod.isSelected || !isObserving))
       .flatMap(({ addresses }) => addresses.filter(({ address }) => !doubted.includes(address)))
       .map(({ address, sinceMs }) => {
-        // A label from before the pod had the address was a former owner's.
+        // A label received before the pod got the address came from the previous owner.
         const looksOurs = isListed(address) || ownLabelMs(address) > sinceMs;
-        // A pod of ours with another name explains why the address is listed and shows our label.
+        // If a pod of ours with a different name has the address, that explains why the address is listed and sends our
+        // label.
         const isExplained = ours.length === 0 && directory.hasAddress(ring, address);
         return { address, isExempt: isInCidrs(address) || (looksOurs && !isExplained) };
       });
   };
-  // Gossip names our own members all the time, and their namesakes are at other addresses.
+  // A cheap pre-check. Gossip mentions our own members constantly, and other rings' pods with the same names have
+  // different addresses.
   const isKnownAt = (name: string, address: string | undefined): boolean =>
     directory
       .named(name)
@@ -98,7 +111,9 @@ export function otherPodsOf(directory: PodDirectory, scope: PodScope, ownLabelMs
   };
 }
 
-/** Returns a function that gives the other rings' pods, as the same object while the scope has the same parts. */
+/**
+ * Returns a function that gives the other rings' pods. It returns the same object until a field of the scope changes.
+ */
 export function trackOtherPods(directory: PodDirectory, ownLabelMs: OwnLabelMs): (scope: PodScope) => OtherPods {
   let pods = NO_OTHER_PODS;
   let [revision, hasAny] = [0, false];

@@ -1,7 +1,7 @@
 /**
- * Decides whether a member table belongs to another ring. A member of ours lists our other members in its table. A table that lists none of
- * them is another ring's, which is merging with ours. Newcomers of ours that have so far found only each other must not be mistaken for
- * that, even if DNS does not list them yet.
+ * Decides whether a member table belongs to another ring. A member of ours lists our other members in its table, so a
+ * table that lists none of them comes from another ring that is merging with ours. The exception is a table from new
+ * members of ours that have only found each other so far, and that DNS may not list yet.
  */
 import { endpointKey, type FrameSource } from '../gossip.ts';
 import { isLiving, type Member, REAPED_MS } from '../members.ts';
@@ -11,9 +11,20 @@ interface HeardTable extends Pick<FrameSource, 'peer' | 'atMs'> {
 }
 
 /**
- * Call when our app dialled `peer`, which answered with its table. If the table is another ring's, returns its members that break the
- * identity rules. If it may be ours, returns none. `members` are all members in our gossip except our app, which another ring may have
- * heard of by now.
+ * Call this when our app dialled `peer` and received its table. If the table belongs to another ring, returns its
+ * members that violate the identity rules. These are reported as a suspected merge without waiting for `admit.grace`.
+ * `members` are all members in our gossip except our app, which the other ring may already know.
+ *
+ * Returns no members if the table may be ours, so that the grace period applies. That is the case if:
+ * - packets introduced the other ring's members before its first full table, or the peer has not joined its own ring
+ *   yet;
+ * - the dialled address is not that of a member of ours that is still remembered (GONE_MS, or `memory.window` if
+ *   longer);
+ * - our ring has no members other than our app and the one that was dialled;
+ * - the other ring's members have the same names as ours.
+ *
+ * The grace period also applies if the other ring dialled ours, or if the kernel fallback forwarded the first table
+ * while the fence was down.
  */
 export function foreignersIn({ peer, atMs, names }: HeardTable, members: readonly Member[]): readonly Member[] {
   const named = new Set(names);
@@ -23,12 +34,12 @@ export function foreignersIn({ peer, atMs, names }: HeardTable, members: readonl
   if (foreigners.length === 0 || rows.length < 2) return [];
   const first = firstAtEndpoints(members);
   const isFirst = (member: Member) => first.get(endpointOfMember(member)) === member;
-  // DNS may still list a dead member's address, which is somebody else's now. But apps also restart at the same address
-  // under a new name. Tables list the old name for REAPED_MS, and after that the new one counts.
+  // DNS may still list a dead member's address after it was reused. However, apps also restart at the same address
+  // under a new name. Tables list the old name for REAPED_MS, and after that the new name counts as ours.
   const isOurs = (member: Member) => member.admitted && (isFirst(member) || atMs - member.addressSinceMs > REAPED_MS);
   if (rows.some(isOurs) || !foreigners.some(isFirst)) return [];
-  // Newcomers may so far have heard only of our app. But if the app dialled the address of a member of ours, that
-  // member should answer, and it knows the others.
+  // New members of ours may know only our app so far. But if the app dialled the address of an established member, that
+  // member should respond, and its table would list the others.
   const dialled = first.get(endpointKey(peer.address, peer.port));
   if (dialled === undefined || !isOurs(dialled)) return [];
   const endpoints = new Set(rows.map(endpointOfMember));

@@ -1,6 +1,6 @@
 /**
- * The pods of all rings that a gateway knows. Each thread has one directory for all of its fences, and it is updated by differences, so that a change of
- * one pod costs the same in a cluster of any size.
+ * The pods of all rings that a gateway knows. Each thread has one directory for all of its fences. Updates are
+ * incremental, so the cost of one pod change does not depend on the cluster's size.
  */
 
 export interface PodName {
@@ -11,17 +11,23 @@ export interface PodName {
 /** A pod that the gateway's selector matches, or one behind a Service with a gossip port. Structured-clone safe. */
 export interface DirectoryPod extends PodName {
   readonly node?: string;
-  /** The names of its rings when it was last listed. Empty where they are not known. */
+  /** The names of the pod's rings when it was last listed. Empty if they are unknown. */
   readonly rings: readonly string[];
-  /** Whether the selector matched it then. Otherwise only its Services say whose it is. */
+  /**
+   * Whether the selector matched the pod when it was last listed. If not, only its Services show which ring it belongs
+   * to.
+   */
   readonly isSelected: boolean;
-  /** The Services that it was last seen behind. */
+  /** The Services that last had the pod as an endpoint. */
   readonly services: readonly string[];
-  /** `pending`: it is listed without an address. `unlisted`: it is only remembered, because a pod leaves its Service for a while when its node boots. */
+  /**
+   * `pending`: the pod is listed without an address. `unlisted`: the pod is no longer listed, but is kept because a pod
+   * leaves its Service for a while when its node reboots.
+   */
   readonly listing: 'placed' | 'pending' | 'unlisted';
   /**
-   * Its last and its previous addresses. After a reboot its ring's gossip still names the member and the instance at the previous address, which often
-   * belongs to one of our pods by then.
+   * The pod's latest and previous addresses. After a reboot, its ring's gossip still lists the member and the instance
+   * at the previous address, which often belongs to one of our pods by then.
    */
   readonly addresses: readonly PodAddress[];
 }
@@ -29,7 +35,7 @@ export interface DirectoryPod extends PodName {
 export interface PodAddress {
   readonly address: string;
   readonly isPrevious: boolean;
-  /** Since when the pod has been listed, and known at this address. */
+  /** Since when the pod has been listed with this address. */
   readonly sinceMs: number;
 }
 
@@ -48,12 +54,12 @@ export class PodDirectory {
   readonly #watchers = new Set<(changes: PodChanges) => void>();
   #revision = 0;
 
-  /** Grows with every change. */
+  /** Increases with every change. */
   get revision(): number {
     return this.#revision;
   }
 
-  /** Pods of several namespaces may share a name. */
+  /** Returns the pods with this name. There may be several, in different namespaces. */
   named(name: string): readonly DirectoryPod[] {
     return this.#byName.get(name) ?? NO_PODS;
   }
@@ -66,7 +72,7 @@ export class PodDirectory {
     for (const pods of this.#byName.values()) yield* pods;
   }
 
-  /** The pods that have or had one of the addresses. It walks all pods, unless there is no address. */
+  /** Returns the pods that have or had one of the addresses. Iterates over all pods, unless `wanted` is empty. */
   at(wanted: ReadonlySet<string | undefined>): (PodAddress & { readonly pod: DirectoryPod })[] {
     return [...(wanted.size > 0 ? this.all() : [])].flatMap((pod) =>
       pod.addresses.filter(({ address }) => wanted.has(address)).map((one) => ({ ...one, pod })),
@@ -78,7 +84,10 @@ export class PodDirectory {
     return this.#addresses.has(ring, address);
   }
 
-  /** Whether the pod belongs to another ring than this one. A pod that shares a Service with the ring's may be a member that only lacks the selector's label. */
+  /**
+   * Whether the pod belongs to a different ring. A pod that shares a Service with this ring's pods does not count,
+   * because it may be a member that only lacks the selector's Kubernetes label.
+   */
   isOutside(ring: string, { isSelected, rings, services }: DirectoryPod): boolean {
     if (isSelected) return rings.length > 0 && !rings.includes(ring);
     return services.length > 0 && !services.some((service) => this.#services.has(ring, service));

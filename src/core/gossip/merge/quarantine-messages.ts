@@ -1,9 +1,10 @@
 /**
- * Applies the rules of quarantine.ts to packets and streams. It reads the plaintext payload, after the label. Layers are kept: a compound
- * gets a new count, a compressed message is compressed again with its own algorithm, and a checksum is computed again.
+ * Applies the rules of quarantine.ts to packets and streams. The input is the plaintext payload after the label. The
+ * layers of a message are preserved: a compound gets a new count, a compressed message is recompressed with the same
+ * algorithm, and a checksum is recomputed.
  *
- * Anything that memberlist could not read stays as it is, since memberlist ignores it. So does anything beyond the decoder's limits,
- * because the shield rejects such packets.
+ * Input that memberlist cannot parse is left unchanged, because memberlist ignores it. Input beyond the decoder's
+ * limits is also left unchanged, because the shield rejects it.
  */
 import {
   compressAlgorithm,
@@ -37,11 +38,11 @@ import { fateOfMessage, fateOfRow, type QuarantineSet, stripsInstance, TableWrit
 type FrameWay = Pick<FrameSource, 'direction' | 'transport' | 'answer'>;
 
 interface QuarantinedPacket {
-  /** The same object when nothing was taken out, else a new buffer; undefined when nothing is left. */
+  /** The original packet if nothing was removed, otherwise a new buffer. Undefined if nothing is left. */
   readonly packet: Uint8Array | undefined;
-  /** Alive entries and dskit instances of foreigners that were taken out. */
+  /** The number of foreign members' alive entries and dskit instances that were removed. */
   readonly stripped: number;
-  /** Other messages that were taken out. */
+  /** The number of other messages that were removed. */
   readonly dropped: number;
 }
 
@@ -51,13 +52,13 @@ interface Work extends KvWork {
   visitsLeft: number;
 }
 
-/** Message types that no rule is about, so that they need no decoding. */
+/** Message types that no rule applies to, and that therefore need no decoding. */
 const UNTOUCHED: ReadonlySet<number | undefined> = new Set([MESSAGE_TYPE.ackResp, MESSAGE_TYPE.nackResp]);
 
 /**
- * Message types that must not reach a new owner of a member's address. Alive and user messages would tell it about the ring. An indirect
- * ping names no receiver, so anybody obeys it: the new owner would ping one of our members and answer the sender, with the broadcasts of
- * its own ring on both packets.
+ * Message types that must not reach a new owner of a member's address. Alive and user messages would reveal the ring to
+ * it. An indirect ping specifies no receiver, so any member obeys it: the new owner would ping one of our members and
+ * reply to the sender, with its own ring's broadcasts on both packets.
  */
 export const FOR_MEMBERS_ONLY: ReadonlySet<number | undefined> = new Set([
   MESSAGE_TYPE.alive,
@@ -65,10 +66,16 @@ export const FOR_MEMBERS_ONLY: ReadonlySet<number | undefined> = new Set([
   MESSAGE_TYPE.indirectPing,
 ]);
 
-/** `broadcasts` are the messages of FOR_MEMBERS_ONLY. `vital` is the rest: probes, their answers, and suspect and dead messages. */
+/**
+ * `broadcasts` are the messages in FOR_MEMBERS_ONLY. `vital` is the rest: probes, their responses, and suspect and dead
+ * messages.
+ */
 export type PacketPart = 'all' | 'vital' | 'broadcasts';
 
-/** Also removes the messages that are not of `part`, whichever member they are about. Never throws. */
+/**
+ * Applies quarantine to a packet. Also removes all messages that are not in `part`, whichever member they concern.
+ * Never throws.
+ */
 export function quarantinePacket(
   packet: Uint8Array,
   set: QuarantineSet,
@@ -85,7 +92,7 @@ export function quarantinePacket(
   return { packet: kept === undefined || body.value === packet ? kept : addCrc(kept), stripped, dropped };
 }
 
-/** What is left of a command: the same object when nothing was taken out, undefined when nothing is left. */
+/** Filters one message. Returns the same object if nothing was removed, or undefined if nothing is left. */
 function visit(command: Uint8Array, depth: number, work: Work): Uint8Array | undefined {
   if (work.visitsLeft-- <= 0) return command;
   const type = command[0];
@@ -137,17 +144,20 @@ function visitCompress(command: Uint8Array, depth: number, work: Work): Uint8Arr
 }
 
 interface QuarantinedStream {
-  /** The same object when nothing was taken out, else a new buffer; undefined for a probe of or by a foreigner. */
+  /**
+   * The original message if nothing was removed, otherwise a new buffer. Undefined for a probe to or from a foreign
+   * member.
+   */
   readonly message: Uint8Array | undefined;
-  /** Alive rows and dskit instances of foreigners that were taken out. */
+  /** The number of foreign members' alive rows and dskit instances that were removed. */
   readonly stripped: number;
-  /** Other rows, and probes, that were taken out. */
+  /** The number of other rows and probes that were removed. */
   readonly dropped: number;
 }
 
 /**
- * Applies quarantine to a stream's whole message: a push/pull, or a ping, which memberlist sends over TCP when datagrams get no answer.
- * Never throws. Bytes after the message, which memberlist does not read, stay.
+ * Applies quarantine to a stream's complete message. This is a push/pull, or a ping that memberlist retries over TCP
+ * after UDP got no response. Bytes after the message, which memberlist does not read, are kept. Never throws.
  */
 export function quarantinePushPull(
   message: Uint8Array,
@@ -174,14 +184,20 @@ function quarantinePing(message: Uint8Array, plain: Uint8Array, set: QuarantineS
   return passes ? { message, stripped: 0, dropped: 0 } : { message: undefined, stripped: 0, dropped: 1 };
 }
 
-/** The position of a row that quarantine may take out: one that reports a member of ours as suspect or gone, or a foreigner's alive row. */
+/**
+ * The position of a row that quarantine may remove: either a row that reports one of our members as suspect, dead or
+ * left, or a foreign member's alive row.
+ */
 interface RowAt {
   readonly at: number;
   readonly end: number;
   readonly isAccusation: boolean;
 }
 
-/** What is left of a push/pull; undefined when nothing was taken out, or when it is not whole. Rows that stay keep their bytes. */
+/**
+ * Filters a push/pull. Returns undefined if nothing was removed, or if the message is incomplete. The remaining rows
+ * keep their exact bytes.
+ */
 function strippedTable(plain: Uint8Array, set: QuarantineSet, source: FrameSource) {
   const read = decodeStruct(plain, 1, PUSH_PULL_HEADER);
   if (!read.ok) return undefined;
@@ -209,7 +225,7 @@ function strippedTable(plain: Uint8Array, set: QuarantineSet, source: FrameSourc
   if (removed.length + work.stripped === 0) return undefined;
   const header = { Nodes: Nodes - removed.length, UserStateLen: state.length, Join };
   const head = encodeStruct(header, PUSH_PULL_HEADER);
-  // Rows that stay are copied in runs, so that a table of thousands needs few views.
+  // The remaining rows are copied in contiguous runs, so that a table of thousands needs few subarrays.
   const starts = [read.value.end, ...removed.map((row) => row.end)];
   const rows = starts.map((start, i) => plain.subarray(start, removed[i]?.at ?? at));
   const bytes = Buffer.concat([plain.subarray(0, 1), head, ...rows, state, plain.subarray(end)]);
@@ -218,19 +234,24 @@ function strippedTable(plain: Uint8Array, set: QuarantineSet, source: FrameSourc
 
 const LENGTH_BYTES = 4;
 
-/** What all of a frame's dskit pairs share. */
+/** The state shared by all dskit pairs of one frame. */
 interface KvWork {
   readonly set: QuarantineSet;
   readonly way: FrameWay;
-  /** Instances of foreigners that were taken out or declared left. */
+  /** The number of foreign instances that were removed or declared left. */
   stripped: number;
-  /** How many bytes rings may still decompress to. */
+  /** The remaining decompression budget for hash rings, in bytes. */
   expandedLeft: number;
 }
 
 /**
- * A dskit pair without foreigners' instances; the same object when there were none, or when dskit could not read it. A pair that goes to
- * our app also gets a LEFT tombstone for each foreigner's instance that the app has.
+ * Returns a dskit pair without the foreign instances. Returns the same object if there were none, or if dskit could not
+ * parse the pair. A pair that goes to our app also gets a LEFT tombstone for each foreign instance that the app has.
+ * The tombstone carries the timestamp of the instance's own last heartbeat, so a wrong wall clock on this node does not
+ * affect it.
+ *
+ * Partition rings are never changed. Their owners have no address, and two clusters can use the same owner IDs and
+ * partition numbers, so removing an entry could remove one of ours.
  */
 function quarantinePair(bytes: Uint8Array, work: KvWork): Uint8Array {
   const { set, way } = work;
@@ -253,12 +274,16 @@ function quarantinePair(bytes: Uint8Array, work: KvWork): Uint8Array {
   const held = byPeer ? set.held(pair.value.key) : [];
   if (left === undefined || stripped + held.length === 0) return bytes;
   work.stripped += stripped + held.length;
-  // Of a repeated id dskit takes the last entry, so an own instance of the same name overrides the tombstone.
+  // If an ID is repeated, dskit uses the last entry. An instance of ours with the same name therefore overrides the
+  // tombstone.
   const value = encodeSnappy(Buffer.concat([...held.map(encodeTombstone), left]));
   return encodeKvPair({ ...pair.value, value });
 }
 
-/** Applies quarantine to a push/pull's user state, a run of `len32 pair`. From the first incomplete pair on it stays as it is. */
+/**
+ * Applies quarantine to a push/pull's user state, which is a sequence of `len32 pair`. Everything from the first
+ * incomplete pair onwards is left unchanged.
+ */
 function quarantineState(state: Uint8Array, work: KvWork): Uint8Array {
   const view = new DataView(state.buffer, state.byteOffset, state.length);
   const parts: Uint8Array[] = [];

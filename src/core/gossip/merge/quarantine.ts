@@ -1,14 +1,16 @@
 /**
- * Quarantine parts merged rings: it strips the entries of other clusters' members (foreigners) from gossip, so that they die out. This
- * file has its rules and what they mean for one entry; quarantine-messages.ts applies them to packets and streams.
- *
- * - Alive entries of foreigners are stripped in both directions, whoever repeats them. A foreigner refutes its death with an alive message
- *   under a higher incarnation, so a single unfiltered path would bring it back.
- * - Suspect, dead and left entries about foreigners pass, whoever says them, so that the app can declare them dead. Probes of and by
- *   foreigners are dropped, because the app would consider one that answers alive for ever.
- * - Foreigners' suspect and dead messages about own members are dropped.
- * - Foreigners' instances in dskit's rings are stripped too. No time-out removes those that our app already has, so it is told that they
- *   left. Nobody else is told: to the other cluster they are alive.
+ * Quarantine separates merged rings. It strips foreign members from gossip until our members' timeouts declare them
+ * dead. This file computes the rules and evaluates them for a single entry. quarantine-messages.ts applies them to
+ * packets and streams.
+ * - Alive entries of foreign members are stripped in both directions, whoever sends them. A foreign member refutes its
+ *   death with an alive message that has a higher incarnation, so a single unfiltered path would bring it back.
+ * - Suspect, dead and left entries about foreign members pass, whoever sends them, so that the app can declare those
+ *   members dead. Probes to and from foreign members are dropped, because the app considers a member alive as long as
+ *   it responds.
+ * - Suspect and dead messages from foreign members about our members are dropped.
+ * - Foreign members' instances in hash rings are stripped too. No timeout removes the instances that our app already
+ *   has, so the fence sends the app tombstones for them. No other member gets these tombstones, because the instances
+ *   are still alive in their own cluster.
  */
 import { createIdentity, type IdentityRules, NO_IDENTITY_RULES } from '../../policy/admission.ts';
 import type { RingInstance } from '../../protocol/dskit-ring.ts';
@@ -29,68 +31,86 @@ import type { MergeWatch } from './alarms.ts';
 import type { ForeignTable } from './foreign-table.ts';
 import { NO_OTHER_PODS, type OtherPods, type PodScope, placeOf } from './other-pods.ts';
 
-/** A foreigner's instance that our app has in a dskit ring. */
+/** A foreign member's instance that our app has in a hash ring. */
 interface HeldInstance {
-  /** The KV key of the ring. */
+  /** The KV key of the hash ring. */
   readonly key: string;
   readonly id: string;
   /** `host:port`, as the instance wrote it. */
   readonly address: string;
-  /** Its last heartbeat, Unix seconds. */
+  /** The instance's last heartbeat, in Unix seconds. */
   readonly timestamp: number;
 }
 
 /** Which members quarantine strips. */
 export interface QuarantineScope {
-  /** Whether it strips every member that gossip or the identity rules show as foreign (`quarantine: true`). */
+  /** Whether to strip every member that gossip or the identity rules show to be foreign (`quarantine: true`). */
   readonly byGossip: boolean;
   /** Members of these pods are always stripped. */
   readonly pods: OtherPods;
-  /** If it is set, members and instances whose names look foreign are stripped too, except for these (unconfirmed-pods.ts). The same array until they change. */
+  /**
+   * If set, members and instances whose names look foreign are stripped too, except for the names in this list
+   * (unconfirmed-pods.ts). The array is replaced only when its content changes.
+   */
   readonly passingNames?: readonly string[] | undefined;
-  /** The names of those pods' members that the fence declares left to its app (identity/foreign-removal.ts). The same array until they change. */
+  /**
+   * The members of other rings' pods that the fence reports to its app as having left (identity/foreign-removal.ts).
+   * The array is replaced only when its content changes.
+   */
   readonly declaredLeft?: readonly string[] | undefined;
 }
 
-/** The rules of quarantine. They are structured-clone safe, for the threads that apply them. */
+/** The rules of quarantine. They are structured-clone safe, so that they can be sent to the threads that apply them. */
 export interface QuarantineRules {
-  /** Members that belong to another cluster, or break the identity rules. */
+  /** Members that belong to another cluster, or violate the identity rules. */
   readonly foreign: readonly Tuple[];
-  /** Own members that share a name or an address with a foreign one, or break the identity rules but showed the own label. */
+  /**
+   * Our members that must not be stripped although they look foreign: they share a name or an address with a foreign
+   * member, or they violate the identity rules but have sent our label.
+   */
   readonly own: readonly Tuple[];
-  /** A member that breaks these is a foreigner as well. */
+  /** A member that violates these rules is also foreign. */
   readonly identity: IdentityRules;
-  /** A member that has both the name and an address of another ring's pod is a foreigner as well. Left out when there are none. */
+  /**
+   * A member that has both the name and an address of another ring's pod is also foreign. Omitted if there are no such
+   * pods.
+   */
   readonly pods?: PodScope;
-  /** As in QuarantineScope. The app is never told that a member left which is stripped for its name alone. */
+  /**
+   * If set, names that look foreign are stripped, except for these. A member that is stripped only for its name is
+   * never reported to the app as having left.
+   */
   readonly passingNames?: readonly string[];
-  /** As in QuarantineScope. */
+  /** The members that the fence reports to its app as having left. */
   readonly declaredLeft?: readonly string[];
-  /** Left out when there are none. */
+  /** The foreign instances that our app has. Omitted if there are none. */
   readonly instances?: readonly HeldInstance[];
 }
 
 export const NO_QUARANTINE_RULES: QuarantineRules = { foreign: [], own: [], identity: NO_IDENTITY_RULES };
 
-/** Queries on the rules. An own member always takes precedence over a foreigner. */
+/** Queries on the rules. If both one of our members and a foreign member match, ours takes precedence. */
 export interface QuarantineSet {
-  /** Whether an alive entry is a foreigner's. `address`: its bytes in gossip. */
+  /** Whether an alive entry describes a foreign member. `address` is the raw bytes from gossip. */
   foreignAlive(name: string, address: Uint8Array, port: number): boolean;
-  /** Whether a foreigner has the name. An empty one, as in the pings of old members, is nobody's. */
+  /**
+   * Whether a foreign member has the name. The empty name, which old memberlist versions send in pings, is never
+   * foreign.
+   */
   foreignName(name: string): boolean;
-  /** Whether a foreigner has the address (text). */
+  /** Whether a foreign member has the address, given as text. */
   foreignAddress(address: string): boolean;
-  /** Whether a foreigner has the address and port: tells members apart that share an address. */
+  /** Whether a foreign member has the address and port. This distinguishes members that share an address. */
   foreignEndpoint(address: string, port: number): boolean;
   /**
-   * Whether only the fence has declared the member left. The app must not pass that on: if it reached the member's own ring, it would split
-   * that ring.
+   * Whether only the fence has declared the member left. The app must not spread that message, because it would split
+   * the member's own ring if it got there.
    */
   isDeclaredLeft(name: string): boolean;
-  /** The same for a row of a member table, which the app goes on writing for a while. */
+  /** Like isDeclaredLeft, for a row of a member table. The app keeps such rows in its table for a while. */
   isDeclaredLeftRow(row: PushPullNode): boolean;
   readonly instances: ForeignInstances;
-  /** The foreigners' instances that our app has in the ring of a KV key. */
+  /** Returns the foreign instances that our app has in the hash ring with this KV key. */
   held(key: string): readonly HeldInstance[];
 }
 
@@ -99,7 +119,10 @@ export function isOtherPod(pods: OtherPods, name: string, address: string): bool
   return instanceIds(name).some((host) => pods.has(host, address));
 }
 
-/** `pods` are those of the rules' scope. Queries take constant time, except for name patterns. */
+/**
+ * Builds the queries for a set of rules. `pods` must belong to the rules' scope. Queries take constant time, except for
+ * name patterns.
+ */
 export function createQuarantine(
   { foreign, own, identity, passingNames, declaredLeft = [], instances = [] }: QuarantineRules,
   pods: OtherPods = NO_OTHER_PODS,
@@ -169,12 +192,15 @@ function foreignInstances(
   };
 }
 
-/** The keys of a member's instances in any ring. */
+/** Returns the keys that a member's instances have in any hash ring. */
 function instanceKeys({ name, address }: Tuple): string[] {
   return instanceIds(name).map((id) => placeOf(id, address));
 }
 
-/** Both `strip` (a foreigner's alive entry) and `drop` (anything else) take the entry out; they are counted apart. */
+/**
+ * Both `strip` (for a foreign member's alive entry) and `drop` (for anything else) remove the entry. They are counted
+ * separately.
+ */
 type EntryFate = 'pass' | 'strip' | 'drop';
 
 export function fateOfMessage(message: Message, set: QuarantineSet): EntryFate {
@@ -192,7 +218,10 @@ export function fateOfMessage(message: Message, set: QuarantineSet): EntryFate {
   }
 }
 
-/** Decides about a row of a push/pull. `mayAccuse` says that the table's writer is trusted when it reports one of our members as suspect or gone. */
+/**
+ * Decides whether to remove a row of a push/pull. `mayAccuse` means that the table's writer is trusted to report our
+ * members as suspect, dead or left.
+ */
 export function fateOfRow(
   { Name, Addr, Port, State }: PushPullNode,
   set: QuarantineSet,
@@ -203,10 +232,19 @@ export function fateOfRow(
 }
 
 /**
- * Decides whether a foreigner wrote a push/pull. If the peer's address is known as a foreigner's, that decides. But a fence that has just
- * started knows no such address, and a running one forgets dead foreigners. Then the rows decide, because every table lists its writer. The
- * writer counts as foreign if a row has a foreigner at the peer's address or, if the peer dialled (perhaps through NAT), any living
- * foreigner. Our label, or a living member of ours at that address, overrides both.
+ * Decides whether a foreign member wrote a push/pull. Such a table loses the rows that report our members as suspect,
+ * dead or left.
+ *
+ * The writer is foreign if the peer's address is known to be foreign. However, a newly started fence knows no foreign
+ * addresses, and a running fence forgets dead foreign members. The rows then decide, because every table lists its
+ * writer. The writer counts as foreign if the table lists a foreign member at the peer's address. If the peer dialled
+ * (perhaps through NAT), any alive foreign member in the table is enough. In a merged ring our own members list foreign
+ * members too, so the rows are ignored if the peer sent our label, or if the table has an alive member of ours at the
+ * peer's address.
+ *
+ * This can be wrong in both directions. A foreign member that shares its address with one of ours may get its
+ * accusations through. An unlabelled member of ours that dials through NAT loses those rows while it still lists
+ * foreign members.
  */
 export class TableWriter {
   readonly #source: FrameSource;
@@ -217,7 +255,7 @@ export class TableWriter {
   constructor(source: FrameSource, set: QuarantineSet) {
     this.#source = source;
     this.#set = set;
-    // An answer has no label of its own.
+    // A response carries no label of its own.
     this.#showsOwnWriter = source.labelState === 'own' && !source.answer;
   }
 
@@ -225,9 +263,10 @@ export class TableWriter {
     if (this.#showsOwnWriter) return;
     const { peer, answer } = this.#source;
     const isAlive = State === NODE_STATE.alive;
-    // The port of a peer that dialled says nothing.
+    // If the peer dialled, its source port does not identify it.
     const isAtPeer = addressText(Addr) === peer.address && (!answer || Port === peer.port);
-    // A restarted app may join through a load balancer, and must learn from the answer that it has a death to refute.
+    // A restarted app may join through a load balancer, and must learn from the response that it was declared dead, so
+    // that it can refute that.
     const mayBeWriter = isAtPeer || (isAlive && !answer);
     if (this.#set.foreignAlive(Name, Addr, Port)) this.#showsForeignWriter ||= mayBeWriter;
     else this.#showsOwnWriter = isAlive && isAtPeer;
@@ -242,26 +281,34 @@ export class TableWriter {
   }
 }
 
-/** Whether an instance in a dskit ring is stripped. When a peer says that a foreigner's instance left, it passes. */
+/** Whether an instance in a hash ring is stripped. A peer's report that a foreign instance has left is not stripped. */
 export function stripsInstance({ id, address, state }: RingInstance, set: QuarantineSet, byPeer: boolean): boolean {
   return set.instances.has(id, address) && !(byPeer && state === 'LEFT');
 }
 
-/** The longest that the rules are cached, in ms. Whether an address is proven can change without any gossip. */
+/**
+ * The maximum cache age of the rules. They must expire, because an address can stop being proven without any gossip.
+ */
 const RULES_AGE_MS = 1_000;
 
-/** How long they stay cached after a member changed between ours and foreign, in ms. A flood of new names must not rebuild them for every message. */
+/**
+ * The maximum cache age after a member changed between ours and foreign. It keeps a flood of new names from rebuilding
+ * the rules for every message.
+ */
 const CHANGED_AGE_MS = 100;
 
 /**
- * The rules stay cached a millisecond longer for every this many foreigners. Each costs two or three microseconds, so rebuilding takes a
- * twentieth of the time.
+ * The cache age grows by one millisecond per this many foreign members. Each member costs two or three microseconds, so
+ * rebuilding takes about 5% of the time.
  */
 const TUPLES_PER_MS = 20;
 
 type Tuples = ReadonlyMap<string, Tuple>;
 
-/** The identity rules without DNS: it lags behind the ring and lists only members that are ready, so own members would be stripped. */
+/**
+ * Returns the identity rules without DNS. DNS lags behind the ring and lists only ready members, so using it would
+ * strip our own members.
+ */
 function strippingRules({ cidrs, names, dns }: IdentityRules): IdentityRules {
   return { cidrs: dns === undefined ? cidrs : [], names };
 }
@@ -274,8 +321,8 @@ interface RuledTables {
 }
 
 /**
- * Returns a function that gives the current rules, as the same object until they change. During the warm-up, gossip alone makes no member
- * foreign, because the order of sightings is unknown (MergeWatch).
+ * Returns a function that gives the current rules, as the same object until they change. During the warm-up, gossip
+ * alone never makes a member foreign, because the order of sightings is unknown (MergeWatch).
  */
 export function trackQuarantineRules(
   identityRules: () => IdentityRules,
@@ -316,7 +363,7 @@ export function trackQuarantineRules(
   return (nowMs) => {
     const latest = identityRules();
     const { byGossip, pods, passingNames, declaredLeft } = scopeAt(nowMs);
-    // Without quarantine by gossip, rules that change with every answer of DNS change nothing here.
+    // The identity rules change with every DNS response, but they matter here only if `byGossip` is set.
     const isOtherScope =
       byGossip !== scope.byGossip ||
       pods !== scope.pods ||
@@ -352,7 +399,7 @@ export function trackQuarantineRules(
   };
 }
 
-/** Adds the own members that share a name or an address with a foreigner. */
+/** Adds to `own` our members that share a name or an address with a foreign member. */
 function addSharing(ownTuples: Iterable<Tuple>, foreigners: Tuples, own: Map<string, Tuple>): void {
   const names = new Set<string>();
   const addresses = new Set<string>();

@@ -1,4 +1,7 @@
-/** Merge alarms and warnings in words, for the log, the API and the status. Everything that came from the network is escaped. */
+/**
+ * Formats merge alarms and warnings for the log, the API and the status. All text that came from the network is
+ * escaped.
+ */
 import { formatEndpoint } from '../../protocol/address.ts';
 import { escapeBytes, escapeText } from '../../protocol/codec/text.ts';
 import { hashRingRows, pagesOf } from '../hash-ring-table.ts';
@@ -12,7 +15,7 @@ export const PART_RINGS_TEXT =
 
 const MESSAGES = { alive: 'an alive message', frame: 'a message' } as const;
 
-/** The gossip port of a peer that dialled us may be unknown, and is 0 then. */
+/** The port is 0 if it is unknown, which can happen when the peer dialled us. */
 function peerText(peer: Mention['peer']): string {
   return peer.port === 0 ? peer.address : formatEndpoint(peer);
 }
@@ -29,8 +32,8 @@ export function mentionText({ message, by, peer, direction, transport, kind, ans
 export function alarmText({ name, address, port, broughtBy, foreign }: MergeAlarm): string {
   const who = `${escapeText(name)} at ${formatEndpoint({ address, port })}`;
   const label = escapeBytes(foreign.label);
-  // The labelled frame may have been rejected at a later stage than the frame that brought the member, so make clear
-  // that they are two frames.
+  // The labelled frame may have been rejected at a later stage, after the frame that introduced the member was allowed.
+  // The text must make clear that these are two frames.
   const passed = foreign.broughtBy.rejected && !broughtBy.rejected ? ', which was allowed' : '';
   const when = foreign.broughtBy.atMs < broughtBy.atMs ? 'previously ' : '';
   return `RINGS MERGED: ${who} is alive in this ring but belongs to cluster "${label}". It was introduced by ${mentionText(broughtBy)}${passed}. Its cluster was ${when}identified by ${mentionText(foreign.broughtBy)}`;
@@ -57,7 +60,10 @@ export function warningText(warning: MergeWarning): string {
   return `${who} is an instance in the hash ring "${escapeText(key)}", but ${why}${whence}; ${end}`;
 }
 
-/** As in `: /ingester/ring (Tempo, Mimir, Cortex) or /ring (Loki, Pyroscope)`. Empty for an unknown key. */
+/**
+ * Returns text such as `: /ingester/ring (Tempo, Mimir, Cortex) or /ring (Loki, Pyroscope)`, or an empty string for an
+ * unknown key.
+ */
 function pagesText(key: string): string {
   const rows = hashRingRows(key);
   const pages = pagesOf(rows).map((page) => {

@@ -1,20 +1,21 @@
 /**
- * Members and dskit instances that have the name of another ring's pod, at an address that the API server does not list for that pod. Usually the pod has
- * only just started, and gossip is faster than the API server. But it may also be a member of ours from outside of the cluster. So quarantine strips it only
- * while the API server may still catch up, and never once the app has it.
+ * Tracks members and dskit instances that have the name of another ring's pod, but an address that the API server does
+ * not list for that pod. Usually the pod has just started, and gossip is faster than the API server. It may also be a
+ * member of ours outside the Kubernetes cluster. Quarantine therefore strips it only while the API server may still
+ * catch up, and never after the app has learned of it.
  */
 import { BoundedTable } from '../bounded.ts';
 import { instanceIds } from '../gossip.ts';
 import { NO_OTHER_PODS, type OtherPods } from './other-pods.ts';
 
-/** How long the API server gets to confirm an address, ms. A dskit instance counts as unhealthy after twice as long. */
+/** How long the API server has to confirm an address. A dskit instance counts as unhealthy after twice this time. */
 export const CONFIRM_WITHIN_MS = 30_000;
-/** A name that gossip has not repeated for this long waits anew, ms. */
+/** If gossip does not repeat a name for this long, the name is forgotten and has to wait for confirmation again. */
 export const FORGET_AFTER_MS = 60 * 60_000;
-/** As many as a ring may have members. */
+/** Equal to the maximum number of members in a ring. */
 const SIGHTINGS_MAX = 10_000;
 
-/** A member or an instance. An instance's address is undefined where it is a host name. */
+/** A member or an instance. The address is undefined if an instance registered a host name. */
 export interface NamedAddress {
   readonly name: string;
   readonly address: string | undefined;
@@ -34,12 +35,15 @@ export class UnconfirmedPods {
   #revision = 0;
   #passing: readonly string[] = [];
 
-  /** `inApp` gives the living members and instances that the app has. */
+  /** `inApp` returns the alive members and instances that the app knows. */
   constructor(inApp: () => readonly NamedAddress[]) {
     this.#inApp = inApp;
   }
 
-  /** Records that gossip names a living member or instance. What the app wrote, it has already. */
+  /**
+   * Records that gossip mentions an alive member or instance. If the app wrote the message, it already knows the
+   * member, so the name passes immediately.
+   */
   note({ name, address }: NamedAddress, atMs: number, byApp: boolean): void {
     const pod = instanceIds(name).find((id) => this.#others.looksForeign(id));
     if (pod === undefined || this.#others.has(pod, address)) return;
@@ -49,13 +53,13 @@ export class UnconfirmedPods {
     this.#sightings.put(key, { pod, address, passesFromMs, lastMs: atMs }, byApp);
   }
 
-  /** The names that look foreign and pass all the same, as the same array until they change. */
+  /** Returns the names that look foreign but are not stripped, as the same array until they change. */
   passing(others: OtherPods, nowMs: number): readonly string[] {
     if (others !== this.#others || others.revision() !== this.#revision) {
       [this.#others, this.#revision] = [others, others.revision()];
       for (const one of this.#inApp()) this.note(one, nowMs, true);
     }
-    // This runs for every message that is read, and there is seldom a sighting.
+    // A fast path: this runs for every message, and there are usually no sightings.
     if (this.#sightings.size === 0 && this.#passing.length === 0) return this.#passing;
     this.#sightings.prune(({ pod, address, lastMs }) => nowMs - lastMs > FORGET_AFTER_MS || others.has(pod, address));
     const passing = this.#sightings

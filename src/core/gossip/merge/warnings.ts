@@ -5,32 +5,34 @@ import { type ForeignInstances, HEARTBEAT_MS, type KvInstance } from '../instanc
 import type { Member } from '../members.ts';
 import { unusedKeys } from '../unused-keys.ts';
 
-/** A member or instance that has looked foreign for longer than the grace period. That is a suspicion of a merge, not proof. */
+/**
+ * A suspected merge: a member or instance has looked foreign for longer than the grace period, but there is no proof.
+ */
 export interface MergeWarning {
   readonly kind: 'member' | 'instance' | 'instance_without_member';
-  /** The identity rule that it breaks; undefined for an instance without a member. */
+  /** The identity rule that it violates. Undefined for an instance without a member. */
   readonly outside: Outside | undefined;
-  /** The settings that say which addresses are ours, such as "admit.dns". */
+  /** The settings that define our addresses, such as "admit.dns". */
   readonly addressRules: string;
-  /** The member's name or the instance's id, chosen by whoever sent it. */
+  /** The member's name or the instance's ID. This is untrusted text. */
   readonly name: string;
-  /** Any text, in the case of an instance. */
+  /** For an instance, this can be arbitrary text. */
   readonly address: string;
-  /** The KV key of an instance's ring. */
+  /** The KV key of an instance's hash ring. */
   readonly key: string | undefined;
   /** Whether quarantine is about to remove it. */
   readonly leaving: boolean;
   readonly sinceMs: number;
-  /** The peer whose member table brought the member, if that table was another ring's. */
+  /** The peer whose member table introduced the member, if that table belonged to another ring. */
   readonly broughtBy?: FrameSource['peer'] | undefined;
   /** Whether it is an instance that comes from another ring (KvInstance). */
   readonly fromOtherRing?: boolean;
 }
 
 interface WarningOptions {
-  /** The rules by which `outside` was found. */
+  /** The rules from which `outside` was computed. */
   readonly identity: IdentityRules;
-  /** The present time by the wall clock, to compare heartbeats with. */
+  /** The current wall clock time, for comparison with heartbeats. */
   readonly wallMs: number;
   readonly graceMs: number;
   readonly limit: number;
@@ -40,8 +42,12 @@ interface WarningOptions {
 }
 
 /**
- * Living members and dskit instances that break the identity rules, and fresh instances at whose address no member is; the oldest first, at
- * most `limit`.
+ * Returns up to `limit` warnings, oldest first. They cover alive members and dskit instances that violate the identity
+ * rules, and new instances that have no member at their address.
+ *
+ * The grace period does not apply to members and instances that violate the rules and evidently come from another ring
+ * (`broughtBy`, `fromOtherRing`). This can include a new member of ours until DNS lists it, or an instance that
+ * registered during a partition.
  */
 export function mergeWarnings(
   members: Iterable<Member>,
@@ -81,7 +87,7 @@ export function mergeWarnings(
   return kept.sort((a, b) => a.sinceMs - b.sinceMs).slice(0, limit);
 }
 
-/** Whether a live instance that came after the warm-up was never seen at a member's address. */
+/** Whether a running instance that appeared after the warm-up has never had a member at its address. */
 function lacksMember({ atStart, ip, memberMs, timestamp }: KvInstance, wallMs: number): boolean {
   return !atStart && ip !== undefined && memberMs === 0 && wallMs - timestamp * 1_000 <= HEARTBEAT_MS;
 }

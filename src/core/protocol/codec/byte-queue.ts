@@ -1,4 +1,4 @@
-/** Bytes that wait for the rest of a value: appended at the end, taken from the start, and seldom moved. */
+/** A FIFO buffer for the bytes of an incomplete value. It rarely has to move its content. */
 export class ByteQueue {
   #bytes: Uint8Array = new Uint8Array(0);
   #start = 0;
@@ -18,7 +18,7 @@ export class ByteQueue {
     if (this.#end + chunk.length > this.#bytes.length) {
       const held = this.view();
       const needed = held.length + chunk.length;
-      // Twice what is needed, so that many small chunks are moved a bounded number of times.
+      // Allocate twice the needed size, so that appending many small chunks takes amortised linear time.
       if (needed * 2 > this.#bytes.length) this.#bytes = new Uint8Array(needed * 2);
       this.#bytes.set(held);
       [this.#start, this.#end] = [0, held.length];

@@ -1,6 +1,7 @@
 /**
- * LZW as Go's compress/lzw writes it, with LSB bit order and 8-bit literals: stock memberlist compresses every push/pull with it. Codes have 9
- * to 12 bits; 256 clears the table, 257 ends the data. A 12-bit code can stand for 4 KiB, so the output is limited.
+ * LZW as Go's compress/lzw writes it, with LSB bit order and 8-bit literals: stock memberlist compresses every
+ * push/pull with it. Codes have 9 to 12 bits; 256 clears the table, 257 ends the data. A 12-bit code can stand for 4
+ * KiB, so the output is limited.
  */
 import { type CodecReason, failed, type Parsed } from '../reason.ts';
 
@@ -12,15 +13,15 @@ const MAX_WIDTH = 12;
 const TABLE = 1 << MAX_WIDTH;
 const NONE = -1;
 
-/** Output that a streaming decoder emits at a time; one code stands for at most 4 KiB. */
+/** How much output a streaming decoder emits at a time. One code expands to at most 4 KiB. */
 const PIECE_BYTES = 64 * 1024;
 const FIRST_PIECE_BYTES = 4 * 1024;
 
-/** Is called with the output in order; `piece` is valid until it returns. */
+/** Receives the output in order. `piece` is valid only during the call. */
 type Emit = (piece: Uint8Array) => void;
 
 export interface LzwDecoder {
-  /** Decodes what arrived. A reason is final. What follows the end code is ignored, as Go does. */
+  /** Decodes the next chunk. A returned reason is a permanent failure. As in Go, data after the end code is ignored. */
   push(chunk: Uint8Array, emit: Emit): CodecReason | undefined;
   /** Whether the end code has been read. */
   ended(): boolean;
@@ -28,7 +29,10 @@ export interface LzwDecoder {
 
 /** What a decoder keeps between chunks: the table, the bits of an incomplete code, and the output. */
 class State {
-  /** By code: the last byte of its text, the code of the text before that byte, and the length. */
+  /**
+   * Indexed by code: the last byte of the code's string, the code of the string without that byte, and the string's
+   * length.
+   */
   readonly suffix = new Uint8Array(TABLE);
   readonly prefix = new Uint16Array(TABLE);
   readonly lengths = new Uint16Array(TABLE).fill(1, 0, LITERALS);
@@ -50,8 +54,8 @@ class State {
 }
 
 /**
- * Decodes until the input or the data ends. `state.out` may hold `outMax` bytes; when `size` more do not fit, `makeRoom(size)` makes room if it
- * can, and returns the new maximum.
+ * Decodes until the input runs out or the end code is read. `state.out` may hold `outMax` bytes. If `size` more bytes
+ * do not fit, `makeRoom(size)` is called to grow or flush the output, and returns the new maximum.
  */
 function decode(
   state: State,
@@ -116,7 +120,7 @@ function decode(
   return reason;
 }
 
-/** Writes the text of `code` behind the output, from its last byte to its first, which is returned. */
+/** Appends the string of `code` to the output, writing it backwards. Returns its first byte. */
 function writeText({ out, written, suffix, prefix, lengths }: State, code: number): number {
   let to = written + (lengths[code] as number) - 1;
   let rest = code;
@@ -128,11 +132,14 @@ function writeText({ out, written, suffix, prefix, lengths }: State, code: numbe
   return rest;
 }
 
-/** For decodeLzw, which never yields to other code: one set of tables serves all calls. */
+/** decodeLzw is synchronous, so all calls can share one set of tables. */
 const shared = new State();
 shared.out = new Uint8Array(PIECE_BYTES);
 
-/** Decompresses `bytes` to at most `maxBytes`, a new buffer. Never throws. `truncated` when the end code is missing, as Go ("unexpected EOF"). */
+/**
+ * Decompresses `bytes` into a new buffer of at most `maxBytes`. Never throws. A missing end code gives `truncated`,
+ * like Go's "unexpected EOF".
+ */
 export function decodeLzw(bytes: Uint8Array, maxBytes: number): Parsed<Uint8Array> {
   shared.reset();
   const kept = shared.out;
@@ -146,7 +153,7 @@ export function decodeLzw(bytes: Uint8Array, maxBytes: number): Parsed<Uint8Arra
     limit = bigger.length;
     return limit;
   });
-  // Most messages are small: memory from node's pool of buffers costs less than their own.
+  // Most messages are small, so Node's buffer pool is cheaper than a separate allocation.
   const pooled = Buffer.allocUnsafe(shared.written);
   pooled.set(shared.out.subarray(0, shared.written));
   const value = new Uint8Array(pooled.buffer, pooled.byteOffset, pooled.length);
@@ -155,7 +162,10 @@ export function decodeLzw(bytes: Uint8Array, maxBytes: number): Parsed<Uint8Arra
   return shared.ended ? { ok: true, value } : failed('truncated', bytes.length + 1);
 }
 
-/** Decompresses in pieces as the input arrives, up to `maxBytes` in all. Holds its tables and PIECE_BYTES. */
+/**
+ * Creates a streaming decoder that emits at most `maxBytes` in total. It needs memory only for its tables and
+ * PIECE_BYTES of output.
+ */
 export function createLzwDecoder(maxBytes: number): LzwDecoder {
   const state = new State();
   // Most streams are a ping or a small table, so the first piece is small.
@@ -185,7 +195,10 @@ export function createLzwDecoder(maxBytes: number): LzwDecoder {
   };
 }
 
-/** Compresses `input`: with `clearWhenFull` byte for byte as Go does, otherwise as writers do that keep the full table. */
+/**
+ * Compresses `input`. With `clearWhenFull`, the output is identical to Go's. Without it, the table is kept when it is
+ * full, as some other encoders do.
+ */
 export function encodeLzw(input: Uint8Array, clearWhenFull = true): Uint8Array {
   const out: number[] = [];
   let [bits, bitCount, width, highest] = [0, 0, 9, END];

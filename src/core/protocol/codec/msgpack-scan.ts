@@ -1,37 +1,58 @@
 /**
- * Finds the fields of memberlist's msgpack structs without decoding them: offsets in, offsets out, and no objects. For checks that must see
- * what any release of memberlist sees, before it does. So it reads what go-msgpack 0.5.3 (memberlist up to v0.5.0) or go-msgpack v2 reads, and
- * reports what one of them reads although neither writes it.
+ * Locates the fields of memberlist's msgpack structs without decoding them. The functions take and return offsets, and
+ * allocate no objects.
+ *
+ * The checks that use this scanner must see everything that any memberlist release would see. It therefore accepts
+ * whatever go-msgpack 0.5.3 (memberlist up to v0.5.0) or go-msgpack v2 accepts, and reports encodings that they accept
+ * but never produce.
  */
 import { MSGPACK_DEPTH_MAX, MSGPACK_ENTRIES_MAX } from '../limits.ts';
 import { FAMILY, type FieldKind, type Head, readHead, type Schema } from './msgpack.ts';
 
-/** What functions here return instead of an offset. Visitors may return numbers below `lowest`. */
+/**
+ * The error codes that these functions return instead of an offset. Visitors may return their own codes below `lowest`.
+ */
 export const SCAN = {
   /** The input ends inside the value. */
   truncated: -1,
-  /** No go-msgpack reads it. */
+  /** No version of go-msgpack can read the value. */
   invalid: -2,
-  /** A length or count over 65,535 that the input does not hold: go-msgpack 0.5.3 reserves memory for it first, up to 64 GiB. */
+  /**
+   * A length or count over 65,535 that exceeds the input. go-msgpack 0.5.3 allocates the memory before reading, up to
+   * 64 GiB.
+   */
   claim: -3,
-  /** Lists or maps nested deeper than any member writes: go-msgpack 0.5.3 recurses until Go ends the process. */
+  /**
+   * Lists or maps are nested deeper than any member writes them. go-msgpack 0.5.3 recurses until the stack overflows.
+   */
   depth: -4,
-  /** More entries than any member writes. Only structHead checks this: scanStruct reads as far as there are bytes, as go-msgpack does. */
+  /**
+   * The struct has more entries than any member writes. Only structHead checks this. scanStruct reads until the input
+   * ends, as go-msgpack does.
+   */
   entries: -5,
-  /** go-msgpack reads it and no member writes it: a field twice, or a name as a list of numbers. */
+  /**
+   * An encoding that go-msgpack accepts but no member writes: a repeated field, or a field name as a list of numbers.
+   */
   disguised: -6,
   lowest: -6,
 } as const;
 
-/** Is called with a field's position in the plan and the offsets of its value. A result below zero ends the scan, which returns it. */
+/**
+ * Called with a field's position in the plan and the offsets of its value. A negative result stops the scan and becomes
+ * its return value.
+ */
 export type FieldVisitor<C> = (field: number, bytes: Uint8Array, at: number, end: number, context: C) => number;
 
-/** A length up to this is not a `claim`: two bytes can announce it, and reserving that much harms nobody. */
+/** Lengths up to this value never count as a `claim`. They fit in two bytes, and allocating that much is harmless. */
 const CLAIM_FREE = 0xffff;
 
 const head: Head = { value: 0, next: 0, reason: 'truncated', at: 0 };
 
-/** The offset after the value at `at`, of any kind, or why there is none up to `end`. Never throws. */
+/**
+ * Returns the offset after the value at `at`, of any kind, or a SCAN code if there is no complete value before `end`.
+ * Never throws.
+ */
 export function skipValue(bytes: Uint8Array, at: number, end: number, depth = 0): number {
   if (at >= end) return SCAN.truncated;
   const byte = bytes[at] as number;
@@ -61,8 +82,8 @@ function skipEntries(bytes: Uint8Array, at: number, end: number, entries: number
 }
 
 /**
- * The offset after the text at `at`. go-msgpack 0.5.3 (`readContainerLen`) also reads 0xe0..0xff as the heads of texts of 64 to 95 bytes, and
- * nil as an empty text; go-msgpack v2 also reads a list of numbers.
+ * Returns the offset after the string at `at`. go-msgpack 0.5.3 (`readContainerLen`) also reads 0xe0..0xff as the heads
+ * of strings of 64 to 95 bytes, and nil as an empty string. go-msgpack v2 also accepts a list of numbers.
  */
 export function skipKey(bytes: Uint8Array, at: number, end: number): number {
   if (at >= end) return SCAN.truncated;
@@ -76,7 +97,7 @@ function isRaw(byte: number): boolean {
   return (byte >= 0xa0 && byte < 0xc0) || (byte >= 0xc4 && byte <= 0xc6) || (byte >= 0xd9 && byte <= 0xdb);
 }
 
-/** Whether a value that starts with `byte` is a list, or a map, which go-msgpack reads as a slice too. */
+/** Whether a value that starts with `byte` is a list or a map. go-msgpack can read either into a slice. */
 export function isList(byte: number | undefined = 0): boolean {
   return (byte >= 0x80 && byte < 0xa0) || (byte >= 0xdc && byte <= 0xdf);
 }
@@ -113,7 +134,7 @@ interface StructHead {
   readonly next: number;
 }
 
-/** The head of the struct at `at`, or why there is none. nil is a struct without entries. */
+/** Returns the head of the struct at `at`, or a SCAN code. nil counts as a struct without entries. */
 export function structHead(bytes: Uint8Array, at: number, end: number): StructHead | number {
   const code = openStruct(bytes, at, end);
   if (code < 0) return code;
@@ -121,7 +142,7 @@ export function structHead(bytes: Uint8Array, at: number, end: number): StructHe
   return entries > MSGPACK_ENTRIES_MAX ? SCAN.entries : { isMap: opensMap(bytes[at]), entries, next };
 }
 
-/** Reads the head of a struct into `head`; returns 0, or why there is none. */
+/** Reads the head of a struct into `head`. Returns 0, or a SCAN code. */
 function openStruct(bytes: Uint8Array, at: number, end: number): number {
   if (at >= end) return SCAN.truncated;
   if (!isList(bytes[at]) && bytes[at] !== 0xc0) return SCAN.invalid;
@@ -133,8 +154,9 @@ function opensMap(byte = 0): boolean {
 }
 
 /**
- * Calls `visit` with the fields of the struct at `at`: a map by name, a list by position, or nil. Returns the offset after the struct, or why
- * there is none. Never throws. Fields are passed to `visit` even if the struct turns out to be unreadable further on.
+ * Calls `visit` with each field of the struct at `at`. The struct is a map (fields by name), a list (fields by
+ * position), or nil. Returns the offset after the struct, or a SCAN code. Fields are passed to `visit` even if a later
+ * part of the struct is unreadable. Never throws.
  */
 export function scanStruct<C>(
   bytes: Uint8Array,
@@ -155,7 +177,7 @@ export function scanStruct<C>(
     else {
       const keyAt = next;
       const byte = next < end ? (bytes[next] as number) : 0;
-      // Members write keys as short texts. This is a faster path for those, with the same result.
+      // A fast path for short string keys, which is how members write them.
       if (byte >= 0xa0 && byte < 0xc0 && next + 1 + (byte & 0x1f) <= end) {
         next += 1 + (byte & 0x1f);
         field = fieldByName(plan, bytes, keyAt + 1, next);
@@ -182,28 +204,32 @@ export function scanStruct<C>(
   return next;
 }
 
-/** The offset after the value of a known field. go-msgpack refuses a value of another kind before it reads its length. */
+/**
+ * Returns the offset after the value of a known field. Like go-msgpack, it refuses a value of the wrong kind before
+ * reading its length.
+ */
 export function skipField(field: ScanField, bytes: Uint8Array, at: number, end: number): number {
   if (at >= end) return SCAN.truncated;
   const size = field.sizes[bytes[at] as number] as number;
   return size > 0 ? within(at + size, end) : skipLong(field, bytes, at, end);
 }
 
-/** The same for a value whose size does not follow from its first byte. */
+/** The slow path of skipField, for a value whose size does not follow from its first byte. */
 function skipLong({ kind, isAddedLater }: ScanField, bytes: Uint8Array, at: number, end: number): number {
   const byte = bytes[at] as number;
   if (kind === 'text') {
-    // Releases that skip the field see a number, those that read it a text of 64 bytes or more: they would read what follows differently.
+    // Older releases skip this field as a one-byte number, while newer ones read a string of 64 bytes or more. They
+    // would parse the rest of the struct differently.
     if (isAddedLater && byte >= 0xe0) return SCAN.disguised;
     const next = skipKey(bytes, at, end);
     return next === SCAN.invalid && isAddedLater ? skipValue(bytes, at, end) : next;
   }
-  // Numbers and booleans of the right kind have a size by their first byte.
+  // Valid numbers and booleans never get here, because their first byte determines their size.
   const isOfKind = kind === 'bytes' && (isRaw(byte) || isList(byte));
   return isAddedLater || isOfKind ? skipValue(bytes, at, end) : SCAN.invalid;
 }
 
-/** The position of the field whose key runs from `at` to `end`; -1 when there is none, or `disguised`. */
+/** Returns the position of the field whose key runs from `at` to `end`, -1 for an unknown key, or SCAN.disguised. */
 export function fieldByKey(plan: ScanPlan, bytes: Uint8Array, at: number, end: number): number {
   const byte = bytes[at] as number;
   if (byte >= 0xa0 && byte < 0xc0) return fieldByName(plan, bytes, at + 1, end);
@@ -226,9 +252,12 @@ function isSpelled(plan: ScanPlan, bytes: Uint8Array, at: number, end: number): 
 
 export interface ScanField {
   readonly kind: FieldKind;
-  /** The oldest releases do not have this field, and skip its value, of whatever kind. */
+  /** Whether the oldest releases lack this field, and therefore skip a value of any kind. */
   readonly isAddedLater: boolean;
-  /** The size of a value by its first byte; 0 when it does not follow from that byte, or when the field may not take the value. */
+  /**
+   * The size of a value, indexed by its first byte. 0 if that byte does not determine the size, or if the value is not
+   * valid for the field.
+   */
   readonly sizes: Uint8Array;
 }
 
@@ -236,13 +265,16 @@ export interface ScanField {
 export interface ScanPlan {
   /** At most 31, in Go's declaration order. */
   readonly fields: readonly ScanField[];
-  /** `sizes` of all fields, one after the other, 256 each. */
+  /** The `sizes` of all fields concatenated, 256 entries each. */
   readonly sizes: Uint8Array;
-  /** A bit for each field, by position: whether visitors are called with it. */
+  /** A bit mask of the field positions that are passed to visitors. */
   readonly shown: number;
   /** The names of all fields, NAME_ROOM_BYTES each. */
   readonly names: Uint8Array;
-  /** By the length and last letter of a name (slotOf): the position of the only field that has them, or NO_FIELD. */
+  /**
+   * A lookup table from a name's length and last letter (slotOf) to the position of the only matching field, or
+   * NO_FIELD.
+   */
   readonly slots: Uint8Array;
 }
 
@@ -253,14 +285,17 @@ const NAME_ROOM_BYTES = 16;
 const FIELDS_MAX = 31;
 const NO_FIELD = 0xff;
 
-/** memberlist's names of one length differ in their last letter: SourceAddr, SourcePort. */
+/**
+ * In memberlist's structs, field names of equal length differ in their last letter, such as SourceAddr and SourcePort.
+ */
 function slotOf(length: number, last: number): number {
   return (length << 5) | (last & 0x1f);
 }
 
 /**
- * Prepares `schema`. Visitors are called with the fields in `watched`, or with all. Fields that may be omitted are those that memberlist added
- * later (Source* in v0.2.0). Throws a RangeError for a schema that does not fit into a plan: schemas are our own.
+ * Prepares `schema` for scanning. Visitors are called for the fields in `watched`, or for all fields by default. The
+ * `omitEmpty` fields are those that memberlist added later (Source* in v0.2.0). Throws a RangeError if the schema does
+ * not fit into a plan, which is a programming error.
  */
 export function scanPlan({ fields, omitEmpty }: Schema, watched?: ReadonlySet<string>): ScanPlan {
   const names = Object.keys(fields);
@@ -291,7 +326,10 @@ function sizesOf(kind: FieldKind): number[] {
   return Array.from({ length: 256 }, (_, byte) => sizeOf(kind, byte));
 }
 
-/** The size of a value by its first byte; 0 when it does not follow from that, or when not every go-msgpack accepts such a value for the kind. */
+/**
+ * Returns the size of a value from its first byte. Returns 0 if that byte does not determine the size, or if some
+ * go-msgpack version refuses such a value for `kind`.
+ */
 function sizeOf(kind: FieldKind, byte: number): number {
   if (byte === 0xc0) return 1;
   if (kind === 'text' || kind === 'bytes') return byte >= 0xa0 && byte < 0xc0 ? 1 + (byte & 0x1f) : 0;

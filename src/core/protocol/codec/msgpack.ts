@@ -1,20 +1,26 @@
 /**
- * The part of MessagePack that memberlist uses: structs, which hashicorp/go-msgpack writes as maps from Go field names to values, in the
- * old spec (text and byte strings are both "raw"). The reader accepts what go-msgpack accepts: raw, str and bin alike, keys in any order,
- * unknown and absent keys, nil for a zero value, and a struct as an array of its fields by position.
+ * The subset of MessagePack that memberlist uses. hashicorp/go-msgpack writes structs as maps from Go field names to
+ * values, using the old spec, in which text and byte strings are both "raw". The reader accepts what go-msgpack
+ * accepts: raw, str and bin alike, keys in any order, unknown and absent keys, nil for a zero value, and a struct as an
+ * array of its fields by position.
  *
- * No memory is reserved for a length before its bytes are there, and depth and entries are limited. Results of the inner functions are kept
- * in module variables: an object for each value would cost more than reading it.
+ * The reader allocates no memory for a declared length until the bytes have arrived, and it limits depth and entries.
+ * The inner functions pass results in module variables, because allocating an object for each value would cost more
+ * than reading it.
  */
 
 import { MSGPACK_DEPTH_MAX, MSGPACK_ENTRIES_MAX } from '../limits.ts';
 import { type CodecFailure, type CodecReason, failed, type Parsed } from '../reason.ts';
 import { decodeText, encodeText } from './text.ts';
 
-/** `int` is Go's int, as far as a double holds it exactly; `text` may be any bytes (see decodeText). */
+/**
+ * `int` is Go's int, limited to the range that a double holds exactly. `text` may contain any bytes (see decodeText).
+ */
 export type FieldKind = 'u8' | 'u16' | 'u32' | 'int' | 'bool' | 'bytes' | 'text';
 
-/** A Go struct: its fields in declaration order. `omitEmpty` names those written only when they are not zero. */
+/**
+ * A Go struct, with its fields in declaration order. The fields in `omitEmpty` are written only if they are not zero.
+ */
 export interface Schema {
   readonly fields: Readonly<Record<string, FieldKind>>;
   readonly omitEmpty?: ReadonlySet<string>;
@@ -74,7 +80,7 @@ function planOf(schema: Schema): Plan {
   return plan;
 }
 
-/** Where the value that was read last ended. */
+/** The offset after the last value read. */
 let end = 0;
 /** Why the last function returned FAILED or undefined. */
 let failure: CodecFailure = failed('truncated', 0);
@@ -92,7 +98,7 @@ function family(bytes: Uint8Array, at: number): number {
   return found === FAMILY.failed ? fail(head.reason, head.at) : found;
 }
 
-/** The offset after the value at `at`, of any kind, or FAILED. */
+/** Returns the offset after the value at `at`, of any kind, or FAILED. */
 function skip(bytes: Uint8Array, at: number, depth: number): number {
   if (depth > MSGPACK_DEPTH_MAX) return fail('depth_limit', at);
   const found = family(bytes, at);
@@ -111,7 +117,7 @@ function skip(bytes: Uint8Array, at: number, depth: number): number {
   return to;
 }
 
-/** The value at `at`, or undefined. Sets `end`. */
+/** Returns the value at `at`, or undefined on failure. Sets `end`. */
 function readValue(bytes: Uint8Array, at: number, kind: FieldKind): Value | undefined {
   const found = family(bytes, at);
   if (found === FAILED) return undefined;
@@ -155,10 +161,13 @@ function readByteArray(bytes: Uint8Array, next: number, count: number): Uint8Arr
   return out;
 }
 
-/** The position of the field whose key is at `at`, -1 for an unknown key, or undefined when it cannot be read. Sets `end`. */
+/**
+ * The position of the field whose key is at `at`, -1 for an unknown key, or undefined when it cannot be read. Sets
+ * `end`.
+ */
 function readKey(bytes: Uint8Array, at: number, plan: Plan): number | undefined {
   const byte = bytes[at] as number;
-  // A fixraw, as every memberlist writes it: compared in place.
+  // A fast path: memberlist always writes keys as fixraw, which can be compared in place.
   const size = byte & 0x1f;
   if ((byte & 0xe0) === 0xa0 && at + 1 + size <= bytes.length) {
     end = at + 1 + size;
@@ -205,8 +214,8 @@ function readStruct(bytes: Uint8Array, at: number, plan: Plan, into: Record<stri
 }
 
 /**
- * Reads the struct at `at`. Never throws. `bytes` fields are views of the input's memory. As in go-msgpack, one field of the wrong kind, or one number
- * outside its Go type, fails the whole struct, and of a repeated key the last value counts.
+ * Reads the struct at `at`. `bytes` fields are views of the input's memory. As in go-msgpack, a field of the wrong kind
+ * or a number outside its Go type fails the whole struct, and the last value of a repeated key wins. Never throws.
  */
 export function decodeStruct<S extends Schema>(bytes: Uint8Array, at: number, schema: S): Parsed<ParsedStruct<S>> {
   const plan = planOf(schema);
@@ -215,11 +224,11 @@ export function decodeStruct<S extends Schema>(bytes: Uint8Array, at: number, sc
   return after === FAILED ? failure : { ok: true, value: { fields: fields as Fields<S>, end: after } };
 }
 
-/** The kinds of values that a head tells apart, in the old and the new spec. */
+/** The kinds of values that a head distinguishes, in both the old and the new spec. */
 export const FAMILY = { failed: 0, int: 1, bool: 2, nil: 3, raw: 4, array: 5, map: 6, other: 7 } as const;
 type Family = (typeof FAMILY)[keyof typeof FAMILY];
 
-/** What readHead returns; the caller owns it, so that nothing is allocated. */
+/** The result of readHead. The caller provides the object, so that nothing is allocated. */
 export interface Head {
   /** The number, the length in bytes, or the count of entries. Integers beyond 2^53 are rounded. */
   value: number;
@@ -230,7 +239,7 @@ export interface Head {
   at: number;
 }
 
-/** Bytes of the number after each format byte 0xc4..0xdf, 0 where the head is the format byte alone. */
+/** The width in bytes of the number that follows each format byte 0xc4..0xdf. 0 if the head is only the format byte. */
 const WIDTHS = [1, 2, 4, 1, 2, 4, 4, 8, 1, 2, 4, 8, 1, 2, 4, 8, 0, 0, 0, 0, 0, 1, 2, 4, 2, 4, 2, 4] as const;
 
 /** Reads the head at `at` into `head`. Never throws. */
@@ -270,7 +279,10 @@ function readUnsigned(bytes: Uint8Array, at: number, width: number): number {
   return value;
 }
 
-/** `value` as two's complement. Eight bytes are read again in halves: their unsigned value may have been rounded. */
+/**
+ * Interprets `value` as two's complement. An eight-byte number is read again in halves, because its unsigned value may
+ * have been rounded.
+ */
 function signed(value: number, bytes: Uint8Array, at: number, width: number): number {
   if (width === 8) return (readUnsigned(bytes, at, 4) | 0) * 2 ** 32 + readUnsigned(bytes, at + 4, 4);
   return (bytes[at] as number) < 0x80 ? value : value - 2 ** (8 * width);
@@ -288,8 +300,9 @@ function failHead(head: Head, reason: CodecReason, at: number): Family {
 }
 
 /**
- * A struct as bytes, a new buffer, exactly as hashicorp/go-msgpack writes it in the old spec: keys in alphabetical order, text and bytes as raw,
- * no bytes as nil, integers in the shortest form. Throws a RangeError for a number that its Go type cannot hold: the values are our own.
+ * Encodes a struct into a new buffer, exactly as hashicorp/go-msgpack does with the old spec: keys in alphabetical
+ * order, text and bytes as raw, empty bytes as nil, and integers in their shortest form. Throws a RangeError for a
+ * number that does not fit its Go type, which is a programming error.
  */
 export function encodeStruct<S extends Schema>(fields: Fields<S>, schema: S): Uint8Array {
   const values = fields as Record<string, Value>;
@@ -327,7 +340,7 @@ function encodeUnsigned(value: number): Uint8Array {
   return Uint8Array.of(0xce, value >>> 24, (value >>> 16) & 0xff, (value >>> 8) & 0xff, value & 0xff);
 }
 
-/** After fixraw comes raw16: the old spec, which every memberlist reads, has no str8 (0xd9). */
+/** Values too long for fixraw use raw16, because the old spec, which every memberlist reads, has no str8 (0xd9). */
 function encodeRaw(bytes: Uint8Array): Uint8Array {
   const size = bytes.length;
   if (size < 32) return Buffer.concat([Uint8Array.of(0xa0 | size), bytes]);

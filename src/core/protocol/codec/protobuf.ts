@@ -1,7 +1,9 @@
 /**
- * The part of protobuf that dskit's and Alertmanager's gossip uses: fields of `tag varint` and a value. Reads what the code that gogo/protobuf
- * generates would read, also what no writer writes (see `entry` and `countPacked`), because a parser that differs is a bypass. One exception:
- * unknown groups are refused, not skipped.
+ * The subset of protobuf that dskit and Alertmanager use in gossip: fields that consist of a varint tag and a value.
+ *
+ * Any difference from the app's parser would allow a bypass. The reader therefore accepts exactly what code generated
+ * by gogo/protobuf accepts, including encodings that no writer produces (see `entry` and `countPacked`). The one
+ * exception is that unknown groups are refused instead of skipped.
  */
 import type { CodecFailure, CodecReason } from '../reason.ts';
 import { decodeText, encodeText } from './text.ts';
@@ -16,8 +18,8 @@ const VARINT_MAX_BYTES = 10;
 const TWO_32 = 2 ** 32;
 
 /**
- * A cursor over the fields of one message, which copies nothing. A message inside the message is read by a second reader. After `next()` has
- * returned false, `failure` tells whether the message could be read.
+ * A zero-copy cursor over the fields of one message. A nested message is read with a second reader. After `next()`
+ * returns false, `failure` shows whether the message was valid.
  */
 export class ProtoReader {
   /** The number of the current field. */
@@ -33,7 +35,7 @@ export class ProtoReader {
   /** Offsets of the current field's value, and of the first byte after it. */
   #valueAt = 0;
   #valueEnd = 0;
-  /** How far a value may reach: `#end`, except in the entry of a map. */
+  /** The offset up to which a value may extend. It equals `#end`, except in a map entry. */
   readonly #limit: number;
   /** In the entry of a map: the wire types of key and value. */
   readonly #entry: readonly [key: number, value: number] | undefined;
@@ -69,7 +71,10 @@ export class ProtoReader {
     return this.#value(tagAt) && (known || this.#at <= this.#end || this.#fail('protobuf_truncated', tagAt));
   }
 
-  /** The current field as int64; beyond 2^53 the low bits are lost. As for all getters, another wire type fails the message, as in gogo. */
+  /**
+   * Returns the current field as int64. Beyond 2^53 the low bits are lost. As in gogo, a wrong wire type fails the
+   * message, and this applies to all getters.
+   */
   int64(): number {
     return this.#expect(VARINT) ? (this.#high | 0) * TWO_32 + this.#low : 0;
   }
@@ -83,7 +88,7 @@ export class ProtoReader {
     return this.#expect(VARINT) && (this.#low !== 0 || this.#high !== 0);
   }
 
-  /** The current field's bytes, a view. */
+  /** Returns a view of the current field's bytes. */
   bytes(): Uint8Array {
     return this.#expect(LENGTH) ? this.#bytes.subarray(this.#valueAt, this.#valueEnd) : this.#bytes.subarray(0, 0);
   }
@@ -101,8 +106,8 @@ export class ProtoReader {
   }
 
   /**
-   * A reader of the current field as the entry of a map, `{1 key, 2 value}`. Like gogo it ignores the wire types of key and value, and lets
-   * them reach beyond the entry, to the end of the message.
+   * Returns a reader for the current field as a map entry, `{1 key, 2 value}`. Like gogo, it ignores the wire types of
+   * the key and the value, and lets them extend beyond the entry to the end of the message.
    */
   entry(key: 'bytes' | 'number', value: 'bytes' | 'number'): ProtoReader {
     if (!this.#expect(LENGTH)) return new ProtoReader(this.#bytes, 0, 0);
@@ -111,8 +116,8 @@ export class ProtoReader {
   }
 
   /**
-   * How many numbers the current field of a repeated integer holds: one, or a packed run. As in gogo, the last number of a run may reach beyond
-   * the run; the next field then starts where that number ends.
+   * Returns how many numbers the current repeated integer field holds: one, or a packed run. As in gogo, the last
+   * number of a run may extend beyond the run, and the next field then starts where that number ends.
    */
   countPacked(): number {
     if (this.#type === VARINT) return 1;
@@ -134,7 +139,7 @@ export class ProtoReader {
     return count;
   }
 
-  /** Offset of the current field's value, behind its length if it has one. */
+  /** The offset of the current field's value, after its length prefix if it has one. */
   get valueAt(): number {
     return this.#valueAt;
   }
@@ -199,7 +204,10 @@ export class ProtoReader {
 /** A field to write. */
 export type ProtoField = readonly [field: number, value: number | boolean | string | Uint8Array];
 
-/** A message of `fields` in their order, a new buffer. As in proto3, what is zero or empty is left out. Numbers are int64s that a double holds. */
+/**
+ * Encodes `fields` in order into a new buffer. As in proto3, zero and empty values are omitted. Numbers are encoded as
+ * int64, and must be safe integers.
+ */
 export function encodeProto(fields: readonly ProtoField[]): Uint8Array {
   return Buffer.concat(fields.flatMap(([field, value]) => encodeField(field, value)));
 }

@@ -1,23 +1,28 @@
 /**
- * Snappy's block format: Grafana's fork compresses messages with it, and dskit the values of ring keys.
+ * Snappy's block format. Grafana's memberlist fork uses it for messages, and dskit uses it for the values of hash ring
+ * keys.
  *
- * Reading mirrors golang/snappy `Decode` to the byte, because a parser that differs is a bypass. snappyjs only writes here: it accepts blocks
- * whose output is shorter or longer than announced and copies that are cut off, and refuses short literals with a long length.
+ * The decoder matches golang/snappy `Decode` exactly, because any difference from the app's parser would allow a
+ * bypass. snappyjs is used only for encoding. Its decoder accepts truncated copies and output of a different length
+ * than declared, and it refuses short literals whose length is in the long form.
  */
 import { compress } from 'snappyjs';
 import { failed, type Parsed } from '../reason.ts';
 
 const TAG = { literal: 0, copy1: 1, copy2: 2 } as const;
 
-/** No element writes more for its length than a copy of 3 bytes, which writes 64. */
+/** The highest possible expansion ratio: a 3-byte copy element can produce 64 bytes. */
 const EXPANSION_MAX = 64 / 3;
 
-/** Decompresses a block to at most `maxBytes`, a new buffer. Never throws. The announced length is checked before anything is allocated. */
+/**
+ * Decompresses a block into a new buffer of at most `maxBytes`. The declared length is checked before anything is
+ * allocated. Never throws.
+ */
 export function decodeSnappy(block: Uint8Array, maxBytes: number): Parsed<Uint8Array> {
   const length = readLength(block);
   if (!length.ok) return length;
   if (length.value.bytes > maxBytes) return failed('expanded_limit', 0);
-  // Otherwise a few bytes could claim megabytes, thousands of times in one packet.
+  // Without this check, a few bytes could make us allocate megabytes, thousands of times per packet.
   if (length.value.bytes > EXPANSION_MAX * block.length) return failed('snappy_corrupt', 0);
   const out = new Uint8Array(length.value.bytes);
   let from = length.value.at;
@@ -68,7 +73,7 @@ function readLittle(block: Uint8Array, at: number, size: number): number {
   return value;
 }
 
-/** `bytes` as a block, a new buffer. */
+/** Compresses `bytes` into a new buffer. */
 export function encodeSnappy(bytes: Uint8Array): Uint8Array {
   return compress(bytes);
 }

@@ -1,4 +1,5 @@
-// Text files as editors and shells save them. Windows PowerShell's `>` writes UTF-16, and older editors write a legacy code page.
+// Text files as editors and shells save them. Windows PowerShell's `>` writes UTF-16, and older editors write a legacy
+// code page.
 
 import { isUtf8 } from 'node:buffer';
 
@@ -7,7 +8,10 @@ export type TextEncoding = 'utf-8' | 'utf-16le' | 'utf-16be' | 'utf-32le' | 'utf
 export interface TextFile {
   /** Without a byte-order mark. Line ends are as in the file. */
   readonly text: string;
-  /** `windows-1252` stands for any legacy code page, as a file does not name its own: what is not ASCII is then a guess. */
+  /**
+   * `windows-1252` represents any legacy code page. A file does not declare its code page, so non-ASCII characters are
+   * then a guess.
+   */
   readonly encoding: TextEncoding;
 }
 
@@ -20,10 +24,16 @@ const WIDE_ENCODINGS = [
   { encoding: 'utf-16le', width: 2, littleEndian: true },
   { encoding: 'utf-16be', width: 2, littleEndian: false },
 ] as const;
-/** Bytes 0x80 to 0x9f, where Windows-1252 differs from Latin-1. Some versions of Node.js decode the one as the other. */
+/**
+ * The characters for bytes 0x80 to 0x9f, where Windows-1252 differs from Latin-1. Some versions of Node.js decode
+ * Windows-1252 as Latin-1.
+ */
 const WINDOWS_1252_EXTRAS = '€\x81‚ƒ„…†‡ˆ‰Š‹Œ\x8dŽ\x8f\x90‘’“”•–—˜™š›œ\x9džŸ';
 
-/** The text of a file in any usual encoding, or null if it is binary: it has NULs. Binary data without a NUL comes out as `windows-1252`. */
+/**
+ * Decodes a text file in any common encoding. Returns null for a binary file, which is recognised by its NULs. Binary
+ * data without a NUL is decoded as `windows-1252`.
+ */
 export function decodeTextFile(content: Uint8Array): TextFile | null {
   const bytes = Buffer.from(content.buffer, content.byteOffset, content.length);
   if (!bytes.includes(0)) return decodeNarrow(bytes);
@@ -43,7 +53,7 @@ function decodeNarrow(bytes: Buffer): TextFile {
   };
 }
 
-/** Null unless the units of `width` bytes start with a byte-order mark or are mostly ASCII. */
+/** Decodes code units of `width` bytes. Returns null unless they start with a byte-order mark or are mostly ASCII. */
 function decodeWide(bytes: Buffer, width: number, littleEndian: boolean): string | null {
   if (bytes.length % width !== 0) return null;
   const unitAt = (at: number): number => (littleEndian ? bytes.readUIntLE(at, width) : bytes.readUIntBE(at, width));

@@ -1,6 +1,6 @@
 /**
- * Go strings as JavaScript strings, and as text that is safe to show. A Go string may hold any bytes, and two names that differ must not become
- * the same.
+ * Converts Go strings to JavaScript strings, and to text that is safe to display. A Go string may hold any bytes, and
+ * two different names must stay different after conversion.
  */
 import { isUtf8 } from 'node:buffer';
 
@@ -8,8 +8,8 @@ import { isUtf8 } from 'node:buffer';
 const INLINE_BYTES = 12;
 
 /**
- * The bytes from `from` to `to` as text. If they are not UTF-8 as a whole, each becomes one character, and those over 0x7f a lone surrogate
- * U+DC80..U+DCFF, which encodeText turns back.
+ * Decodes the bytes from `from` to `to`. If they are not valid UTF-8, each byte becomes one character, and bytes over
+ * 0x7f become the lone surrogates U+DC80..U+DCFF. encodeText reverses this.
  */
 export function decodeText(bytes: Uint8Array, from = 0, to = bytes.length): string {
   let ascii = true;
@@ -31,7 +31,7 @@ export function decodeText(bytes: Uint8Array, from = 0, to = bytes.length): stri
   return out;
 }
 
-/** The bytes of a text from decodeText, or of any text as UTF-8. A new buffer. */
+/** Reverses decodeText, and encodes any other text as UTF-8. Returns a new buffer. */
 export function encodeText(text: string): Uint8Array {
   if (!/[\uDC80-\uDCFF]/u.test(text)) return Buffer.from(text, 'utf8');
   const parts: Uint8Array[] = [];
@@ -42,16 +42,23 @@ export function encodeText(text: string): Uint8Array {
   return Buffer.concat(parts);
 }
 
-/** How many bytes of a label are shown. That is enough to tell clusters apart, and an escaped byte takes four characters. */
+/**
+ * How many bytes of a label are shown. That is enough to tell clusters apart, and an escaped byte takes four
+ * characters.
+ */
 const SHOWN_LABEL_BYTES = 64;
 
-/** Bytes of a member's name or another text that are shown. A Kubernetes name has up to 253 characters, most have far fewer. */
+/**
+ * How many bytes of a member's name or other text are shown. A Kubernetes name has up to 253 characters, but most are
+ * far shorter.
+ */
 const SHOWN_TEXT_BYTES = 128;
 
 /**
- * Bytes that an attacker may have chosen, as text that is safe in logs, metrics and terminals: printable ASCII as it is, all else as `\xNN`.
- * So are backslash and quote, which the notation around the text would escape once more. After `maxBytes` bytes it ends in `...`, so it has at
- * most 4 * maxBytes + 3 characters.
+ * Formats untrusted bytes as text that is safe in logs, metrics and terminals. Printable ASCII is kept, and all other
+ * bytes become `\xNN`. Backslash and double quote also become `\xNN`, because the surrounding format would otherwise
+ * escape them again. Input longer than `maxBytes` is truncated with `...`, so the result has at most 4 * maxBytes + 3
+ * characters.
  */
 export function escapeBytes(bytes: Uint8Array, maxBytes: number = SHOWN_LABEL_BYTES): string {
   let out = '';
@@ -65,14 +72,14 @@ export function escapeBytes(bytes: Uint8Array, maxBytes: number = SHOWN_LABEL_BY
 /** Printable ASCII without backslash and quote. */
 const NEEDS_NO_ESCAPE = /^[ !#-[\]-~]*$/;
 
-/** Text from decodeText, escaped as its bytes are by escapeBytes. */
+/** Like escapeBytes, for text from decodeText. */
 export function escapeText(text: string, maxBytes: number = SHOWN_TEXT_BYTES): string {
   if (text.length <= maxBytes && NEEDS_NO_ESCAPE.test(text)) return text;
   // A character is at least one byte, so long text can be cut before it is copied.
   return escapeBytes(encodeText(text.length > maxBytes ? text.slice(0, maxBytes + 1) : text), maxBytes);
 }
 
-/** Text as one word of a command for a POSIX shell. */
+/** Quotes text as a single POSIX shell word. */
 export function shellWord(text: string): string {
   return /^[\w.:@/-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
