@@ -1,4 +1,7 @@
-/** `/api/v1/adoption` as a value: a fence's stage, which step is safe next, and which members block each step. Text from the network is escaped. */
+/**
+ * Builds the response of `/api/v1/adoption`: a fence's stage, which stage changes are safe, and which members block
+ * each one. Text from the network is escaped.
+ */
 
 import type { Clock } from '../../base/process/clock.ts';
 import { groups } from '../../base/process/group-by.ts';
@@ -20,10 +23,10 @@ import { showUnlabelled } from './peers.ts';
 import { showAgainst } from './stage-change.ts';
 import type { ProcessState } from './state.ts';
 
-/** Rows of members and of fall-backs that one answer holds. */
+/** The maximum number of member rows, and of fallback rows, in one response. */
 export const ADOPTION_ROWS_MAX = 1_000;
 
-/** `brief`: only what other fences ask for. */
+/** With `brief`, the response has only the fields that other fences need. */
 export function adoptionOf(
   { version, gateway, rings }: Pick<ProcessState, 'version' | 'gateway' | 'rings'>,
   fences: readonly FenceState[],
@@ -44,7 +47,10 @@ export function adoptionOf(
   };
 }
 
-/** The gateways that have pods of this gateway's rings, as the elected one last told. `--fleet` finds them here without the API server. */
+/**
+ * Lists the gateways that have pods of this gateway's rings, as last reported by the leader. `--fleet` uses this list
+ * to find them without the API server.
+ */
 function showGateways(rings: ProcessState['rings']) {
   const rows = rings.list().flatMap((ring) => ring.gateways().map((gateway) => ({ ...gateway, ring: ring.id })));
   return groups(rows, ({ address }) => address).map((ours) => ({
@@ -54,7 +60,10 @@ function showGateways(rings: ProcessState['rings']) {
   }));
 }
 
-/** What a fence says of itself to other fences. They compare `member` with the name in gossip, so it is not escaped. */
+/**
+ * Returns the fields that a fence reports to other fences. They compare `member` with the name in gossip, so it is not
+ * escaped.
+ */
 function briefOf(fence: FenceState) {
   const { config, adoption, inspection } = fence;
   const { machine } = adoption;
@@ -119,7 +128,10 @@ function fullOf(fence: FenceState, gateway: ProcessState['gateway']) {
   };
 }
 
-/** A fence that has restarted knows no members until the next push/pull. It does know the admitted addresses that lately showed the label. */
+/**
+ * Returns the allowlisted addresses that recently sent the label. They stand in for the members after a restart, when
+ * the fence knows no members until the next push/pull.
+ */
 function labelledPeersOf(fence: FenceState): readonly string[] {
   const { adoption, context } = fence;
   const { tableMs, nowMs, windowMs } = adoption.evidence.situation();
@@ -129,7 +141,7 @@ function labelledPeersOf(fence: FenceState): readonly string[] {
     .slice(0, ADOPTION_ROWS_MAX);
 }
 
-/** Every other stage that the fence can be at, in order. */
+/** Returns the stages that the fence can move to, in order. */
 function possibleSteps({ config, adoption }: FenceState): readonly Stage[] {
   const top = STAGE_INDEX[config.ceiling?.stage ?? 'enforce'];
   const bottom = STAGE_INDEX[config.floor];
@@ -141,7 +153,7 @@ function showStep({ to, readiness, againstTotal, against, notes }: Step) {
   return { to, readiness, againstTotal, against: against.map(showAgainst), notes };
 }
 
-/** The first `limit` fall-backs of a fence. */
+/** Lists up to `limit` fallbacks of a fence: peers that sent the label before, and now send unlabelled frames. */
 export function showFallbacks({ adoption, env: { clock } }: FenceState, limit: number) {
   return adoption.evidence
     .fallbacks()
@@ -153,7 +165,7 @@ export function showFallbacks({ adoption, env: { clock } }: FenceState, limit: n
     }));
 }
 
-/** Each source of the fence, and what it last answered. */
+/** Lists each source of the fence's allowlist, with its last result. */
 export function showDns({ adoption, env: { clock } }: FenceState) {
   return adoption.admission.sources().map(({ lastSuccessMs, problem, addresses, ...source }) => ({
     name: escapeText(sourceText(source)),
@@ -170,7 +182,7 @@ function livingFirst(a: Evidence, b: Evidence): number {
   return rank(a) - rank(b) || (who(a) < who(b) ? -1 : 1);
 }
 
-/** `belonging`: undefined where gossip names nobody at the address. */
+/** `belonging` is undefined if gossip has no member at the address. */
 function showMember(row: Evidence, belonging: Belonging | undefined, clock: Clock) {
   const { probe, fence, unlabelled } = row;
   const { name, address, port, state, listed, admitted, ambiguous, foreignLabel, ownMs } = row;
@@ -213,5 +225,5 @@ function showLeg(leg: ProbeLeg | undefined, clock: Clock) {
   };
 }
 
-/** One fence of the full answer. */
+/** One fence's entry in the full response. */
 export type AdoptionFence = ReturnType<typeof briefOf> & ReturnType<typeof fullOf>;

@@ -1,4 +1,6 @@
-/** Which clients may change something, and how a request proves the write token. */
+/**
+ * Authorises write requests to the admin API, by the write token, a signature made with it, or a loopback connection.
+ */
 import { createHash, createHmac, timingSafeEqual } from 'node:crypto';
 import { isIP } from 'node:net';
 import { type AdminRequest, type AdminResponse, failure, json } from './http.ts';
@@ -12,10 +14,13 @@ const WRONG_TOKEN = { error: 'wrong token', code: 'wrong_token' } as const;
 /** Do not reword: clients recognise the refusal by this text, because fences of 0.1.0 send no code with it. */
 export const NO_TOKEN_CONFIGURED = 'no write token is configured';
 
-/** Istio's sidecar passes on the connections of other pods from this address. Its ::6 for IPv6 is no loopback address. */
+/**
+ * Istio's sidecar forwards other pods' connections from this loopback address. Its IPv6 counterpart, ::6, is not a
+ * loopback address.
+ */
 const MESH_SOURCE = /^(::ffff:)?127\.0\.0\.6$/i;
 
-/** Whether a parsed answer is the refusal after which a client tries its next token. */
+/** Whether a parsed response is the "wrong token" refusal, after which a client tries its next token. */
 export function isWrongToken(answer: unknown): boolean {
   const { code, error } = (answer ?? {}) as Readonly<Record<string, unknown>>;
   return code === WRONG_TOKEN.code || error === WRONG_TOKEN.error;
@@ -30,7 +35,7 @@ export function hasToken(token: WriteToken | undefined): boolean {
   return validTokens(token).length > 0;
 }
 
-/** The valid token that the request shows or is signed with. It does not check the age of a signature. */
+/** Returns the valid token that the request presents or is signed with. It does not check the age of a signature. */
 export function tokenUsedBy({ headers, body }: AdminRequest, writeToken: WriteToken): string | undefined {
   const [, shown = ''] = /^Bearer +(\S+)$/i.exec(headers.authorization ?? '') ?? [];
   const [, atMs, seal = ''] = SIGNATURE.exec(headers.authorization ?? '') ?? [];
@@ -41,7 +46,7 @@ export function tokenUsedBy({ headers, body }: AdminRequest, writeToken: WriteTo
   );
 }
 
-/** The refusal for a client that may not change anything. Undefined if it may. */
+/** Returns the error response for a client that may not write, or undefined if the client is authorised. */
 export function denyWrite(request: AdminRequest, writeToken: WriteToken): AdminResponse | undefined {
   const { headers, remoteAddress } = request;
   const type = (headers.contentType ?? '').split(';', 1)[0]?.trim().toLowerCase();
@@ -56,14 +61,14 @@ export function denyWrite(request: AdminRequest, writeToken: WriteToken): AdminR
   }
   if (!isLoopback(remoteAddress) || MESH_SOURCE.test(remoteAddress))
     return failure(403, 'changing a stage requires the write token or a connection from localhost');
-  // A name that was rebound to loopback shows in Host and Origin (DNS rebinding).
+  // Guards against DNS rebinding: a name that was rebound to loopback still appears in Host and Origin.
   if (!isLocalHost(headers.host) || (headers.origin !== undefined && !isLocalOrigin(headers.origin))) {
     return failure(403, 'without the write token, Host and Origin must be a loopback address or localhost');
   }
   return undefined;
 }
 
-/** Compares in a time that does not tell how much was right: hashes have one length. */
+/** Compares two secrets in constant time. They are hashed first, so that both have the same length. */
 function sameSecret(a: string, b: string): boolean {
   const hash = (text: string) => createHash('sha256').update(text).digest();
   return timingSafeEqual(hash(a), hash(b));
@@ -85,12 +90,13 @@ function isLocalOrigin(origin: string): boolean {
   return match !== null && isLocalHost(match[1]);
 }
 
-/** How old a signature may be, or how far two clocks may be apart, ms. */
+/** The maximum age of a signature, which is also the maximum clock skew. */
 export const SIGNED_LIFE_MS = 30_000;
 
 /**
- * The authorization header of a request for a stage with `body`. It proves the write token without revealing it, for addresses that gossip names. A new owner
- * of such an address could only replay this one request, for half a minute. `nowMs` is by the wall clock.
+ * Returns the authorization header for a stage request with `body`. It proves knowledge of the write token without
+ * revealing it, because the target address comes from gossip and may have been reused. A new owner of that address
+ * could only replay this one request, for 30 seconds. `nowMs` is wall clock time.
  */
 export function signBody(token: string, body: string, nowMs: number): string {
   return `Ringfence ${nowMs} ${sealOf(token, String(nowMs), body).toString('hex')}`;
@@ -98,7 +104,9 @@ export function signBody(token: string, body: string, nowMs: number): string {
 
 const SIGNATURE = /^Ringfence (\d{1,15}) ([0-9a-f]{64})$/;
 
-/** Why a signature is refused for its age. Undefined if it is fresh, or if the header is no signature. */
+/**
+ * Returns an error if the signature has expired. Returns undefined if it is fresh, or if the header is not a signature.
+ */
 function ageFault(authorization: string, nowMs: number): string | undefined {
   const [, atMs] = SIGNATURE.exec(authorization) ?? [];
   if (atMs === undefined || Math.abs(nowMs - Number(atMs)) <= SIGNED_LIFE_MS) return undefined;

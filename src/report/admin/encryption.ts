@@ -1,11 +1,13 @@
-/** What the status says about encrypted gossip. It never shows a key. */
+/** The encryption section of the status. It never contains a key. */
 import type { FenceState } from '../../control/fence/state.ts';
 import { apartText } from '../../core/gossip/seals.ts';
 
-/** Peers that are listed because they and the app cannot decrypt each other's gossip. */
+/** The maximum number of peers listed that cannot exchange encrypted gossip with the app. */
 const ROWS_MAX = 20;
 
-/** The number of keys, and for each peer with encrypted gossip whether it and the app can decrypt each other's frames. */
+/**
+ * The number of keys, and for each peer with encrypted gossip whether it and the app can decrypt each other's frames.
+ */
 export function encryptionStatus({ config, context, inspection }: FenceState) {
   const { reseal } = config.encryption;
   const keys = inspection.keys.count();

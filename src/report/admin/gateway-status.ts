@@ -1,4 +1,7 @@
-/** What `/api/v1/status` of a gateway says besides its fences: rings first, then pods by name, then the API server. Keys are part of the API. */
+/**
+ * The gateway section of `/api/v1/status`: the rings, the pods by name, and the state of the API server. The keys are
+ * part of the API.
+ */
 
 import { type Objection, objectionText } from '../../control/adoption/readiness/readiness.ts';
 import type { FenceState } from '../../control/fence/state.ts';
@@ -14,9 +17,9 @@ import { time } from './http.ts';
 import { type StepOverCluster, stepOverCluster } from './overview/cluster.ts';
 import type { ProcessState } from './state.ts';
 
-/** Findings, objections and rejected peers that are listed for a ring. */
+/** The maximum number of merge alarms, merge warnings, objections and rejected peers listed for a ring. */
 const ROWS_MAX = 5;
-/** How old a listed rejection may be, ms. */
+/** The maximum age of a listed rejection. */
 const LATELY_MS = 600_000;
 
 export async function gatewayStatus(gateway: GatewayState, state: ProcessState) {
@@ -55,7 +58,7 @@ export function podsStatus(pods: readonly LocalPodState[], process: ProcessState
 }
 
 function fencesOf(pod: string, fences: readonly FenceState[]): readonly FenceState[] {
-  // One for each gossip port; a pod's name has no colon.
+  // A pod has one fence per gossip port. The colon is a safe separator, because a pod's name cannot contain one.
   return fences.filter(({ config: { name } }) => name === pod || name.startsWith(`${pod}:`));
 }
 
@@ -104,7 +107,10 @@ function nextStatus(
   };
 }
 
-/** A peer that gossip or the admission rules do not name may still be known as a pod. */
+/**
+ * Formats an objection. A peer that is not in gossip or on the allowlist is described by its pod, if the gateway knows
+ * one.
+ */
 export function sayObjection(row: Objection, peerText: PeerText): string {
   const { code, name, address, text } = row;
   const isUnclear = name === undefined || code === 'not_admitted';
@@ -112,7 +118,10 @@ export function sayObjection(row: Objection, peerText: PeerText): string {
   return pod === undefined ? objectionText(row) : `${pod}: ${text}`;
 }
 
-/** The peers that a ring's fences rejected lately, or would reject at the next stage. Each is listed once for each reason. */
+/**
+ * Returns the peers that a ring's fences rejected in the last 10 minutes, or would reject at the next stage. Each is
+ * listed once per reason.
+ */
 function rejectedPeers({ fences, clock, nowMs }: RingReport, { peerText }: GatewayState) {
   const peers = new Map<string, RejectionRow[]>();
   for (const row of fences.flatMap(({ rejections }) => rejections)) {

@@ -1,6 +1,6 @@
 /**
- * A gateway's write token, which follows the chart's Secret. The Secret is watched and not mounted: kubelets update mounted files up to 90 s apart, and for
- * that long a gateway that has just started would have no token in common with the others.
+ * A gateway's write token, which tracks the chart's Secret. The Secret is watched instead of mounted, because kubelets
+ * update mounted files up to 90 s apart. For that long, a newly started gateway would share no token with the others.
  */
 import { renameSync, writeFileSync } from 'node:fs';
 import type { Clock } from '../../base/process/clock.ts';
@@ -9,15 +9,18 @@ import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
 import { fieldsOf } from '../../inputs/kubernetes/pod.ts';
 import { createWatch, type Watch } from '../../inputs/kubernetes/watch.ts';
 
-/** How long a token stays valid after another has replaced it, ms. */
+/** How long a token stays valid after it was replaced. */
 export const FORMER_TOKEN_LIFE_MS = 600_000;
-/** Former tokens that are valid at a time. Each may cost a client one more request. */
+/** The maximum number of previous tokens that stay valid. Each may cost a client one more request. */
 export const FORMER_TOKENS_MAX = 8;
 /** A token must fit an HTTP header. */
 const TOKEN_MAX_CHARACTERS = 4_096;
 
 export interface GatewayTokenOptions {
-  /** The chart's DaemonSet sets the variables that name the Secret, and the file for commands that run in the gateway's pod. */
+  /**
+   * The chart's DaemonSet sets the variables that identify the Secret, and the token file for commands that run in the
+   * gateway's pod.
+   */
   readonly env: NodeJS.ProcessEnv;
   readonly api: KubernetesApi;
   readonly clock: Clock;
@@ -36,7 +39,7 @@ export class GatewayToken {
     const { POD_NAMESPACE: namespace, TOKEN_SECRET_NAME: name, TOKEN_SECRET_KEY: key, RINGFENCE_TOKEN = '' } = env;
     this.#options = options;
     this.#current = configured;
-    // An `admin.writeToken` that did not come from the Secret stays as it was written.
+    // An `admin.writeToken` that did not come from the Secret is never replaced.
     if (!namespace || !name || !key || configured !== RINGFENCE_TOKEN.trim()) return;
     const source = `the key ${key} of the Secret ${namespace}/${name}`;
     const read = (object: unknown) => {
@@ -96,7 +99,10 @@ export class GatewayToken {
     log.info({}, `loaded a new write token from ${source}${rest}`);
   }
 
-  /** A command that `kubectl exec` runs has the environment of the pod's start, so it reads the valid tokens from this file. */
+  /**
+   * Writes the valid tokens to a file for commands run with `kubectl exec`, whose environment dates from the start of
+   * the pod.
+   */
   #share(): void {
     const { env, log } = this.#options;
     const file = env['GATEWAY_TOKENS_FILE'];

@@ -1,4 +1,7 @@
-/** What the status says about the hold, for one fence or several: when they were away, and which members' marks arrive. Keys are part of the API. */
+/**
+ * The status sections about the kernel fallback, for one or more fences: when they were down, and which members' DSCP
+ * marks arrive. The keys are part of the API.
+ */
 import type { Marks } from '../../control/adoption/readiness/marks.ts';
 import { whoText } from '../../control/adoption/readiness/texts.ts';
 import type { FenceState } from '../../control/fence/state.ts';
@@ -6,10 +9,13 @@ import { awayOf } from '../../control/telemetry/away.ts';
 import { awayFinding, marksFinding } from '../findings/of-hold.ts';
 import { time } from './http.ts';
 
-/** Members without marks that are listed; /api/v1/adoption has all. */
+/** The maximum number of members without DSCP marks that are listed. /api/v1/adoption lists all of them. */
 const MISSING_MAX = 20;
 
-/** The absences of the last hour; null where there was none. `note` is null once they are no longer worth a sentence. */
+/**
+ * Returns the downtime in the last hour, or null if there was none. `note` is null once the downtime is no longer
+ * reported as a finding.
+ */
 export function awayStatus(fences: readonly FenceState[]) {
   const away = awayOf(fences);
   const clock = fences[0]?.env.clock;
@@ -27,7 +33,10 @@ export function awayStatus(fences: readonly FenceState[]) {
   };
 }
 
-/** Null where marks play no part, and while nothing is known of them. `note` is null where nothing would be lost. */
+/**
+ * Returns null if DSCP marks are not used, or nothing is known about them yet. `note` is null if the missing marks have
+ * no effect.
+ */
 export function marksStatus(marks: Marks | undefined, fences: number) {
   if (marks === undefined) return null;
   const { arriving, missing, losses } = marks;

@@ -1,11 +1,17 @@
-/** Requests and responses as values, so that routes can be tested without a socket, and the formats that all answers share. */
+/**
+ * Requests and responses as plain objects, so that routes can be tested without a socket. Also the formats that all
+ * responses share.
+ */
 import type { Writable } from 'node:stream';
 import { type Clock, wallTime } from '../../base/process/clock.ts';
 
-/** Where commands look for the admin API without `--admin`. */
+/** The address of the admin API that commands use without `--admin`. */
 export const DEFAULT_ADMIN = 'http://127.0.0.1:9746';
 
-/** Where the elected gateway asks another for its report, and how large its question may be: enough for the rosters of some 15,000 fences. */
+/**
+ * The path at which the leader requests a gateway's report, and the size limit of that request. The limit fits the
+ * rosters of about 15,000 fences.
+ */
 export const REPORT_PATH = '/api/v1/report';
 export const QUESTION_MAX_BYTES = 2 * 1024 * 1024;
 
@@ -39,11 +45,10 @@ export interface AdminResponse {
   readonly headers?: Readonly<Record<string, string>>;
   /** Binary content, in place of `body`. */
   readonly bytes?: Uint8Array;
-  /** In place of `body`: writes for as long as the client stays. */
+  /** A streaming alternative to `body`. It writes until the client disconnects. */
   readonly stream?: (out: Writable) => void;
 }
 
-/** A JSON response. */
 export function json(status: number, value: unknown, headers: Readonly<Record<string, string>> = {}): AdminResponse {
   return {
     status,
@@ -53,22 +58,21 @@ export function json(status: number, value: unknown, headers: Readonly<Record<st
   };
 }
 
-/** A plain text response. */
 export function text(status: number, body: string): AdminResponse {
   return { status, contentType: 'text/plain; charset=utf-8', body };
 }
 
-/** An error as every route answers it. */
+/** Builds an error response in the format that all routes use. */
 export function failure(status: number, error: string, headers: Readonly<Record<string, string>> = {}): AdminResponse {
   return json(status, { error }, headers);
 }
 
-/** A time of `clock.now()` as every answer writes it: by the wall clock. */
+/** Formats a `clock.now()` time as an ISO 8601 wall clock time. */
 export function time(clock: Clock, ms: number): string {
   return new Date(wallTime(clock, ms)).toISOString();
 }
 
-/** Null for what never happened: undefined or 0. */
+/** Like `time`, but returns null for undefined or 0, which mean never. */
 export function timeOrNull(clock: Clock, ms: number | undefined): string | null {
   return ms === undefined || ms <= 0 ? null : time(clock, ms);
 }

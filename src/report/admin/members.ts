@@ -1,4 +1,4 @@
-/** `/api/v1/members` as a value: the ring as its gossip shows it. Text from the network is escaped. */
+/** Builds the response of `/api/v1/members`: the ring according to its gossip. Text from the network is escaped. */
 
 import type { Clock } from '../../base/process/clock.ts';
 import { mergeAlarmsOf, mergeWarningsOf } from '../../control/fence/merge-findings.ts';
@@ -16,10 +16,10 @@ import { decodeNodeMeta } from '../../core/protocol/dskit.ts';
 import { NODE_META_MAX_BYTES } from '../../core/protocol/limits.ts';
 import { time, timeOrNull } from './http.ts';
 
-/** Rows that one answer holds of each list of a fence. */
+/** The default and maximum number of rows in each list of a fence. */
 export const MEMBERS_LIMIT = { fallback: 1_000, max: 10_000 } as const;
 
-/** The rings of `fences`, at most `limit` rows of each list; a fence without inspection has `ring: null`. */
+/** Returns the ring of each fence, with at most `limit` rows per list. A fence without inspection has `ring: null`. */
 export function membersOf(fences: readonly FenceState[], limit: number): unknown {
   return { fences: fences.map((fence) => ({ name: fence.config.name, ring: ringOf(fence, limit) })) };
 }
@@ -136,7 +136,8 @@ function showInstance(instance: KvInstance, clock: Clock): unknown {
     address: escapeText(address),
     zone: escapeText(zone),
     state,
-    // Seconds since the epoch as the instance wrote it: any number, so no date is made of it.
+    // Unix seconds, as sent by the instance. The value is untrusted and may be any number, so it is not converted to a
+    // date.
     heartbeat: timestamp,
     tokens,
     outside: outside ?? null,

@@ -1,4 +1,7 @@
-/** Serves the page (src/report/page). The build compresses its files, and each request reads one, so a fence keeps none of it in memory. */
+/**
+ * Serves the web UI (src/report/page). The build compresses its files, and each request reads one from disk, so a fence
+ * keeps none of them in memory.
+ */
 import { readFile } from 'node:fs/promises';
 import { gunzipSync } from 'node:zlib';
 import { type AdminRequest, type AdminResponse, failure } from './http.ts';
@@ -7,7 +10,10 @@ const FOLDER = import.meta.url.endsWith('.ts') ? '../../../dist/page' : './page'
 
 const TYPES = { 'index.html': 'text/html', 'page.js': 'text/javascript', 'page.css': 'text/css' } as const;
 
-/** Anybody on the network can choose the names and labels that the page shows. With trusted types, a browser refuses to turn any string into markup. */
+/**
+ * Anyone on the network can choose the names and labels that the web UI shows. With trusted types, a browser refuses to
+ * turn any string into markup.
+ */
 const POLICY = [
   "default-src 'none'",
   "script-src 'self'",
@@ -20,7 +26,7 @@ const POLICY = [
   "require-trusted-types-for 'script'",
 ].join('; ');
 
-/** Browsers ask for HTML by name; curl and other programs take anything. */
+/** Whether the client is a browser. Browsers request HTML explicitly, while curl and other programs accept any type. */
 export function wantsPage({ headers }: AdminRequest): boolean {
   return accepts(headers.accept, 'text/html');
 }
@@ -39,7 +45,7 @@ export async function pageFile(name: keyof typeof TYPES, { headers }: AdminReque
     : { ...answer, body: gunzipSync(packed).toString(), headers: policy };
 }
 
-/** Whether a header such as Accept names `value`, with a weight above 0. */
+/** Whether a header such as Accept lists `value` with a weight above 0. */
 function accepts(header: string | undefined, value: string): boolean {
   return (header ?? '').split(',').some((entry) => {
     const [name, ...parameters] = entry.split(';').map((part) => part.trim().toLowerCase());

@@ -1,4 +1,7 @@
-/** `/api/v1/peers` and `/api/v1/rejections` as values: what a fence remembers of peers, and which frames it rejected lately. */
+/**
+ * Builds the responses of `/api/v1/peers` and `/api/v1/rejections`: the peers that a fence has seen, and the frames
+ * that it rejected recently.
+ */
 
 import type { Clock } from '../../base/process/clock.ts';
 import { type FenceState, peerRecords } from '../../control/fence/state.ts';
@@ -9,7 +12,7 @@ import { REASON_SENTENCES, REJECT_REASONS } from '../../core/policy/reason.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { time, timeOrNull } from './http.ts';
 
-/** Peers that one answer holds, the ones heard or sent to last. */
+/** The maximum number of peers per fence in one response. The most recently active are kept. */
 const PEERS_MAX = 1_000;
 
 /** The peers that `fences` remember, the latest first. */
@@ -63,7 +66,7 @@ export function showSealed(peer: SealedPeer | undefined) {
   return { state, byApp, byPeer, frames: frames ?? null };
 }
 
-/** What `fences` rejected lately, the newest first, and what each reason means. */
+/** Returns the recent rejections of `fences`, newest first, with an explanation of each reason. */
 export function rejectionsOf(fences: readonly FenceState[], limit: number, peerText?: PeerText): unknown {
   const rows = fences.map(({ config, rejections, env: { clock } }) => ({
     name: config.name,

@@ -1,4 +1,7 @@
-/** `POST /api/v1/rejoin`: has one fence of a ring join its halves (identity/rejoin.ts). Clients are authorised as for a change of stage. */
+/**
+ * Handles `POST /api/v1/rejoin`, which makes one fence join the halves of a split ring (identity/rejoin.ts). Clients
+ * need the same authorisation as for a stage change.
+ */
 import type { FenceState } from '../../control/fence/state.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { denyWrite, type WriteToken } from './auth.ts';
@@ -36,7 +39,7 @@ export async function rejoinRing(
   });
 }
 
-/** A running app in the largest half comes first. */
+/** Scores a fence for the rejoin. The best fence has a running app and is in the largest half. */
 function fitnessOf({ path, inspection, context }: FenceState): number {
   return path.appUp() === false ? -1 : (inspection.gossip?.memberCounts(context.now()).alive ?? 0);
 }

@@ -1,7 +1,13 @@
-/** Bounds what clients hold at a server. A full server closes an old connection instead of refusing a new one, so that idle and slow clients shut nobody out. */
+/**
+ * Limits the connections that clients keep open to a server. A full server closes an old connection instead of refusing
+ * a new one, so that idle and slow clients cannot lock others out.
+ */
 import type { Server, Socket } from 'node:net';
 
-/** A client with at most this part of the room is not singled out. The kubelet, for one, sends several probes at once. */
+/**
+ * A client that uses at most this fraction of the capacity is not evicted ahead of others. The kubelet, for example,
+ * sends several probes at once.
+ */
 const MODEST_SHARE = 1 / 32;
 
 interface Place {
@@ -12,7 +18,7 @@ interface Place {
 
 export class Room {
   readonly #capacity: number;
-  /** The oldest place comes first. */
+  /** Ordered oldest first. */
   readonly #places = new Set<Place>();
   #used = 0;
 
@@ -20,7 +26,10 @@ export class Room {
     this.#capacity = capacity;
   }
 
-  /** Gives the socket a place, and destroys other sockets until that place fits. The returned function gives the place back. */
+  /**
+   * Reserves capacity for the socket, and destroys other sockets until it fits. The returned function releases the
+   * capacity.
+   */
   enter(socket: Place['socket'], size = 1): () => void {
     const place: Place = { socket, client: socket.remoteAddress, size };
     this.#places.add(place);
@@ -37,7 +46,10 @@ export class Room {
     if (this.#places.delete(place)) this.#used -= place.size;
   }
 
-  /** Returns the oldest place of the client that holds the most, or the oldest of all places if every client is modest. */
+  /**
+   * Returns the oldest connection of the client that uses the most capacity, or the oldest overall if every client is
+   * within its fair share.
+   */
   #nextToEvict(): Place {
     const held = new Map<Place['client'], number>();
     for (const { client, size } of this.#places) held.set(client, (held.get(client) ?? 0) + size);

@@ -1,4 +1,4 @@
-/** The routes of the admin API, each from a request to a response, without a socket. */
+/** The routes of the admin API. Each maps a request object to a response object, without using a socket. */
 
 import type { FenceState } from '../../control/fence/state.ts';
 import { adoptionOf } from './adoption.ts';
@@ -13,7 +13,7 @@ import { changeStage } from './stage-change.ts';
 import type { ProcessState } from './state.ts';
 import { statusOf } from './status.ts';
 
-/** Rows of rejections that one answer holds for a fence. */
+/** The default and maximum number of rejections per fence in one response. */
 export const REJECTIONS_LIMIT = { fallback: 100, max: 500 } as const;
 
 interface Route {
@@ -102,10 +102,13 @@ const ROUTES: Readonly<Record<string, Route>> = {
   },
 };
 
-/** What a gateway answers inside a pod: to other fences and gateways, to `--fleet`, and to the init container that waits for the fence. */
+/**
+ * The paths that a gateway serves inside a pod. Their clients are other fences and gateways, `--fleet`, and the init
+ * container that waits for the fence.
+ */
 export const PEER_PATHS: ReadonlySet<string> = new Set(['/api/v1/adoption', '/api/v1/stage', REPORT_PATH, '/startupz']);
 
-/** Answers one request. */
+/** Handles one request. */
 export async function route(
   view: ProcessState,
   request: AdminRequest,
@@ -121,7 +124,10 @@ export async function route(
   return found.answer(view, request, writeToken, feed);
 }
 
-/** `ringfence status` sends `?recheck=true` with its first request, so that it does not show cached stages of other fences. */
+/**
+ * `ringfence status` sends `?recheck=true` with its first request, so that it does not show cached stages of other
+ * fences.
+ */
 async function recheckFences({ fences }: ProcessState, feed: OverviewFeed | undefined): Promise<void> {
   const haveAsked = await Promise.all(fences.map(({ adoption }) => adoption.recheckFences()));
   if (haveAsked.includes(true)) feed?.expire();
@@ -130,7 +136,7 @@ async function recheckFences({ fences }: ProcessState, feed: OverviewFeed | unde
 async function retire(view: ProcessState, request: AdminRequest, writeToken: WriteToken): Promise<AdminResponse> {
   const denied = denyWrite(request, writeToken);
   if (denied !== undefined) return denied;
-  // A signature covers the body and not the path, so whoever was sent a signed request could replay it here.
+  // A signature covers the body but not the path, so any recipient of a signed request could replay it here.
   if (request.headers.authorization?.startsWith('Ringfence '))
     return failure(403, 'retiring a gateway requires the write token, not a signed request');
   if (view.retire === undefined) return failure(404, 'this process is not a gateway');
@@ -149,7 +155,10 @@ function ready(view: ProcessState): Promise<AdminResponse> {
   return probe(view, 'ready', view.notReady);
 }
 
-/** Leaves the app out: it starts only after this passes, so each would wait for the other. */
+/**
+ * Handles `/startupz`, which ignores the app. The app starts only after this probe passes, so checking it would
+ * deadlock.
+ */
 function forwarding(view: ProcessState): Promise<AdminResponse> {
   return probe(view, 'forwarding', view.notForwarding ?? view.notReady);
 }
@@ -197,7 +206,7 @@ function adoption(view: ProcessState, request: AdminRequest): AdminResponse {
   return ofFences(view, request, (fences) => json(200, adoptionOf(view, fences, brief === 'true')));
 }
 
-/** An answer of at most `?limit=` rows. */
+/** Validates `?limit=`, and responds with at most that many rows. */
 function limited(
   view: ProcessState,
   request: AdminRequest,
@@ -210,7 +219,7 @@ function limited(
   return ofFences(view, request, (fences) => json(200, answer(fences, limit)));
 }
 
-/** All fences, or the one that the query names. */
+/** Responds for all fences, or only for the one in `?fence=`. */
 function ofFences(
   view: ProcessState,
   request: AdminRequest,

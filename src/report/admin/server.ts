@@ -1,4 +1,6 @@
-/** The admin server: node:http around the routes, with every bound named. */
+/**
+ * The admin server: it serves the routes with node:http, and sets explicit limits on sizes, timeouts and connections.
+ */
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { type Clock, SYSTEM_CLOCK } from '../../base/process/clock.ts';
@@ -13,9 +15,12 @@ import { boundConnections, Room } from './room.ts';
 import { PEER_PATHS, route } from './routes.ts';
 import type { ProcessState } from './state.ts';
 
-/** A request for a stage is far smaller than this. */
+/** A stage request is far smaller than this. */
 export const BODY_MAX_BYTES = 4 * 1024;
-/** Large questions that are read at a time. Their signature can be checked only afterwards, so anybody could fill memory with them. */
+/**
+ * The maximum number of large report requests that are read concurrently. Their signature can be checked only after
+ * reading, so anyone could otherwise fill the memory with them.
+ */
 export const QUESTIONS_MAX = 8;
 const questions = new Room(QUESTIONS_MAX);
 const HEADER_MAX_BYTES = 8 * 1024;
@@ -25,13 +30,13 @@ const KEEP_ALIVE_MS = 5_000;
 export const CONNECTIONS_MAX = 128;
 
 export interface AdminServer {
-  /** Where it listens. */
+  /** The listen address. */
   readonly address: Endpoint;
-  /** Ends it, open connections included. */
+  /** Stops the server and closes its open connections. */
   stop(): Promise<void>;
 }
 
-/** Why the API could not open, for one line to the operator. */
+/** The server could not start. The message is one line for the user. */
 export class AdminStartError extends Error {
   override readonly name = 'AdminStartError';
 }
@@ -39,17 +44,19 @@ export class AdminStartError extends Error {
 export interface AdminOptions {
   readonly address: Endpoint;
   readonly writeToken: WriteToken;
-  /** A socket that is bound to `address` already, which the server takes over. */
+  /** The file descriptor of a socket that is already bound to `address`. The server takes it over. */
   readonly socket?: number;
-  /** Answers only what other fences ask. The app in the same pod gets no more access than they do. */
+  /**
+   * Serve only the paths that other fences need (PEER_PATHS). The app in the same pod gets no more access than they do.
+   */
   readonly isForPeers?: boolean;
   /** What the demo has done so far, for the overview. */
   readonly story?: () => Story;
-  /** HEADERS_TIMEOUT_MS; for tests a shorter one. */
+  /** Overrides HEADERS_TIMEOUT_MS, for tests. */
   readonly headersTimeoutMs?: number;
 }
 
-/** Opens the admin API. Rejects with an AdminStartError that names the address. */
+/** Starts the admin API. On failure, rejects with an AdminStartError that includes the address. */
 export async function startAdmin(view: ProcessState, options: AdminOptions): Promise<AdminServer> {
   const server = createAdminServer(view, options, SYSTEM_CLOCK);
   await listen(server, 'the admin API', options);
@@ -113,7 +120,8 @@ export function listen(
     const host = address.address === '::' ? undefined : address.address;
     server.listen(socket === undefined ? { host, port: address.port } : { fd: socket }, () => {
       server.off('error', fail);
-      // Errors of single connections do not arrive here; one of the listener (out of descriptors) ends nothing.
+      // Errors of individual connections do not arrive here. An error of the listener, such as running out of file
+      // descriptors, must not crash the process.
       server.on('error', () => {});
       resolve();
     });
@@ -143,9 +151,10 @@ async function handle(
     answer = failure(500, 'internal error while handling the request');
   }
   if (response.destroyed) return;
-  // A response that waits behind another has no socket yet, and would never learn that its client left.
+  // A pipelined response that is queued behind another has no socket yet, so it would never notice that its client
+  // disconnected.
   if (answer.stream !== undefined && response.socket === null) answer = failure(400, 'events cannot be pipelined');
-  // What is left of a body that was too long is not read: the connection ends with the answer.
+  // The rest of an oversized body is not read, so the connection is closed after the response.
   const close = request.complete ? {} : { connection: 'close' };
   const body = answer.bytes ?? answer.body;
   response.writeHead(answer.status, {
@@ -197,7 +206,7 @@ async function respond(
       query,
       headers: { accept, acceptEncoding, contentType, authorization, host, origin },
       body,
-      // Clients on loopback may change a stage, but in a pod loopback belongs to the app.
+      // Loopback clients may change the stage. Inside a pod the loopback client is the app, so its address is hidden.
       remoteAddress: isForPeers ? '' : (request.socket.remoteAddress ?? '').replace(/%.*$/, ''),
       wallMs: clock.wallNow(),
     },
@@ -206,7 +215,7 @@ async function respond(
   );
 }
 
-/** The whole body, or undefined when it is too long. requestTimeout bounds the wait. */
+/** Reads the whole body, or resolves with undefined if it is too long. requestTimeout limits the wait. */
 export function readBody(request: IncomingMessage, maxBytes: number): Promise<string | undefined> {
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];

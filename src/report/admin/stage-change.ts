@@ -1,4 +1,4 @@
-/** `POST /api/v1/stage`: the request for another stage, and its answer. The stage guard judges whether the step is safe. */
+/** Handles `POST /api/v1/stage`, which requests a stage change. The stage guard decides whether the change is safe. */
 
 import type { StepOrder } from '../../control/adoption/manual-step.ts';
 import type { Objection } from '../../control/adoption/readiness/readiness.ts';
@@ -10,7 +10,10 @@ import { denyWrite, type WriteToken } from './auth.ts';
 import { type AdminRequest, type AdminResponse, failure, json } from './http.ts';
 import type { ProcessState } from './state.ts';
 
-/** Answers once the change is in force in every thread. With an empty `writeToken`, only clients on loopback may ask. */
+/**
+ * Responds once the change has taken effect in every thread. If `writeToken` is empty, only loopback clients are
+ * authorised.
+ */
 export async function changeStage(
   view: ProcessState,
   request: AdminRequest,
@@ -44,19 +47,20 @@ export async function changeStage(
 }
 
 /**
- * `?fleet=TIME&sequence=COUNTER` marks the requests of one `--fleet` command. It is not in the body, because earlier
- * releases refuse a key that they do not know. Their commands have no counter.
+ * `?fleet=TIME&sequence=COUNTER` identifies the requests of one `--fleet` command. These values are not in the body,
+ * because earlier releases refuse unknown keys. Commands of earlier releases send no counter.
  */
 function fleetOrderOf({ query }: AdminRequest): StepOrder | undefined {
   const atMs = query.get('fleet');
   if (atMs === null) return undefined;
   const sequence = query.get('sequence') ?? '0';
-  // The emergency command must never be refused for its order. Without one, this process gives it the next.
+  // This may be an emergency command, so a malformed order must not cause a refusal. With sequence 0, this process
+  // assigns the next one.
   if (!/^\d{1,15}$/.test(atMs) || !/^\d{1,9}$/.test(sequence)) return { sequence: 0, atMs: 0 };
   return { sequence: Number(sequence), atMs: Number(atMs) };
 }
 
-/** Says how a restart would undo the step to `stage`. Undefined where the step outlives one. */
+/** Explains how a restart would undo the change to `stage`. Returns undefined if the change survives a restart. */
 function restartNote({ config, env }: FenceState, stage: Stage): string | undefined {
   if (config.stage === stage) return undefined;
   if (config.stage !== undefined) {
@@ -68,7 +72,7 @@ function restartNote({ config, env }: FenceState, stage: Stage): string | undefi
   return `a restart may undo this change, because ${why}: the fence then starts at its peers' stage, or at the lowest stage if they have no fences`;
 }
 
-/** The objections to the step of an answer. */
+/** Formats the objections in a StageAnswer. */
 function showStep({ step }: StageAnswer) {
   const { against = [], againstTotal = 0, notes = [] } = step ?? {};
   return {
@@ -79,7 +83,7 @@ function showStep({ step }: StageAnswer) {
   };
 }
 
-/** The name (hex) of the ring that all fences of a gateway guard. */
+/** Returns the hex-encoded name of the gateway's only ring, or an error if it has none or several. */
 function onlyRing({ rings }: ProcessState): string | { readonly why: string } {
   const [only, ...more] = rings.list();
   if (only === undefined) return { why: 'no pod on this node has a fence yet' };
@@ -87,7 +91,11 @@ function onlyRing({ rings }: ProcessState): string | { readonly why: string } {
   return hexOf(only.name);
 }
 
-/** Asks the ring whose name is `label` (hex), or else the one that alone has this label. A caller that asks many processes does not know their fences' names. The list is empty if the ring is not here. With `check`, no fence changes its stage. */
+/**
+ * Requests a stage for all fences of one ring, so that a caller that contacts many processes need not know the fences'
+ * names. `label` (hex) matches the ring's name, or else a cluster label that only one ring uses. Returns an empty list
+ * if the ring has no fence here. With `check`, no fence changes its stage.
+ */
 async function changeRing(
   { rings, fences, gateway }: ProcessState,
   label: string,
@@ -100,7 +108,7 @@ async function changeRing(
     all.find((one) => one.fences.some(({ config }) => !config.isLabelShared && hexOf(config.label) === label));
   if (ring === undefined) return [];
   const answers = await (check ? ring.checkStage(wanted, fences) : ring.requestStage(wanted, fences));
-  // The command takes its counter from the answers to its check.
+  // The `--fleet` command derives its counter from the responses to its dry run.
   const lastOrder = check ? ring.lastOrder() : undefined;
   return answers.map(({ fence, answer }) => {
     const { config, inspection } = fence;
@@ -112,7 +120,7 @@ async function changeRing(
   });
 }
 
-/** One row of what stands against a step, as every answer of the API shows it. */
+/** Formats one objection to a step, in the form that all API responses use. */
 export function showAgainst({ code, cuts, name, address, port, text }: Objection): unknown {
   const who = { name: name === undefined ? null : escapeText(name), address: address ?? null, port: port ?? null };
   return { code, cuts, ...who, text };
@@ -123,11 +131,14 @@ interface Wish {
   readonly label: string | undefined;
   readonly stage: Stage;
   readonly force: boolean;
-  /** Only say what the answer would be. Earlier releases refuse a body with this key, and so cannot step by mistake. */
+  /**
+   * Whether this is a dry run. Earlier releases refuse a body with this key, so they cannot change their stage by
+   * mistake.
+   */
   readonly check: boolean;
 }
 
-/** The request's body, or what is wrong with it. */
+/** Parses the request's body. Returns an error message if it is invalid. */
 function readWish({ body }: AdminRequest): Wish | string {
   let value: unknown;
   try {

@@ -1,4 +1,4 @@
-/** What the admin API reads of the running process. */
+/** The admin API's view of the running process. */
 
 import type { FenceState } from '../../control/fence/state.ts';
 import type { Rings } from '../../control/ring/rings.ts';
@@ -8,13 +8,21 @@ import type { AdminResponse } from './http.ts';
 export interface ProcessState extends FindingSources {
   readonly version: string;
   readonly rings: Pick<Rings, 'list' | 'reports'>;
-  /** The fences that this API answers for: all of the process, or at a pod's address those of that pod. */
+  /** The fences that this API serves: all fences of the process or, on a pod's address, only that pod's fences. */
   readonly fences: readonly FenceState[];
-  /** A gateway's probes ask this in place of both, because an app that is down is no fault of the gateway. */
+  /**
+   * A gateway's probes use this instead of `notReady` and `notForwarding`, because an app that is down must not make
+   * the gateway unready.
+   */
   readonly gatewayNotReady?: () => Promise<readonly string[]>;
   metrics(): Promise<{ readonly contentType: string; readonly body: string }>;
-  /** Answers the question of the elected gateway, and signs with the token that the question was signed with. Only a gateway of the chart has it. */
+  /**
+   * Handles the leader's report request, and signs the response with the token that signed the request. Only gateways
+   * installed by the chart have it.
+   */
   readonly report?: ((question: string, token: string) => Promise<AdminResponse>) | undefined;
-  /** Makes a gateway remove all of its rules for good. Resolves with what could not be removed, in one line each. */
+  /**
+   * Makes a gateway permanently remove all of its nftables rules. Resolves with one line for each removal that failed.
+   */
   readonly retire?: () => Promise<readonly string[]>;
 }

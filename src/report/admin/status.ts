@@ -1,4 +1,7 @@
-/** `/api/v1/status` as a value: each fence in figures, its next step, and its findings. Keys and their order are part of the API. */
+/**
+ * Builds the response of `/api/v1/status`: each fence's counters, next step and findings. The keys and their order are
+ * part of the API.
+ */
 
 import { marksOf } from '../../control/adoption/readiness/marks.ts';
 import { objectionText } from '../../control/adoption/readiness/readiness.ts';
@@ -19,9 +22,12 @@ import { time } from './http.ts';
 import { showFinding } from './overview/findings.ts';
 import type { ProcessState } from './state.ts';
 
-/** How many foreign labels, merge alarms, merge warnings and fall-backs are listed. Other routes, the metrics and the log have more. */
+/**
+ * The maximum number of foreign labels, merge alarms, merge warnings and fallbacks listed. Other routes, the metrics
+ * and the log have more.
+ */
 const ROWS_MAX = 20;
-/** Lines on who stands against the next step; all are at /api/v1/adoption. */
+/** The maximum number of objections to the next step that are listed. /api/v1/adoption has all of them. */
 const AGAINST_MAX = 5;
 
 export type FenceStatus = ReturnType<typeof fenceStatus>;
@@ -43,7 +49,7 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
   const notReady = state.notReady(config.name);
   const marks = marksOf(fence.adoption.evidence.situation());
   const findings = ranked([...state.fileProblems(), ...fencesFindings([fence], marks, state)]).map(
-    // The status of one fence need not name it, and has `notReady` for that finding.
+    // This status covers one fence, so its name is omitted. `not_ready` is not listed, because `notReady` reports it.
     ({ fences: _, ...one }) => showFinding(one, one.code !== 'not_ready'),
   );
   return {
@@ -91,7 +97,7 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
   };
 }
 
-/** Passing and rejected frames by what their label said, both directions together. */
+/** Counts the allowed and rejected frames by label state, for both directions together. */
 function frameTotals({ frames }: CounterReading) {
   const total = (state: LabelState, verdict: 'pass' | 'reject') =>
     frames
@@ -102,7 +108,7 @@ function frameTotals({ frames }: CounterReading) {
   ) as Record<LabelState, { readonly pass: number; readonly reject: number }>;
 }
 
-/** Sums of the counts above zero by a key. */
+/** Sums the positive counts by key. */
 function sumBy<Row extends { readonly value: number }, Key extends string>(
   rows: readonly Row[],
   keyOf: (row: Row) => Key,
@@ -135,7 +141,7 @@ function ringStatus(fence: FenceState, nowMs: number) {
       since: time(clock, alarm.atMs),
       text: alarmText(alarm),
     })),
-    // Those that last longest first.
+    // The oldest first.
     mergeWarnings: findings(mergeWarningsOf(fence, nowMs), (warning) => ({
       since: time(clock, warning.sinceMs),
       text: warningText(warning),
@@ -145,14 +151,17 @@ function ringStatus(fence: FenceState, nowMs: number) {
   };
 }
 
-/** How many members quarantine strips because they were seen under a foreign label; it also strips members outside the identity rules. */
+/**
+ * Counts the members in the quarantine rules: those seen under a foreign label, and those that violate the identity
+ * rules.
+ */
 function quarantinedMembers({ config, inspection: { gossip } }: FenceState, nowMs: number): number {
   const foreign = config.quarantine && gossip !== undefined ? gossip.quarantineRules(nowMs).foreign : [];
-  // A member that is also outside of the rules is listed twice.
+  // A member may be listed twice if it is both foreign and in violation of the rules.
   return new Set(foreign.map(({ name, address, port }) => JSON.stringify([name, address, port]))).size;
 }
 
-/** Null where the fence opens no TLS. */
+/** Returns null if the fence does not terminate TLS. */
 function tlsStatus({ tls }: FenceState) {
   const notAfterMs = tls.notAfterMs();
   return notAfterMs === undefined

@@ -1,4 +1,7 @@
-/** A finding that stands: a row of the table, worded with its facts. Findings of other gateways may come from a later release, so a code may have no row here. */
+/**
+ * An active finding: a row of the table, with its text filled in from the facts. Another gateway may run a later
+ * release, so the code of its finding may have no row here.
+ */
 import { groups } from '../../base/process/group-by.ts';
 import type { ToldFinding } from '../../control/telemetry/gateway-state.ts';
 import { type FindingRow, type Headline, VERDICT_KINDS, type VerdictKind } from './row.ts';
@@ -13,7 +16,10 @@ export interface Finding extends ToldFinding {
 
 type Facts<Code extends FindingCode> = FactsOf<Code> extends undefined ? [] : [facts: FactsOf<Code>, subject?: string];
 
-/** Give a `subject` if the sentence has counts or spans of time that change while the finding stays the same. */
+/**
+ * Creates a finding. Pass a `subject` if the text contains counts or durations that change while the finding stays the
+ * same.
+ */
 export function found<Code extends FindingCode>(code: Code, ...given: Facts<Code>): Finding;
 export function found(code: FindingCode, facts?: unknown, subject?: string): Finding {
   const { level, verdict = 'unsure', title, remedy = '', say } = FINDINGS[code];
@@ -29,29 +35,29 @@ export function rowOf({ code = '' }: Coded): Partial<FindingRow> {
   return Object.hasOwn(FINDINGS, code) ? FINDINGS[code as FindingCode] : {};
 }
 
-/** The lower, the worse. */
+/** Returns the finding's rank. A lower rank is worse. */
 export function rankOf({ code }: Coded): number {
   const rank = FINDING_CODES.indexOf(code as FindingCode);
   return rank < 0 ? FINDING_CODES.length : rank;
 }
 
-/** A kind of a later release counts as a doubt. */
+/** Parses a verdict kind. An unknown kind from a later release counts as `unsure`. */
 export function verdictKindOf(kind: string): VerdictKind {
   return VERDICT_KINDS.find((one) => one === kind) ?? 'unsure';
 }
 
-/** Sorts verdicts so that the worst comes first. Those of earlier releases have no code. */
+/** A comparator that puts the worst verdict first. Verdicts from earlier releases have no code. */
 export function worstFirst(a: Coded & { readonly kind: string }, b: typeof a): number {
   const rank = ({ kind }: typeof a) => VERDICT_KINDS.indexOf(verdictKindOf(kind));
   return rank(a) - rank(b) || rankOf(a) - rankOf(b);
 }
 
-/** The same for as long as the finding stands. */
+/** Returns a key that stays the same while the finding is active. */
 export function keyOf({ code, subject, text }: ToldFinding): string {
   return `${code} ${subject ?? text}`;
 }
 
-/** Each finding once, the worst first. A ring is isolated only if it has no other headline. */
+/** Deduplicates findings and sorts them, worst first. `isolated` is dropped if the ring has any other headline. */
 export function ranked(all: readonly (Finding | false | undefined)[]): Finding[] {
   const findings = all.flatMap((one) => one || []);
   const isDoubted = findings.some((one) => (rowOf(one).verdict ?? 'own') !== 'own');
@@ -65,12 +71,12 @@ export function oneOfEachCode<One extends ToldFinding>(findings: readonly One[])
   return groups(findings, ({ code }) => code).map(([first]) => first);
 }
 
-/** Whether the finding is more than a standing note, and so belongs in the metrics and in the ring's object. */
+/** Whether the finding belongs in the metrics and in the GossipRing. Plain notes do not. */
 export function isNotable(finding: ToldFinding): boolean {
   return finding.level !== 'note' || rowOf(finding).verdict !== undefined;
 }
 
-/** The finding as it is told apart from its fences, whose names then stand before its sentence. */
+/** Converts a finding for use outside its fences' context, by prefixing its text with the fences' names. */
 export function told({ code, level, subject, text, fences }: Finding): ToldFinding {
   return {
     code,

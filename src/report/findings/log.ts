@@ -1,4 +1,6 @@
-/** Logs the findings that need a person: when one appears, now and then while it lasts, and when it has ended. */
+/**
+ * Logs problems and warnings when they appear and when they clear. A lasting problem is also logged again periodically.
+ */
 import { type Clock, every } from '../../base/process/clock.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -6,10 +8,10 @@ import { type Finding, oneOfEachCode, rowOf } from './finding.ts';
 import { type FindingSources, processFindings, ringFindings } from './of-process.ts';
 import { sum } from './words.ts';
 
-/** How often the findings are looked at, and how often a problem that lasts is logged again, ms. */
+/** How often the findings are checked, and how often a lasting problem is logged again. */
 export const FINDING_LOG_MS = { look: 30_000, repeat: 600_000 } as const;
 
-/** How often it is checked whether the number of cut-off members has changed, which is looked at sooner, ms. */
+/** How often the number of cut-off members is checked. A change triggers an early check of the findings. */
 const URGENT_MS = 5_000;
 
 interface Logged {
@@ -25,7 +27,7 @@ export function logFindings(sources: FindingSources, log: Pick<Log, 'info' | 'wa
 
   async function look(): Promise<void> {
     const byRing = new Map<string | undefined, readonly Finding[]>();
-    // In the first seconds the pods are being listed and the leader is being elected.
+    // Skip the process findings just after startup, while the pods are being listed and the leader is being elected.
     if (clock.now() - startedMs >= FINDING_LOG_MS.look) byRing.set(undefined, processFindings(sources));
     for (const ring of sources.rings.list()) {
       const report = await ring.report();

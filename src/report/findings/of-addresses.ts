@@ -39,7 +39,9 @@ export function addressFindings(reading: RingReading): (Finding | false)[] {
   ];
 }
 
-/** What remains of a split without the members that are apart because of their wrong address. */
+/**
+ * Returns the split without the members whose wrong address explains why they are missing, or undefined if none remain.
+ */
 export function unexplainedSplit(reading: RingReading): Split | undefined {
   const { split } = reading;
   if (split === undefined) return undefined;
@@ -51,7 +53,10 @@ export function unexplainedSplit(reading: RingReading): Split | undefined {
   return apart.length === 0 ? undefined : { here: split.here, apart };
 }
 
-/** A headline while the allowlist lacks an advertised address, and otherwise a warning while the ring is below enforce. */
+/**
+ * Returns the finding about members behind NAT. It is a headline if an advertised address is not on the allowlist, and
+ * otherwise a warning while the ring is below `enforce`.
+ */
 export function natFinding({ cluster: ring, behindNat, lowest }: RingReading): Finding | undefined {
   if (behindNat.length === 0) return undefined;
   const who = behindNat.map((member) => `${escapeText(member.name)} (${formatEndpoint(member)})`).sort();

@@ -1,4 +1,4 @@
-/** The findings about a fence's sources of members: those that admit nobody or whose answers are old, and peers that no source lists. */
+/** The findings about a fence's allowlist: sources that are empty or stale, and peers that no source lists. */
 
 import { type Clock, wallTime } from '../../base/process/clock.ts';
 import type { FenceState } from '../../control/fence/state.ts';
@@ -10,12 +10,12 @@ import type { SourceStatus } from '../../inputs/discovery/resolver.ts';
 import { type Finding, found } from './finding.ts';
 import { NAMED_MAX, some } from './words.ts';
 
-/** How much is shown of a source's problem. */
+/** The maximum length shown of a source's error. */
 const PROBLEM_BYTES = 300;
-/** How many rejections are looked through, and how old they may be, ms. */
+/** How many recent rejections are examined, and their maximum age. */
 const REJECTIONS_MAX = 500;
 const LATELY_MS = 60_000;
-/** How long the API server may take to list a new pod, ms. */
+/** How long the API server may take to list a new pod. */
 const LISTED_WITHIN_MS = 15_000;
 
 export function admissionFindings(fence: FenceState, peerText: PeerText): Finding[] {
@@ -26,7 +26,10 @@ export function admissionFindings(fence: FenceState, peerText: PeerText): Findin
   return [...stale, ...namesakes(fence), ...unlisted(fence, peerText)];
 }
 
-/** Only connections count, because a datagram may be forged. */
+/**
+ * Finds rejected senders that have our label but are not on the allowlist. Only connections count, because a datagram
+ * can be spoofed.
+ */
 function namesakes({ config, rejections, context, env }: FenceState): Finding[] {
   const refused = (config.needsListing ? rejections.rejections(REJECTIONS_MAX) : [])
     .filter((row) => row.direction === 'inbound' && row.labelState === 'own' && row.reason === 'peer_not_admitted')
@@ -52,7 +55,7 @@ function whyStale({ kind, name, lastSuccessMs, problem, addresses }: SourceStatu
   }
   if (lastSuccessMs === 0)
     return `DNS name ${source} has not resolved yet${why}, so it adds no addresses to the allowlist`;
-  // This also holds when later look-ups failed.
+  // This also applies if later lookups failed.
   if (addresses === 0)
     return `DNS name ${source} has no addresses${why}. Its previous addresses leave the allowlist after admit.grace`;
   return why === '' ? undefined : `DNS name ${source} cannot be resolved${why}. The allowlist keeps the ${last}`;

@@ -1,4 +1,4 @@
-/** Words who is cut off, why, and what ends it. */
+/** Builds the text of the `cut_off` finding: which members are cut off, why, and how to fix it. */
 import { groups } from '../../base/process/group-by.ts';
 import { REMEDIES } from '../../control/adoption/readiness/rejected-traffic.ts';
 import type { Cause } from '../../control/identity/cut-off-cause.ts';
@@ -7,17 +7,17 @@ import type { Stage } from '../../core/policy/stage.ts';
 import { shellWord } from '../../core/protocol/codec/text.ts';
 import { type RingReading, whoAt } from './reading.ts';
 
-/** The causes in the order in which a person should mend them. */
+/** The causes, in the order in which they should be fixed. */
 const CAUSES: readonly Cause['code'][] = ['stages_apart', 'unfenced', 'refused', 'fence_away', 'join_lost'];
 
-/** The remedies for rejections that no lower stage ends. */
+/** The fixes for rejections that lowering the stage does not stop. */
 const AT_EVERY_STAGE: Partial<Record<RejectReason, string>> = {
   tls_handshake_failed: "give the app a certificate signed by a CA in the fences' tls.caFile",
   streams_limit: 'raise limits.streams',
   peer_streams_limit: 'raise limits.streamsPerPeer',
 };
 
-/** The facts of one finding for each kind of cause. */
+/** Returns the facts for one finding per kind of cause. */
 export function cutOffFacts(reading: RingReading): { ring: string; who: string[]; why: string }[] {
   const all = reading.fences.flatMap(({ config, cutOffs }) =>
     cutOffs.map((one) => ({
@@ -28,7 +28,7 @@ export function cutOffFacts(reading: RingReading): { ring: string; who: string[]
   const kindOf = ({ cause }: (typeof all)[number]) => ('reason' in cause ? cause.reason : cause.code);
   all.sort((a, b) => CAUSES.indexOf(a.cause.code) - CAUSES.indexOf(b.cause.code));
   return groups(all, kindOf).map((alike) => {
-    // Two fences of one gateway may tell of the same member, one as its app and one as a peer.
+    // Two fences of one gateway may report the same member, one as its app and one as a peer.
     const apps = alike.filter(({ isApp }) => isApp);
     const who = [...new Set((apps.length > 0 ? apps : alike).flatMap((one) => one.who))].sort();
     return { ring: reading.cluster, who, why: explain(alike[0].cause, reading.id) };

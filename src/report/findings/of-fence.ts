@@ -1,4 +1,4 @@
-/** The findings about single fences: what a fence needs an operator for, does not protect, or cannot detect. */
+/** The findings about individual fences: problems that need action, gaps in protection, and limits of detection. */
 import { groups } from '../../base/process/group-by.ts';
 import type { Evidence } from '../../control/adoption/readiness/evidence.ts';
 import type { Marks } from '../../control/adoption/readiness/marks.ts';
@@ -22,15 +22,18 @@ import { admissionFindings } from './of-admission.ts';
 import { awayFinding, marksFinding } from './of-hold.ts';
 import { stateSizeFinding } from './of-state-size.ts';
 
-/** Peers that have a finding of their own. The last of those counts the others. */
+/** The maximum number of peers that get their own finding. The last finding also counts the remaining peers. */
 const PEERS_MAX = 5;
-/** How long a meeting with another ring is reported, ms. The fence cannot see when that ring has been cleaned. */
+/**
+ * How long contact with another ring is reported. The time is fixed, because the fence cannot see when that ring has
+ * been cleaned up.
+ */
 const MET_SHOWN_MS = 3_600_000;
 
 export interface FenceSurroundings {
   /** Only `ringfence gateway` has it. */
   readonly gateway?: GatewayState | undefined;
-  /** Why the fence of that name is not ready, as last checked; empty when it is. */
+  /** Returns why the fence with this name was not ready at the last check, or an empty list if it was ready. */
   notReady(fence: string): readonly string[];
   /** As `notReady`, without the reasons that concern the app. */
   notForwarding?(fence: string): readonly string[];
@@ -38,13 +41,14 @@ export interface FenceSurroundings {
 
 type Candidates = (Finding | false | undefined)[];
 
-/** The findings of the fences of one ring. A problem names the fences that have it. */
+/** Returns the findings of one ring's fences. Each problem lists the fences that have it. */
 export function fencesFindings(
   fences: readonly FenceState[],
   marks: Marks | undefined,
   surroundings: FenceSurroundings,
 ): Finding[] {
-  // Fences at one stage have the same notes, apart from their figures. One that can detect merges stands for all.
+  // Fences at the same stage have the same notes apart from their figures, so one fence per stage is used. A fence that
+  // can detect merges is preferred.
   const canTell = ({ inspection }: FenceState) => Number(inspection.gossip?.canTellMerges() ?? false);
   const active = fences.filter(({ adoption }) => !adoption.unusedPort.isIdle());
   const sorted = active.toSorted((a, b) => canTell(b) - canTell(a));
@@ -67,7 +71,7 @@ export function problemsOf(fence: FenceState, { notReady, notForwarding = notRea
     inspection.keys.problem(),
     adoption.joinsWithoutKeys(),
   ];
-  // At observe the next step objects to such a label.
+  // At `observe`, a label mismatch is reported as an objection to the next step instead.
   const checksLabel = adoption.machine.stage() !== 'observe' && labelModes.appLabel === undefined;
   const mismatch = checksLabel ? appLabelMismatch(inspection.gossip?.appLabel(), labelModes.sends) : undefined;
   return ranked([
@@ -125,17 +129,17 @@ function halfLabelled({ adoption }: FenceState): Finding | false {
   );
 }
 
-/** Admitted addresses whose unlabelled frames are rejected now, although they may be ours. */
+/** Reports allowlisted addresses whose unlabelled frames are being rejected, although they may be our members. */
 function keptOut({ adoption, inspection, config: { mode } }: FenceState): Candidates {
   const { nowMs } = adoption.evidence.situation();
-  // A member that the app dials past the fence is not kept out.
+  // A member is not blocked if the app's connections to it bypass the fence.
   const unfenced = new Set(inspection.gossip?.onOtherPorts(nowMs).map(({ address }) => address));
-  // Frames from before the step to enforce were not kept out.
+  // Frames from before the change to `enforce` were not rejected.
   const rows = ownMembers(adoption).filter(
     ({ unlabelled, address }) =>
       unlabelled !== undefined && unlabelled.lastMs >= adoption.machine.sinceMs() && !unfenced.has(address),
   );
-  // Where gossip names nobody, the port is not known.
+  // If gossip has no member at an address, its gossip port is unknown.
   const hasUnnamed = rows.some(({ name }) => name === undefined);
   return [
     ...firstPeers(rows, (row, more) => {

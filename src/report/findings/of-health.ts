@@ -1,4 +1,4 @@
-/** The findings about a ring's own health: troubles that it would have without fences too. */
+/** The findings about a ring's own health: problems that it would also have without fences. */
 import type { Orphan } from '../../control/ring/ailments.ts';
 import { gracePeriodS, percentEncoded } from '../../control/ring/orphans.ts';
 import { pagesOf } from '../../core/gossip/hash-ring-table.ts';
@@ -9,17 +9,21 @@ import { reachabilityFindings } from './of-reachability.ts';
 import { type RingReading, whoAt } from './reading.ts';
 import { compareText } from './words.ts';
 
-/** How long an instance must have been without its member, in ms. A member that was wrongly declared dead is back by then. */
+/**
+ * How long an instance must have been without its member before it counts as dead. A member that was wrongly declared
+ * dead returns within this time.
+ */
 const DEAD_AFTER_MIN_MS = 45_000;
 
-/** How many requests the finding prints. One process is in at most this many hash rings. */
+/** The maximum number of forget requests that the finding prints. One process is in at most this many hash rings. */
 const REQUESTS_MAX = 8;
 
 export function healthFindings(reading: RingReading): (Finding | false)[] {
   const misaddressed = new Set(wrongAddressesIn(reading).map(({ name }) => name));
   // Members that may be foreign are not meant to be reachable.
   const suspects = reading.warnings.flatMap(({ kind, name }) => (kind === 'member' ? name : []));
-  // A wrong address also loses the acks over UDP, and leaves the member's instance without a member.
+  // A wrong address also loses UDP acks and leaves the member's instance without a member, so the other findings are
+  // suppressed.
   return [
     ...addressFindings(reading),
     ...reachabilityFindings(reading, new Set([...misaddressed, ...suspects])),
@@ -32,7 +36,7 @@ function otherFindings(reading: RingReading): (Finding | false)[] {
   const all = fences.filter(({ isAppUp }) => isAppUp !== false).map(({ ailments }) => ailments);
   const [protocol] = all.flatMap(({ otherProtocol }) => otherProtocol ?? []);
   if (protocol !== undefined) return [found('not_gossip', { ring, protocol })];
-  // A member that is apart leaves its instance behind.
+  // A member on the other side of a split leaves its instance behind, which would look dead.
   if (unexplainedSplit(reading) !== undefined || doubt !== undefined) return [];
   const unmet = all.flatMap(({ unmet }) => unmet.map((address) => ({ address })));
   return [
@@ -42,7 +46,7 @@ function otherFindings(reading: RingReading): (Finding | false)[] {
   ];
 }
 
-/** The blocked port can be at either end, so both are named. */
+/** The port may be blocked at either end, so the finding lists both. */
 function blockedUdp(reading: RingReading): Finding | false {
   const fences = reading.fences.filter(
     ({ isAppUp, ailments }) => isAppUp !== false && ailments.withoutDatagrams.length > 0,
@@ -62,7 +66,8 @@ function blockedUdp(reading: RingReading): Finding | false {
 function deadInstances(reading: RingReading): Finding | false {
   const { orphans, missing, oddInstances } = reading;
   if (orphans.length === 0) return false;
-  // A pod that is still listed may be starting, or be out of reach. Another ring's instances have a finding of their own.
+  // Skip the instances of pods that are still listed, which may be starting or unreachable. Also skip foreign
+  // instances, which have their own finding.
   const spared = new Set([
     ...missing.map(({ address }) => address),
     ...oddInstances.flatMap(({ kind, ip }) => (kind === 'foreign' ? ip : [])),
@@ -89,7 +94,7 @@ function deadInstances(reading: RingReading): Finding | false {
 /** The requests that forget one instance in each of its hash rings. Undefined if no page is known. */
 function forgetRequests(id: string, entries: readonly Orphan[]): Record<'request' | 'otherPath', string | undefined> {
   const field = `forget=${percentEncoded(id)}`;
-  // The sentence names the alternative page last, so its request comes last too.
+  // The text mentions the alternative page at its end, so the request that has an alternative must come last.
   const pages = entries.map(({ ring }) => pagesOf(ring.rows)).sort((a, b) => a.length - b.length);
   const paths = [...new Set(pages.flatMap((some) => some.slice(0, 1)))].slice(-REQUESTS_MAX);
   const requests = paths.map((path) => `curl -d ${field} http://HOST:HTTP_PORT${path}`);

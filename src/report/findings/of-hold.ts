@@ -1,4 +1,7 @@
-/** The findings about the kernel's hold, for one fence or several: that they were away, and what the ring would lose while they are. */
+/**
+ * The findings about the kernel fallback, for one or more fences: recent downtime, and what the ring would lose while a
+ * fence is down.
+ */
 import type { Marks } from '../../control/adoption/readiness/marks.ts';
 import { membersText } from '../../control/adoption/readiness/texts.ts';
 import type { FenceState } from '../../control/fence/state.ts';
@@ -10,7 +13,7 @@ export function awayFinding(fences: readonly FenceState[]): Finding | undefined 
   return away && found('was_away', { agoMs: agoMs(away, fences), what: awayText(away, fences.length) }, '');
 }
 
-/** Names the members whose marks do not arrive, if the ring would lose something for that. */
+/** Reports the members whose DSCP marks do not arrive, if that weakens the kernel fallback. */
 export function marksFinding(marks: Marks | undefined, fences: number): Finding | undefined {
   if (marks === undefined || marks.losses.length === 0) return undefined;
   const { missing, losses } = marks;

@@ -1,4 +1,4 @@
-/** The findings about a process as a whole, and all findings that a process knows of. */
+/** The findings about a process as a whole, and the functions that collect all findings of a ring. */
 import type { RingReport } from '../../control/ring/report.ts';
 import type { Ring } from '../../control/ring/ring.ts';
 import type { Rings } from '../../control/ring/rings.ts';
@@ -35,7 +35,7 @@ function gatewayFindings(gateway: GatewayState): (Finding | false)[] {
   ];
 }
 
-/** What this process finds in one of its rings. The first finding is the headline. */
+/** Returns this process's findings for one of its rings. The first finding is the headline. */
 export function ringFindings(ring: Pick<Ring, 'fences'>, report: RingReport, sources: FenceSurroundings): Finding[] {
   const reading = readingOf(report, sources.gateway);
   return ranked([
@@ -47,7 +47,10 @@ export function ringFindings(ring: Pick<Ring, 'fences'>, report: RingReport, sou
   ]);
 }
 
-/** Adds what only other nodes or the elected gateway find in the ring. This node's own findings are some seconds newer. */
+/**
+ * Adds the findings that only other nodes or the leader report for the ring. This node's own findings take precedence,
+ * because they are a few seconds newer.
+ */
 export function withCluster(own: readonly Finding[], id: string, gateway: GatewayState | undefined): Finding[] {
   const others = clusterRings(gateway).find((ring) => ring.id === id)?.findings ?? [];
   return ranked([...own, ...others.filter(({ code }) => !own.some((one) => one.code === code))]);

@@ -19,7 +19,7 @@ export function reachabilityFindings(reading: RingReading, explained: ReadonlySe
   const skipped = new Set([...explained, ...foreign]);
   const fences = reading.fences.filter(({ isAppUp }) => isAppUp !== false);
   const unreachable = unreachableMembers(reading).filter(({ name }) => !skipped.has(name));
-  // A member that receives nothing misses the answers to its own pings, so it suspects healthy members too.
+  // A member that receives nothing misses the acks to its own pings, so it also suspects healthy members.
   const causes = new Set([...explained, ...unreachable.map(({ name }) => name)]);
   const reported = fences.flatMap(({ ailments }) => ailments.flapping);
   const flapping = withoutFenceCause(reading, reported)
@@ -29,8 +29,9 @@ export function reachabilityFindings(reading: RingReading, explained: ReadonlySe
 }
 
 /**
- * Fences cause suspicions themselves while they are stages apart, or reject a member. The network is suspect only if
- * the suspicions go on after the last stage change, cut-off and such rejection.
+ * Drops the reports that the fences may have caused. Fences cause suspicions while their stages are too far apart, or
+ * while they reject a member. The network is blamed only if the suspicions continue after the last stage change,
+ * cut-off and such rejection.
  */
 function withoutFenceCause({ fences, members }: RingReading, reports: readonly FlappingMember[]): FlappingMember[] {
   if (reports.length === 0) return [];
@@ -38,7 +39,7 @@ function withoutFenceCause({ fences, members }: RingReading, reports: readonly F
   const rejectedMs = fences
     .flatMap(({ rejections }) => rejections)
     .filter(({ reason, wouldRejectAt }) => wouldRejectAt === undefined && CUT_OFF_REASONS.includes(reason))
-    // Anybody can forge the sender of a datagram.
+    // Ignore inbound datagrams, because their sender can be spoofed.
     .filter(
       ({ kind, direction, peer }) => (kind === 'stream' || direction === 'outbound') && addresses.has(peer.address),
     )
@@ -52,7 +53,7 @@ function withoutFenceCause({ fences, members }: RingReading, reports: readonly F
 
 type Unreachable = RingReading['lowest']['ailments']['unreachable'][number] & { readonly from: string };
 
-/** One entry for each member that a running app cannot connect to, and for each such app. */
+/** Returns one entry for each pair of a running app and a member that it cannot connect to. */
 export function unreachableMembers({ fences }: RingReading): Unreachable[] {
   return fences
     .filter(({ isAppUp }) => isAppUp !== false)

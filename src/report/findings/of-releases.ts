@@ -1,12 +1,16 @@
-/** Another release in a ring's namespace whose joins are refused. In a migration between charts the two are meant to be one ring. */
+/**
+ * The finding about another Helm release in a ring's namespace whose joins are rejected. In a migration between charts,
+ * the two releases are meant to be one ring.
+ */
 import { KNOCK_REASONS, KNOCKS_WINDOW_MS } from '../../control/telemetry/knock-counts.ts';
 import { type Finding, found } from './finding.ts';
 import type { RingReading } from './reading.ts';
 import { NAMED_MAX } from './words.ts';
 
-/** The release that dials is taken to be the new one. Either side's fence may be the one that refuses. */
+/** The release that dials is assumed to be the new one. The rejecting fence may be on either side. */
 export function refusedReleases({ id, fences, members, neighbourAt, nowMs }: RingReading): Finding[] {
-  // An app goes on dialling a former member, whose address may be recycled, or whose ring a person has parted from ours.
+  // Ignore the addresses of previous members. An app keeps dialling them after the address was reused, or after someone
+  // separated the rings.
   const known = new Set(members.map(({ member }) => member.address));
   const refused = fences
     .flatMap(({ rejections }) => rejections)

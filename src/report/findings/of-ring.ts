@@ -9,12 +9,15 @@ import { cutOffFacts } from './of-cut-off.ts';
 import { healthFindings } from './of-health.ts';
 import { clustersOf, clustersOfInstances, foreignersIn, type RingReading, whoAt } from './reading.ts';
 
-/** How long a newcomer usually takes to show its label or its fence, ms. */
+/** How long a new member usually takes to be confirmed by its label or its fence. */
 const NEWCOMER_MS = 10_000;
 
 type Living = readonly JudgedMember[];
 
-/** Never empty. Gaps in what is known are reported only while no fault explains them. */
+/**
+ * Returns the findings about a ring's gossip, and always at least one. Missing information is reported only if no fault
+ * explains it.
+ */
 export function gossipFindings(reading: RingReading): Finding[] {
   const { cluster: ring, doubt, fences } = reading;
   const { isIdle, port, knowsGossipingFence } = reading.lowest;
@@ -24,15 +27,15 @@ export function gossipFindings(reading: RingReading): Finding[] {
   const cutOff = cutOffFacts(reading).map((facts) => found('cut_off', facts));
   const faults = ranked([
     merged(reading, living) ?? foreignInstances(reading) ?? suspected(reading, living),
-    // Pods that may be several rings are no split ring, and must not be joined.
+    // If the pods may be several rings, do not report a split, because they must not be joined.
     doubt === undefined ? split(reading) : found('several_rings', { ring, why: doubt }),
     bypass && found('gossip_past_fence', { ring, advertised: formatEndpoint(bypass.advertised), fence: bypass.fence }),
     ...otherKeys(reading),
-    // What a fence does to a member can look like any of these.
+    // A cut-off can cause the same symptoms as any health problem, so those findings are suppressed.
     ...(cutOff.length > 0 ? [] : healthFindings(reading)),
   ]);
   if (faults.length > 0) return [...cutOff, ...faults];
-  // A member that is cut off explains who is missing, but not who is too many.
+  // A cut-off explains missing members, but not unexpected ones.
   if (cutOff.length > 0) return ranked([...cutOff, outsideRules(reading, living)]);
   const nat = natFinding(reading);
   const gap = blind(reading, living) ?? outsideRules(reading, living) ?? unproven(reading, living);
@@ -53,7 +56,10 @@ export function gossipFindings(reading: RingReading): Finding[] {
   ]);
 }
 
-/** A key without heartbeats is still in use if a pod has the name of one of its instances: that component is down. */
+/**
+ * Returns the instances in unused hash rings. A key without heartbeats still counts as used if a pod has the name of
+ * one of its instances, because that component is then merely down.
+ */
 function inUnusedKeys({ oddInstances, pods }: RingReading): ReadonlySet<OddInstance> {
   const silent = oddInstances.filter(({ kind }) => kind === 'unused_key');
   const podNames = new Set(silent.length === 0 ? [] : pods().map(({ name }) => name));
@@ -68,7 +74,7 @@ function merged(reading: RingReading, living: Living): Finding | undefined {
   return found('merged', { ring: reading.cluster, others: clustersOf(foreigners), ...counts });
 }
 
-/** A merge outlasts its members in dskit's rings, by which the apps route their data. */
+/** Foreign instances stay in the hash rings after their members have left, and the apps keep routing data to them. */
 function foreignInstances(reading: RingReading): Finding | undefined {
   const instances = foreignAmong(reading.oddInstances);
   if (instances.length === 0) return undefined;
@@ -80,7 +86,7 @@ function foreignInstances(reading: RingReading): Finding | undefined {
   });
 }
 
-/** There is a sign of a merge, but no proof. */
+/** Reports a suspected merge: there is evidence, but no proof. */
 function suspected({ cluster, warnings, disputed }: RingReading, living: Living): Finding | undefined {
   const guarded = living.filter(isBehindOtherFence);
   if (warnings.length + guarded.length + disputed.size === 0) return undefined;
@@ -103,7 +109,7 @@ function split(reading: RingReading): Finding | undefined {
   return found('split', { ring: reading.cluster, id: reading.id, here: here.sort(), apart });
 }
 
-/** Members cannot decrypt each other's gossip. */
+/** Reports members that cannot decrypt each other's gossip. */
 function otherKeys(reading: RingReading): (Finding | false)[] {
   const ring = reading.cluster;
   const fences = reading.fences.filter(({ hasOddApp }) => hasOddApp).map(({ config }) => config.name);
@@ -116,7 +122,7 @@ function otherKeys(reading: RingReading): (Finding | false)[] {
   ];
 }
 
-/** The members are not known. A fence that has just started knows little, which is no reason for doubt. */
+/** Reports that the members are unknown. This is only a note if the fence has just started. */
 function blind(reading: RingReading, living: Living): Finding | undefined {
   const ring = reading.cluster;
   const fences = reading.fences.filter(({ isIdle }) => !isIdle);
@@ -127,7 +133,7 @@ function blind(reading: RingReading, living: Living): Finding | undefined {
   return found('members_unknown', { ring, unreadable, inspects: fences.some(({ inspects }) => inspects) });
 }
 
-/** Members or dskit's instances break the admission rules, and no warning stands yet. */
+/** Reports members or hash ring instances that are not on the allowlist, before they cause a merge warning. */
 function outsideRules({ cluster: ring, oddInstances }: RingReading, living: Living): Finding | undefined {
   const members = living.filter(
     ({ standing }) => standing.is === 'outside' || (standing.is === 'foreign' && standing.by === 'pod'),
@@ -137,12 +143,13 @@ function outsideRules({ cluster: ring, oddInstances }: RingReading, living: Livi
   return instances.length > 0 ? found('outside_rules', { ring, what: 'instances', who: idsOf(instances) }) : undefined;
 }
 
-/** Some members are not proven to belong. */
+/** Reports members that are not confirmed as ours. */
 function unproven({ cluster, fences, lowest, nowMs }: RingReading, living: Living): Finding | undefined {
   const unknown = living.filter(({ standing }) => standing.is === 'unknown');
   if (unknown.length === 0) return undefined;
   const facts = { ring: cluster, who: namesOf(unknown), living: living.length };
-  // At enforce they were named under the ring's label, and not every join should put the ring in doubt.
+  // At `enforce`, new members were announced under the ring's label. Allow them some time, so that a normal join does
+  // not cause a warning.
   const areJoining =
     lowest.stage === 'enforce' && unknown.every(({ member }) => nowMs - member.firstSeenMs < NEWCOMER_MS);
   if (!areJoining && fences.every(({ warmingUp }) => warmingUp)) return found('still_looking', facts);

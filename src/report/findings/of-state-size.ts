@@ -1,4 +1,4 @@
-/** The warning that an app's state is about to outgrow what its fence forwards. */
+/** The warning that an app's state is close to, or above, its fence's size limits. */
 import type { FenceState } from '../../control/fence/state.ts';
 import { largeStateOf } from '../../control/fence/state-size.ts';
 import { raiseLimitsText, sizeText, WARNING_SHARE } from '../../core/gossip/app-state-size.ts';

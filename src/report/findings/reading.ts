@@ -13,18 +13,21 @@ import { nameList, shortName } from './words.ts';
 export interface RingReading extends RingReport {
   /** The ring's name for use in sentences. */
   readonly cluster: string;
-  /** Why a gateway doubts that its pods are one ring. */
+  /** Set if a gateway suspects that the pods form several rings. The text gives the reason. */
   readonly doubt: string | undefined;
   readonly peerText: PeerText;
-  /** The ring of the pod at `address`, escaped, if a gateway knows that it is another ring. */
+  /** Returns the escaped ring name of the pod at `address`, if a gateway knows that the pod belongs to another ring. */
   otherRingAt(address: string): string | undefined;
-  /** The same, only for a pod in a namespace where this ring has members. */
+  /** Like otherRingAt, but only for a pod in a namespace where this ring has members. */
   neighbourAt(address: string): string | undefined;
   /** The escaped name of the pod at `address`, if a gateway knows it. */
   podNameAt(address: string): string | undefined;
   /** The ring's pods, if a gateway knows them. */
   pods(): readonly RingPod[];
-  /** The escaped name of the member at `address`, from its frames with `label` or else from its pod. Null if it is not known. */
+  /**
+   * The escaped name of the member at `address`, from its frames with `label` or else from its pod. Null if it is not
+   * known.
+   */
   foreignName(address: string, label: string): string | null;
 }
 
@@ -63,7 +66,7 @@ export function foreignersIn({ members }: RingReading): readonly JudgedMember[] 
   return members.filter(({ member, belongs }) => belongs === 'foreign' && isLiving(member));
 }
 
-/** "tempo.dev and tempo.staging". */
+/** Lists the clusters of the foreign members, such as "tempo.dev and tempo.staging". */
 export function clustersOf(foreigners: readonly JudgedMember[]): string {
   return nameList(
     foreigners.flatMap(({ member }) => (member.foreignLabel ? escapeBytes(member.foreignLabel) : [])).sort(),
@@ -77,7 +80,7 @@ export function clustersOfInstances({ otherRingAt }: RingReading, instances: rea
   return nameList(names.sort());
 }
 
-/** Each as "node-3 (10.0.0.3)", or as its bare address. */
+/** Formats each member as "node-3 (10.0.0.3)", or as its address if the name is unknown. */
 export function whoAt(
   { podNameAt }: RingReading,
   members: readonly { readonly name?: string | undefined; readonly address: string }[],

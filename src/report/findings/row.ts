@@ -1,16 +1,19 @@
-/** What a row of the table of findings (table.ts) consists of. */
+/** The types for a row in the table of findings (table.ts). */
 import type { ToldFinding } from '../../control/telemetry/gateway-state.ts';
 
-/** The worst first. `Verdict` in admin/overview/model.ts says what each means. */
+/** The verdict kinds, worst first. `Verdict` in admin/overview/model.ts explains each. */
 export const VERDICT_KINDS = ['cut_off', 'merged', 'split', 'unsure', 'no_merge_seen', 'own'] as const;
 export type VerdictKind = (typeof VERDICT_KINDS)[number];
 
-/** Whether a ring with this verdict is known to have other members than it should. */
+/** Whether this verdict means that the ring is known to have missing or foreign members. */
 export function isBroken(kind: string): boolean {
   return kind === 'cut_off' || kind === 'merged' || kind === 'split';
 }
 
-/** A `problem` needs a person now, and a `warning` needs a look. A `note` needs nobody, so only `--verbose` and the page's details show it. */
+/**
+ * A `problem` needs action now, and a `warning` should be checked. A `note` needs no action, so only `--verbose` and
+ * the web UI's details show it.
+ */
 export type Level = ToldFinding['level'];
 
 export interface Headline {
@@ -26,7 +29,7 @@ export interface FindingAlert {
   /** Several rows may share an alert. */
   readonly name: string;
   readonly severity: 'critical' | 'warning' | 'info';
-  /** How long the finding must stand before the alert fires, as Prometheus writes a duration. */
+  /** How long the finding must be active before the alert fires, as a Prometheus duration. */
   readonly for: string;
 }
 
@@ -34,20 +37,30 @@ export interface FindingRow {
   readonly level: Level;
   /** Set if the finding can be the headline of its ring. `say` then returns a Headline. */
   readonly verdict?: VerdictKind;
-  /** Unset for what fences find in their ring. `process`: it concerns no single ring. `leader`, `check`: only the elected gateway, or only that command, finds it. */
+  /**
+   * Where the finding comes from. Unset if fences report it for their ring. `process` concerns no single ring. `leader`
+   * is reported only by the leader, and `check` only by `ringfence check`.
+   */
   readonly scope?: 'process' | 'leader' | 'check';
   readonly alert?: FindingAlert;
-  /** What the finding means and what to do about it, without any names. The alerts and the manual use both. A mere note has neither. */
+  /** A generic explanation of the finding and its fix, for the alerts and the manual. Plain notes have neither. */
   readonly summary?: string;
   readonly remedy?: string;
-  /** Capitals that stand before the sentence. */
+  /** An upper-case prefix for the finding's text. */
   readonly title?: string;
-  /** Its reason in the conditions and Events of a GossipRing. With `effect`, it makes Ready False; `stalled` also makes Stalled True. Such a finding has an Event only with `hasEvent`. */
+  /**
+   * How the finding appears in a GossipRing. `reason` is used in conditions and Events. Any `effect` sets Ready to
+   * False, and `stalled` also sets Stalled to True. A finding with an `effect` causes an Event only if `hasEvent` is
+   * set.
+   */
   readonly object?: { readonly reason: string; readonly effect?: 'unready' | 'stalled'; readonly hasEvent?: true };
-  /** The overview has a place of its own for it, so it is not among a ring's problems and notes. */
+  /** Set if the overview shows the finding in a separate section, and not among a ring's problems and notes. */
   readonly hasOwnPlace?: true;
-  /** Its cause is logged at the moment when it happens, so the log of findings leaves it out. */
+  /** Set if the cause is already logged when it happens, so that the periodic log of findings skips it. */
   readonly isLoggedAtOnce?: true;
-  /** Words the facts, whose texts are escaped. It is given the row's remedy, for sentences that have no more specific advice. */
+  /**
+   * Builds the text from the facts, whose strings are already escaped. `remedy` is the row's remedy, for texts that
+   * have no more specific advice.
+   */
   say(facts: never, remedy: string): string | Headline;
 }

@@ -1,6 +1,7 @@
 /**
- * Every finding, the worst first: a row's position is its rank. To add a finding, add its row here, report it where its facts are (of-fence.ts, of-ring.ts,
- * of-process.ts or leader/ring-findings.ts), and run `npm run docs`. Codes are part of the API.
+ * Every finding, the worst first: a row's position is its rank. To add a finding, add its row here, report it where its
+ * facts are (of-fence.ts, of-ring.ts, of-process.ts or leader/ring-findings.ts), and run `npm run docs`. Codes are part
+ * of the API.
  */
 import { spanText, trafficText } from '../../control/adoption/readiness/texts.ts';
 import type { VetoedJoin } from '../../control/identity/late-joins.ts';
@@ -27,11 +28,13 @@ function unproven({ who, living }: Among): string {
   return `The ring has ${some(living, 'member')}. No cluster label or fence confirms that ${nameList(who)} ${new Set(who).size === 1 ? 'belongs' : 'belong'} to it.`;
 }
 
-/** What a dead instance does, and what it costs to forget it. */
+/** Explains the effects of a dead instance, and the risk of forgetting it. */
 export const DEAD_INSTANCE_ADVICE =
   'A dead instance keeps its tokens, so writes and queries can fail, and new ingesters may not become ready. If you can, restart its pod with the same disk. Otherwise forget the instance, which loses any unflushed data that has no other replica.';
 
-/** What helps a partition without a live owner. control/ring/partitions.ts says what was seen to work. */
+/**
+ * Advice for a partition without a live owner. control/ring/partitions.ts records which fixes were observed to work.
+ */
 export const UNOWNED_PARTITION_ADVICE =
   'Start its owner again, for example by scaling the StatefulSet back up. Making the partition inactive stops writes to it, but queries can keep failing until it is deleted, by default 13 hours later.';
 
@@ -933,7 +936,7 @@ const ROWS = {
       `NO DSCP MARKS from ${who}: ${losses.join('; and ')}. ${remedy}`,
   },
 
-  // What only `ringfence check` finds. It words its own evidence, also under the codes above.
+  // Findings that only `ringfence check` reports. That command writes its own texts, including for the codes above.
   gateways_gone: {
     scope: 'check',
     level: 'problem',

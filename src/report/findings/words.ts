@@ -1,36 +1,36 @@
-/** Figures, names and lists, as the findings and the overview write them. */
+/** Formats numbers, names and lists for the findings and the overview. */
 
 import type { Stage } from '../../core/policy/stage.ts';
 
-/** Names that one sentence holds; the others are counted. */
+/** The maximum number of names listed in one sentence. The rest are only counted. */
 export const NAMED_MAX = 3;
 
-/** Characters of a name or label inside of a sentence. */
+/** The maximum length of a name or label in a sentence. */
 const NAME_CHARS = 64;
 
-/** "1,042". Not by toLocaleString, which loads megabytes of locale data. */
+/** Formats a number as "1,042". This avoids toLocaleString, which loads megabytes of locale data. */
 export function figure(count: number): string {
   return String(count).replace(/\B(?=(\d{3})+$)/g, ',');
 }
 
-/** "1 member", "3 members". */
+/** Formats a count with its noun: "1 member", "3 members". */
 export function some(count: number, one: string, many = `${one}s`): string {
   return `${figure(count)} ${count === 1 ? one : many}`;
 }
 
-/** "a, b and c". */
+/** Joins the parts as "a, b and c". */
 export function andList(parts: readonly string[]): string {
   return parts.length < 2 ? parts.join('') : `${parts.slice(0, -1).join(', ')} and ${parts.at(-1)}`;
 }
 
-/** Each name once: "a, b, c and 4 more". */
+/** Lists distinct names as "a, b, c and 4 more". */
 export function nameList(names: readonly string[]): string {
   const all = [...new Set(names)];
   const more = all.length - NAMED_MAX;
   return andList([...all.slice(0, NAMED_MAX).map(shortName), ...(more > 0 ? [`${figure(more)} more`] : [])]);
 }
 
-/** What a headline says of gossip without a fault: that it is healthy, and how far its stage protects it. */
+/** Returns the headline phrase for a healthy ring, including how well its stage protects it. */
 export function healthyAt(stage: Stage): string {
   if (stage === 'enforce') return 'healthy and protected';
   return stage === 'observe' ? 'healthy, but not protected yet' : 'healthy, and partly protected';
@@ -40,7 +40,7 @@ export function shortName(name: string): string {
   return name.length > NAME_CHARS ? `${name.slice(0, NAME_CHARS - 3)}...` : name;
 }
 
-/** Joins those that apply. */
+/** Joins sentences with spaces, skipping any that are false or empty. */
 export function sentences(...parts: readonly (string | false)[]): string {
   return parts.filter(Boolean).join(' ');
 }
@@ -49,7 +49,7 @@ export function withFullStop(text: string): string {
   return text.endsWith('.') ? text : `${text}.`;
 }
 
-/** Of words that do not begin with a name. */
+/** Capitalises the text and adds a full stop. Do not use it on text that starts with a name. */
 export function asSentence(text: string): string {
   return withFullStop(capitalised(text));
 }

@@ -1,6 +1,6 @@
 /**
- * Tells which series a fence can have. These are shown from the start, at zero; the others would only make the page longer. A series that is missing here is
- * still shown once it has counted anything (table.ts).
+ * Determines which series a fence can produce. These are exported from the start with the value zero. Any other series
+ * is exported only once it has counted something (table.ts), which keeps the output short.
  */
 
 import { canEnter, type FenceState, guardsOutbound } from '../../control/fence/state.ts';
@@ -9,7 +9,10 @@ import type { LabelState } from '../../core/policy/decide.ts';
 import { REFUSED_REASONS, type RejectReason, SHIELD_REASONS } from '../../core/policy/reason.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 
-/** Whether the fence can see frames of that class. UDP is always native, dskit has packets of its own, and a listen fence sees no outbound streams. */
+/**
+ * Whether the fence can see frames of that class. UDP is always native, dskit has packets of its own, and a listen
+ * fence sees no outbound streams.
+ */
 export function classOccurs({ config }: FenceState, { direction, transport, kind }: TrafficClass): boolean {
   if (!guardsOutbound(config) && direction === 'outbound') return transport === 'native' && kind === 'packet';
   const configured = config.streams.transport;
@@ -43,7 +46,7 @@ export function reasonOccurs(
   const { config } = fence;
   const readable = transport === 'native' || transport === 'dskit' || transport === 'alertmanager';
   const connection = kind === 'stream' || transport === 'dskit' || transport === 'alertmanager';
-  // The shield protects the app: it checks what the app receives, also as answers on streams that the app dialled.
+  // The shield checks everything that the app receives, including responses on streams that the app dialled.
   const reachesApp = direction === 'inbound' || kind === 'stream';
   switch (reason) {
     case 'label_empty':
@@ -93,14 +96,14 @@ export function reasonOccurs(
       return transport !== 'unknown' && connection;
     case 'streams_limit':
     case 'peer_streams_limit':
-      // A connection over the limit is refused before its first byte tells the transport.
+      // A connection over the limit is refused before its first byte reveals the transport.
       return transport === 'unknown' && kind === 'stream';
     case 'not_intercepted':
       return config.mode.kind === 'transparent' && direction === 'inbound' && !readable === (kind === 'stream');
   }
 }
 
-/** Reasons that a later stage can reject for, besides those about labels. */
+/** The rejection reasons that depend on the stage, in addition to those that start with `label_`. */
 const STAGE_DEPENDENT: ReadonlySet<RejectReason> = new Set([
   ...REFUSED_REASONS,
   ...SHIELD_REASONS,

@@ -1,4 +1,4 @@
-/** `ringfence_finding`: a series for each finding that stands, apart from standing notes. */
+/** The metric `ringfence_finding`, which has a series for each active finding except plain notes. */
 import { clusterRings } from '../../control/telemetry/gateway-state.ts';
 import { type Finding, isNotable, oneOfEachCode, rowOf } from '../findings/finding.ts';
 import { type FindingSources, processFindings } from '../findings/of-process.ts';
@@ -15,14 +15,14 @@ export function seriesOf(findings: readonly Finding[], labels: Labels = {}): Met
   return oneOfEachCode(findings.filter(isNotable)).map(({ code }) => one(1, { ...labels, code }));
 }
 
-/** Each process exports what it finds itself. The elected gateway adds what takes all nodes to see. */
+/** Each process exports its own findings. The leader also exports those that need the reports of all nodes. */
 export function findingSeries(sources: FindingSources, scrapes: readonly (RingScrape | FenceScrape)[]): MetricValue[] {
   const cluster = sources.gateway?.cluster();
   const led = cluster !== undefined && 'isLeader' in cluster && cluster.isLeader ? clusterRings(sources.gateway) : [];
   return [
     ...seriesOf(processFindings(sources)),
     ...scrapes.flatMap((scrape) => {
-      // Fences whose apps are down know only the ring's past, and must not raise an alert for it.
+      // If all apps are down, the fences' view of the ring is stale and must not raise an alert.
       const isStale = scrape.states.every(({ path }) => path.appUp() === false);
       const { findings } = scrape;
       const labels = { ...('fence' in scrape && { fence: scrape.fence.config.name }), ring: scrape.id };

@@ -2,7 +2,7 @@
 import { type ClusterRing, type GatewayState, POD_STATES } from '../../control/telemetry/gateway-state.ts';
 import { countEach, type MetricSpec, type MetricValue, one } from './metrics-page.ts';
 
-/** Only the elected gateway has these series, so that they do not multiply by the number of nodes. */
+/** Only the leader exports these series, so that they are not duplicated for every node. */
 function ofRings(read: (ring: ClusterRing) => MetricValue): MetricSpec<GatewayState>['read'] {
   return (gateway) => {
     const cluster = gateway.cluster();

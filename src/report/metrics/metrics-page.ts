@@ -1,4 +1,6 @@
-/** A page of metrics in the text format of Prometheus, read when it is scraped. The only file that imports prom-client. */
+/**
+ * A page of metrics in the text format of Prometheus, read when it is scraped. The only file that imports prom-client.
+ */
 
 import { type Metric, Registry } from 'prom-client';
 import type { LastReload } from '../../inputs/config/reload.ts';
@@ -23,7 +25,7 @@ export interface MetricHead {
   readonly help: string;
 }
 
-/** A metric, and its series as one scrape finds them. */
+/** A metric, with a function that reads its series during a scrape. */
 export interface MetricSpec<Scrape> extends MetricHead {
   read(scrape: Scrape): readonly MetricValue[];
 }
@@ -38,8 +40,8 @@ export function createPage(): OpenPage {
   return {
     contentType: registry.contentType,
     add({ name, type, help }, values) {
-      // The numbers are in shared counters already, so only prom-client's registry and text format are used: a registry asks a metric
-      // for nothing but its name and get().
+      // The values already live in shared counters, so only prom-client's registry and text format are used. The
+      // registry needs only a metric's name and get().
       const metric = { name, get: async () => ({ name, type, help, values: values() }) };
       registry.registerMetric(metric as unknown as Metric);
     },
@@ -47,7 +49,10 @@ export function createPage(): OpenPage {
   };
 }
 
-/** Every page tells which program it is of, and what the process costs, under the names that all clients of Prometheus use. */
+/**
+ * Adds the metrics that every process exports: the build, the last reload, and CPU and memory use under the standard
+ * Prometheus names.
+ */
 export function addProcessMetrics(page: OpenPage, version: string, lastReload?: () => LastReload): void {
   if (lastReload !== undefined) {
     page.add(
@@ -83,7 +88,7 @@ export function one(value: number, labels: Labels = {}): MetricValue {
   return { labels, value };
 }
 
-/** No series where the value is not known, because unknown is not zero. */
+/** Returns no series for an unknown value, so that it is not mistaken for zero. */
 export function maybeOne(value: number | boolean | undefined): MetricValue[] {
   return value === undefined ? [] : [one(Number(value))];
 }
@@ -102,7 +107,7 @@ export function countEach<Key extends string>(
   return keys.map((key) => one(found.filter((one) => one === key).length, { [name]: key }));
 }
 
-/** `counts`: of each bucket alone, and one more than `bounds`. */
+/** Builds the series of a histogram. `counts` are not cumulative, and have one more entry than `bounds`. */
 export function histogram(
   name: string,
   labels: Labels,

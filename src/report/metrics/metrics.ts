@@ -1,4 +1,7 @@
-/** The metrics page of a sidecar or a gateway: it reads the fences once for each scrape, and hands them to the tables. */
+/**
+ * The metrics endpoint of a sidecar or a gateway. It reads the fences once per scrape, and passes the result to the
+ * metric tables.
+ */
 
 import type { FenceState } from '../../control/fence/state.ts';
 import { shareAnswers } from '../../control/probe/shared-answers.ts';
@@ -18,7 +21,7 @@ interface MeasuredProcess extends FindingSources {
   readonly fences: readonly FenceState[];
 }
 
-/** With `lastReload` the page also tells of the configuration file. */
+/** With `lastReload`, the metrics about reloading the configuration file are included. */
 export function createMetrics(state: MeasuredProcess, lastReload?: () => LastReload): MetricsPage {
   const { gateway } = state;
   const page = createPage();
@@ -40,12 +43,12 @@ export function createMetrics(state: MeasuredProcess, lastReload?: () => LastRel
     if (gateway === undefined) fences = await scrapeFences(state, foreignLabels);
     else rings = await scrapeRings(state);
     findings = findingSeries(state, [...fences, ...rings]);
-    // A report lists every member, so it is not kept until the next scrape.
+    // A report lists every member, so release its memory after the scrape.
     return page.render().finally(() => {
       [fences, rings] = [[], []];
     });
   };
-  // Scrapes that overlap get the same page, so that they cannot pile up work or see counters run backwards.
+  // Concurrent scrapes share one result, so that they cannot pile up work or see counters decrease.
   const once = shareAnswers<string>();
   return { contentType: page.contentType, render: () => once('', render) };
 }
@@ -60,7 +63,7 @@ async function scrapeRings(state: MeasuredProcess): Promise<readonly RingScrape[
   return scrapes;
 }
 
-/** `labelCounters` are handed on from scrape to scrape. */
+/** `labelCounters` keeps state between scrapes. */
 async function scrapeFences(
   state: MeasuredProcess,
   labelCounters: WeakMap<FenceState, ForeignLabelCounters>,

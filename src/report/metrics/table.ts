@@ -1,6 +1,7 @@
 /**
- * The metrics of fences, for sidecars and gateways. A sidecar's series have the label `fence`. A gateway's have `ring` and fewer other labels, because one
- * fence has hundreds of series and a node up to a hundred pods. The label is not called `cluster`, which most Prometheus servers use for the Kubernetes cluster.
+ * The metrics of fences, for sidecars and gateways. A sidecar's series have the label `fence`. A gateway's series have
+ * `ring` instead, and fewer other labels, because one fence has hundreds of series and a node may have a hundred pods.
+ * That label is not called `cluster`, which most Prometheus servers use for the Kubernetes cluster.
  */
 
 import { wallTime } from '../../base/process/clock.ts';
@@ -29,7 +30,7 @@ import {
   oneEach,
 } from './metrics-page.ts';
 
-/** A ring at one scrape, as far as this process guards it. */
+/** The data of one ring during a scrape, limited to this process's fences. */
 export interface RingScrape extends RingReport {
   readonly states: readonly FenceState[];
   readonly findings: readonly Finding[];
@@ -43,14 +44,17 @@ export interface FenceScrape extends RingScrape {
 
 type Read<Scrape> = MetricSpec<Scrape>['read'];
 
-/** `read` serves sidecars and gateways alike. Where a sidecar has more labels or series, each has its own function. */
+/**
+ * `read` is used for both sidecars and gateways. If a sidecar exports more labels or series, `ofFence` serves sidecars
+ * and `ofRing` serves gateways.
+ */
 export type Metric = MetricHead &
   (
     | { readonly read: Read<RingScrape> }
     | { readonly ofFence: Read<FenceScrape>; readonly ofRing: Read<RingScrape> | { readonly leftOutBecause: string } }
   );
 
-/** Series that a ring can have at a gateway when every counter has counted, besides its findings. */
+/** The maximum number of series per ring at a gateway, not counting its findings. */
 export const RING_SERIES_MAX = 170;
 
 const DETAIL = { leftOutBecause: 'it is a detail of one fence, and a ring has room for few series' } as const;
@@ -58,10 +62,16 @@ const ONE_WATCH = {
   leftOutBecause: 'one watch serves all rings, and ringfence_gateway_api_problem tells of it',
 } as const;
 
-/** Who can change a stage while a fence runs. The state file cannot: it only says where a fence starts. */
+/**
+ * The origins that can change the stage of a running fence. The state file is not one, because it only sets the initial
+ * stage.
+ */
 const CHANGING_ORIGINS = ['config', 'peers', 'default', 'api', 'auto'] as const satisfies readonly StageOrigin[];
 
-/** Foreign labels on a sidecar's page. They are few, because an attacker can invent any number. */
+/**
+ * The maximum number of foreign labels that a sidecar exports. It is low because an attacker can invent any number of
+ * labels.
+ */
 export const FOREIGN_LABEL_SERIES_MAX = 20;
 
 export const METRICS: readonly Metric[] = [
@@ -399,7 +409,7 @@ export const METRICS: readonly Metric[] = [
     ofFence: ({ fence }) => [one(fence.adoption.evidence.leftListing().length)],
     ofRing: DETAIL,
   },
-  // What inspection finds; absent while it is off.
+  // Results of inspection. These series are absent while inspection is off.
   {
     name: 'ringfence_members_belonging',
     type: 'gauge',
@@ -510,7 +520,7 @@ export const METRICS: readonly Metric[] = [
       ),
     ofRing: DETAIL,
   },
-  // The fence's own certificate; absent where the fence opens no TLS.
+  // The fence's own certificate. These series are absent unless the fence terminates TLS.
   {
     name: 'ringfence_tls_certificate_not_after_seconds',
     type: 'gauge',
@@ -526,7 +536,7 @@ export const METRICS: readonly Metric[] = [
   },
 ];
 
-/** A series for each row that has counted anything, or is expected to. */
+/** Returns a series for each row that is above zero, or is expected to occur. */
 function series<Row>(
   { rows, values }: Counts<Row>,
   isExpected: (row: Row) => boolean,
@@ -542,7 +552,10 @@ function classLabels({ direction, transport, kind }: TrafficClass): Labels {
   return { direction, transport, kind };
 }
 
-/** What an address showed last; undefined where it showed nothing within the window, and for records of a single port. */
+/**
+ * Returns the label state of an address's last frame. Returns undefined if it sent none within the window, and for
+ * records of a single port.
+ */
 function lastShown(record: PeerRecord, nowMs: number, windowMs: number): 'own' | 'none' | 'foreign' | undefined {
   const { lastOwnMs, lastNoneMs, lastForeignMs } = record;
   const newest = Math.max(lastOwnMs, lastNoneMs, lastForeignMs);
@@ -555,12 +568,12 @@ function dnsNames({ adoption }: FenceState): readonly SourceStatus[] {
   return adoption.admission.sources().filter(({ kind }) => kind === 'dns');
 }
 
-/** One with `admit.pods`, else none. */
+/** Returns the `admit.pods` source, if one is configured. */
 function podLists({ adoption }: FenceState): readonly SourceStatus[] {
   return adoption.admission.sources().filter(({ kind }) => kind === 'pods');
 }
 
-/** One series for each set of labels that has counted anything. */
+/** Sums the rows by their labels, and omits series that would be zero. */
 function summed<Row extends { readonly value: number }>(
   rows: readonly Row[],
   labelsOf: (row: Row) => Labels,

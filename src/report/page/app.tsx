@@ -1,4 +1,4 @@
-/** The whole page. It draws the server's overview and judges nothing itself. */
+/** The root of the web UI. It renders the server's overview, and evaluates nothing itself. */
 
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';

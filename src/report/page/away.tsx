@@ -1,4 +1,4 @@
-/** Reports that fences were away recently, and what the kernel did meanwhile. */
+/** Reports that fences were down recently, and what the kernel fallback did in the meantime. */
 import type { VNode } from 'preact';
 import type { AwayOverview } from '../admin/overview/model.ts';
 import { Ago } from './parts/time.tsx';

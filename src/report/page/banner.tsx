@@ -1,4 +1,7 @@
-/** The verdict across the page, in the browser's tab, and for screen readers. Without a connection it says so instead. */
+/**
+ * Shows the verdict in a banner, in the browser's tab, and to screen readers. If the connection is lost, it reports
+ * that instead.
+ */
 import type { VNode } from 'preact';
 import { useEffect } from 'preact/hooks';
 import type { Verdict } from '../admin/overview/model.ts';

@@ -1,4 +1,4 @@
-/** The rings of all nodes, on a gateway's page. */
+/** The table of the rings on all nodes, in a gateway's web UI. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { ClusterOverview, ClusterRow } from '../admin/overview/model.ts';
@@ -25,9 +25,9 @@ function remarksOf({ verdict, progress }: ClusterRow, bannerText: string): strin
 
 interface ClusterProps {
   readonly cluster: ClusterOverview;
-  /** What the banner says already, so that no row repeats it. */
+  /** The banner's text, so that no row repeats it. */
   readonly bannerText: string;
-  /** Whether this node's rings follow. */
+  /** Whether this node's rings are shown below the table. */
   readonly hasLocalRings: boolean;
 }
 

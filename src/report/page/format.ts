@@ -1,4 +1,4 @@
-/** Numbers, times and the model's closed lists, as the page writes them. */
+/** Formats numbers, times and enum values for the web UI. */
 import type { PeerRow } from '../admin/overview/model.ts';
 
 const NUMBERS = new Intl.NumberFormat('en');
@@ -20,7 +20,7 @@ export function duration(ms: number): string {
   return seconds < 36 * 3_600 ? `${Math.round(seconds / 3_600)} h` : `${Math.round(seconds / 86_400)} days`;
 }
 
-/** In UTC, as logs have it. */
+/** Formats the time of day in UTC, like the logs. */
 export function timeOfDay(time: number | string): string {
   return new Date(time).toISOString().slice(11, 19);
 }

@@ -1,4 +1,4 @@
-/** The top line: whose page this is, how fresh it is, pause and theme. */
+/** The header: the process's title, the connection state, and the pause and theme buttons. */
 import type { VNode } from 'preact';
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { timeOfDay } from './format.ts';
@@ -27,7 +27,7 @@ export function Header({ live, isPaused, onPause }: HeaderProps): VNode {
   );
 }
 
-/** The page follows the system's theme until this is pressed. */
+/** The web UI follows the system's theme until this button is pressed. */
 function ThemeButton(): VNode {
   const [isSystemDark, setSystemDark] = useState(false);
   const [chosen, choose] = useState<'light' | 'dark'>();

@@ -1,12 +1,15 @@
-/** Follows the server's event stream while somebody looks at the page. */
+/** Subscribes to the server's event stream while the browser tab is visible. */
 import { useEffect, useState } from 'preact/hooks';
 import type { Overview, ServerTime } from '../admin/overview/model.ts';
 
-/** A tunnel can hang without closing. The server sends its time far more often than this. */
+/**
+ * The stream counts as lost after this long without an event, because a tunnel can hang without closing. The server
+ * sends its time far more often.
+ */
 const SILENCE_MAX_MS = 15_000;
 const RETRY_MS = 2_000;
 
-/** `refused`: the answer was an HTTP error, from the fence or from a proxy before it. */
+/** `refused` means that the fence, or a proxy in front of it, responded with an HTTP error. */
 export type Connection = 'connecting' | 'live' | 'lost' | 'refused';
 
 export interface Live {
@@ -15,7 +18,7 @@ export interface Live {
   readonly overview?: Overview;
   /** How far the server's clock is ahead of the browser's. */
   readonly skewMs: number;
-  /** When the server was last heard, by the browser's clock. */
+  /** When the last event arrived, on the browser's clock. */
   readonly heardMs: number;
 }
 
@@ -31,7 +34,10 @@ export function useLive(isPaused: boolean): Live {
   return live;
 }
 
-/** Keeps a stream open until the returned function is called. It retries by itself, because an EventSource gives up after an HTTP error. */
+/**
+ * Keeps a stream open until the returned function is called. It does its own retries, because an EventSource stops
+ * retrying after an HTTP error.
+ */
 function follow(change: (update: Partial<Live>) => void): () => void {
   let source: EventSource;
   let timer: number;

@@ -7,7 +7,7 @@ import { Icon, VERDICT_ICONS } from './parts/icon.tsx';
 interface Column {
   readonly title: string;
   text(ring: RingOverview): string;
-  /** `quiet` cells say that there is nothing to report, and are hidden on a phone. */
+  /** `quiet` marks cells with nothing to report, which are hidden on a phone. */
   tone?(ring: RingOverview): 'foreign' | 'quiet' | undefined;
 }
 
@@ -34,7 +34,7 @@ const NEXT_ACTION: Column = {
 interface RingTableProps {
   readonly rings: readonly RingOverview[];
   readonly shown: RingOverview;
-  /** The demo's own command is then the only next action. */
+  /** Whether the demo is showing a command, which is then the only next action. */
   readonly hasDemoCommand: boolean;
   onChoose(id: string): void;
 }

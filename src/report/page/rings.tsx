@@ -1,4 +1,4 @@
-/** A row for each ring where there are several, and one ring in full. */
+/** Shows one ring in full, below a table of all rings if there are several. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { Overview } from '../admin/overview/model.ts';
@@ -15,7 +15,7 @@ export function Rings({ overview, isLive }: { readonly overview: Overview; reado
     history.replaceState(null, '', `?${new URLSearchParams({ ring })}`);
     document.getElementById('ring')?.scrollIntoView({ block: 'nearest' });
   };
-  // The page follows the worst ring until the user clicks or types in one.
+  // The worst ring is shown until the user clicks or types in a ring, which pins that ring.
   const keep = () => setChosen(shown.id);
   const isOverallVerdict = overview.verdict.head === shown.verdict.head;
   const isInBanner = isLive && isOverallVerdict;

@@ -4,7 +4,7 @@ import type { Story } from '../admin/overview/model.ts';
 import { Command } from './parts/command.tsx';
 
 export function DemoStory({ story }: { readonly story: Story }): VNode {
-  // Only the last step has a command. It stands below the steps, where it has room for one line.
+  // Only the last step has a command. It is shown below the steps, where it fits on one line.
   const command = story.steps.at(-1)?.command;
   return (
     <section class="story" aria-label="Demo progress">

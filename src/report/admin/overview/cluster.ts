@@ -1,4 +1,4 @@
-/** The whole cluster in a gateway's overview, as the elected gateway has joined it. */
+/** The cluster-wide part of a gateway's overview, from the leader's combined report. */
 
 import type { RingStep } from '../../../control/ring/next-step.ts';
 import { objectionKey } from '../../../control/ring/next-step.ts';
@@ -20,29 +20,35 @@ const OUTDATED =
 const HEALTHY_KINDS: readonly string[] = ['own', 'no_merge_seen'];
 const NO_KNOCKS: Knocks = { kind: 'none', head: '', text: '', short: '' };
 
-/** The verdict of all nodes. This node's own counts where it is worse, because it is some seconds newer. */
+/**
+ * Returns the verdict across all nodes. This node's own verdict wins if it is worse, because it is a few seconds newer.
+ */
 export function verdictOverCluster(own: Verdict, id: string, gateway: GatewayState | undefined): Verdict {
   const ring = clusterRings(gateway).find((one) => one.id === id);
   if (ring === undefined) return own;
-  // A good verdict says how well the ring's stage protects it, so it does not outlast a step. A problem may.
+  // A healthy verdict describes the protection at the ring's stage, so a stage change makes it stale. A problem may
+  // still apply.
   if (ring.isOutdated && HEALTHY_KINDS.includes(ring.verdict.kind)) return own;
   // Idle fences know nothing about their ring.
   return own.code !== 'idle' && worstFirst(own, ring.verdict) < 0 ? own : verdictOf(ring);
 }
 
 export interface StepOverCluster extends RingStep {
-  /** What other nodes say against the step, if they judge it worse than this one. Escaped. */
+  /** The objections from other nodes, if they rate the step worse than this node does. The texts are escaped. */
   readonly elsewhere: readonly { readonly key: string; readonly cuts: boolean; readonly text: string }[];
 }
 
-/** A ring takes a step as a whole, so the step is no safer than the elected gateway finds it over all nodes. */
+/**
+ * Combines this node's assessment of the next step with the leader's. A ring advances as a whole, so the worse
+ * assessment wins.
+ */
 export function stepOverCluster(
   { id, next }: RingReport,
   gateway: GatewayState | undefined,
 ): StepOverCluster | undefined {
   if (next === undefined) return undefined;
   const { next: all, silentNodes = [] } = clusterRings(gateway).find((ring) => ring.id === id) ?? {};
-  // While a node is silent, no wait ends with the step.
+  // Waiting does not help while a node is unresponsive, so no wait time is shown.
   const waitMs = silentNodes.length > 0 ? undefined : next.waitMs;
   const isWorse =
     all !== undefined && all.readiness !== 'safe' && next.readiness !== 'unsafe' && all.readiness !== next.readiness;
@@ -56,7 +62,7 @@ export function stepOverCluster(
   return { ...next, readiness: all.readiness, waitMs: undefined, againstTotal, elsewhere };
 }
 
-/** This node's rings, and those that only other nodes have. */
+/** Returns this node's rings, plus the rings that exist only on other nodes. */
 export function ringsOverCluster(
   local: readonly RingOverview[],
   gateway: GatewayState | undefined,
@@ -94,7 +100,10 @@ function rowOfRing(ring: ClusterRing, here: RingOverview | undefined): ClusterRo
   return { ...row, stage: here.ladder.stage, goal: null, progress: OUTDATED, isOutdated: true };
 }
 
-/** What a gateway shows above its rings, also of those on other nodes: the silent nodes, once for all rings, and the rings that wait for an operator. */
+/**
+ * Returns the cluster-wide problems that a gateway shows above its rings: one entry for all unresponsive nodes, and one
+ * for each stalled ring on any node.
+ */
 export function clusterProblems(gateway: GatewayState): readonly ShownFinding[] {
   const rings = clusterRings(gateway);
   const silent = rings.flatMap(({ silentNodes }) => silentNodes).sort();

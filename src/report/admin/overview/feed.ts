@@ -1,26 +1,32 @@
-/** Makes the overview once for all who ask, and sends it to listeners as server-sent events. While nobody asks, it has no timer and keeps nothing. */
+/**
+ * Builds the overview once for all clients, and sends it to listeners as server-sent events. Without clients, it runs
+ * no timer and caches nothing.
+ */
 import type { Writable } from 'node:stream';
 import { type Clock, every } from '../../../base/process/clock.ts';
 import { time } from '../http.ts';
 import type { Overview, ServerTime } from './model.ts';
 
-/** Listeners get a quarter of the server's connections (server.ts), so that they alone never fill it. */
+/** Listeners may use a quarter of the server's connections (server.ts), so that they cannot exhaust them. */
 export const LISTENERS_MAX = 32;
 export const LISTENERS_PER_CLIENT_MAX = 16;
 
-/** Between two `time` events, ms. They keep proxies from closing the stream. */
+/** The interval between `time` events, which keep proxies from closing the stream. */
 export const HEARTBEAT_MS = 5_000;
 
-/** A listener that has not taken an event after so long is dropped, ms. Until then nothing more is queued for it. */
+/** A listener that has not read an event for this long is dropped. Nothing more is queued for it in the meantime. */
 export const STALLED_MS = 30_000;
 
-/** How long an overview is used, ms. */
+/** The limits of the pause between two builds, during which the overview is cached. */
 export const PAUSE_MS = { min: 1_000, max: 30_000 } as const;
 
-/** The pause is so many times as long as the making took, so that pages get a small share of the main thread however many they are. */
+/**
+ * The pause is this many times the build time, so that the web UI uses only a small share of the main thread, however
+ * many clients there are.
+ */
 export const PAUSE_PER_WORK = 30;
 
-/** And so long that a listener gets at most 100 kB a second. */
+/** The pause is also long enough to limit each listener to 100 kB per second. */
 export const BYTES_PER_MS = 100;
 
 interface Edition {
@@ -32,7 +38,7 @@ interface Edition {
 interface Listener {
   readonly client: string;
   readonly out: Writable;
-  /** The last one that was written to it. */
+  /** The last edition that was written to this listener. */
   edition: Edition | undefined;
   writtenMs: number;
 }
@@ -41,7 +47,7 @@ export class OverviewFeed {
   readonly #make: () => Promise<Overview>;
   readonly #clock: Clock;
   readonly #listeners = new Set<Listener>();
-  /** From when the making begins until the pause ends. */
+  /** Set from the start of a build until the end of the following pause. */
   #current: Promise<Edition> | undefined;
   #last: Edition | undefined;
   #isExpired = false;
@@ -59,7 +65,10 @@ export class OverviewFeed {
     return (await this.#edition()).json;
   }
 
-  /** Makes the next `json` build a new overview, because a fact has changed that its reader may know of. Listeners get it after the pause. */
+  /**
+   * Makes the next `json` call build a new overview. Call it after a change that the client expects to see. Listeners
+   * get the change after the pause.
+   */
   expire(): void {
     this.#isExpired = true;
   }
@@ -70,7 +79,7 @@ export class OverviewFeed {
     return this.#listeners.size < LISTENERS_MAX && ofClient.length < LISTENERS_PER_CLIENT_MAX;
   }
 
-  /** Writes events to `out` until it closes. Ends it if there is no room. */
+  /** Writes events to `out` until it closes. Destroys `out` if the listener limit is reached. */
   listen(client: string, out: Writable): void {
     if (!this.hasRoom(client)) {
       out.destroy();
@@ -125,7 +134,7 @@ export class OverviewFeed {
       await this.#edition();
       for (const listener of this.#listeners) this.#catchUp(listener);
     } catch {
-      // A page must not go on showing an old overview as the present one.
+      // Disconnect the listeners, so that the web UI does not show a stale overview as current.
       for (const listener of this.#listeners) this.#drop(listener);
     }
   }

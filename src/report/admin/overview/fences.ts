@@ -1,4 +1,4 @@
-/** What the overview says of the fences themselves, and of a gateway's pods. */
+/** The parts of the overview that describe the fences themselves, and a gateway's pods. */
 
 import type { Marks } from '../../../control/adoption/readiness/marks.ts';
 import type { FenceState } from '../../../control/fence/state.ts';
@@ -14,10 +14,10 @@ import { clusterProblems } from './cluster.ts';
 import { aboutFindings } from './findings.ts';
 import type { AwayOverview, GatewayOverview, PodRow, RingOverview } from './model.ts';
 
-/** Kubernetes puts 110 on a node by default. */
+/** The maximum number of pods listed. By default, Kubernetes allows 110 pods per node. */
 const PODS_MAX = 256;
 
-/** Where fences differ, a fact has the values of all. */
+/** Returns the fences' details. If the fences differ in a detail, all of its values are listed. */
 export function factsOf(fences: readonly FenceState[], marks: Marks | undefined): RingOverview['facts'] {
   const fact = (name: string, valuesOf: (fence: FenceState) => readonly string[]) => ({
     name,
@@ -36,7 +36,7 @@ export function factsOf(fences: readonly FenceState[], marks: Marks | undefined)
   ];
 }
 
-/** The figures of the hold, which stay when they are not worth a sentence. */
+/** Returns the figures about the kernel fallback. They are shown even when they cause no finding. */
 function holdFacts(fences: readonly FenceState[], marks: Marks | undefined): RingOverview['facts'] {
   const away = awayOf(fences);
   const arriving = marks?.arriving.length ?? 0;
@@ -49,7 +49,7 @@ function holdFacts(fences: readonly FenceState[], marks: Marks | undefined): Rin
   ];
 }
 
-/** Of all fences of the process. */
+/** Summarises the recent downtime of all fences in the process. */
 export function aboutAbsences(fences: readonly FenceState[]): AwayOverview | null {
   const away = awayToTell(fences);
   const clock = fences[0]?.env.clock;

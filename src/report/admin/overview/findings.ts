@@ -5,7 +5,7 @@ import { type Finding, rowOf, told } from '../../findings/finding.ts';
 import { withFullStop } from '../../findings/words.ts';
 import type { RingOverview, ShownFinding, Verdict } from './model.ts';
 
-/** Findings of one code that are shown. A gateway's hundred fences may each have their own. */
+/** The maximum number of findings shown per code. Each of a gateway's hundred fences may have its own. */
 const ALIKE_MAX = 10;
 
 export function showFinding(finding: Finding, isListed: boolean): ShownFinding {
@@ -13,7 +13,7 @@ export function showFinding(finding: Finding, isListed: boolean): ShownFinding {
   return { ...told(finding), remedy, fences: finding.fences ?? [], isListed };
 }
 
-/** Takes ranked findings. `said` is the headline above them. */
+/** Formats findings, which must already be ranked. `said` is the verdict that is shown above them. */
 export function aboutFindings(
   all: readonly Finding[],
   said?: Verdict,

@@ -1,4 +1,7 @@
-/** The senders whose frames were denied in the last hour (knocks), and the sentences about them. */
+/**
+ * Summarises the senders whose traffic was rejected in the last hour, or would have been at `accept`. The API calls
+ * such a frame a knock.
+ */
 
 import type { Clock } from '../../../base/process/clock.ts';
 import { groups } from '../../../base/process/group-by.ts';
@@ -26,17 +29,17 @@ import type { Knocks, RingOverview } from './model.ts';
 const OUTSIDERS_MAX = 100;
 const CLUSTERS_MAX = 20;
 
-/** The knocks of several senders, summed. */
+/** The summed counts of several senders. */
 type Total = Pick<Knocker, 'rejected' | 'letIn' | 'lastMs'>;
 
 interface Cluster extends Total {
-  /** Empty for senders that showed no label. */
+  /** Empty for senders without a label. */
   readonly label: string;
   readonly members: number;
 }
 
 export function knocksOf(ring: RingReading): Pick<RingOverview, 'knocks' | 'outsiders' | 'outsideClusters'> {
-  // The label of each living member's cluster, by address; empty for all but foreigners.
+  // Maps each alive member's address to its foreign label, or to an empty string if it is not foreign.
   const inside = new Map(
     ring.members
       .filter(({ member }) => isLiving(member))
@@ -65,7 +68,10 @@ function showTotal({ label, rejected, letIn, lastMs }: Knocker | Cluster, clock:
   return { cluster: label || null, rejected, letIn, last: time(clock, lastMs) };
 }
 
-/** Each address and label once. Unlabelled frames count for the cluster that their address is known by. */
+/**
+ * Merges the fences' rows into one per address and label. Unlabelled frames are attributed to the cluster that their
+ * address is known to belong to.
+ */
 function joinKnockers({ fences, otherRingAt }: RingReading, inside: ReadonlyMap<string, string>): Knocker[] {
   const all = fences.flatMap(({ knocks }) => knocks.knockers);
   const labels = new Map(all.filter(({ label }) => label !== '').map(({ address, label }) => [address, label]));
@@ -84,14 +90,17 @@ function totalOf(rows: readonly Total[]): Total {
   };
 }
 
-/** The most frequent first. */
+/** Groups the senders by label, most traffic first. */
 function clustersOf(knockers: readonly Knocker[]): Cluster[] {
   return groups(knockers, ({ label }) => label)
     .map((rows) => ({ label: rows[0].label, members: rows.length, ...totalOf(rows) }))
     .sort((a, b) => b.rejected + b.letIn - (a.rejected + a.letIn));
 }
 
-/** `members` are living members of the ring whose unlabelled frames were rejected. They may be ours, so they are not called foreigners. */
+/**
+ * `members` are alive members of the ring whose unlabelled frames were rejected. They may be ours, so the text does not
+ * call them foreign.
+ */
 function answerOf(ring: RingReading, outside: readonly Cluster[], members: readonly Knocker[]): Knocks {
   const { rejected, letIn } = totalOf([...outside, ...members]);
   if (rejected + letIn === 0) return nobody(ring);
@@ -130,7 +139,8 @@ function nobody(ring: RingReading): Knocks {
   const others = ring.fences
     .flatMap(({ rejections }) => rejections)
     .filter((row) => !isKnock(row) && row.wouldRejectAt === undefined && ring.nowMs - row.lastMs <= KNOCKS_WINDOW_MS);
-  // Where the member that dials a recycled address has a fence, the attempt ends there and never knocks anywhere.
+  // If a fenced member dials a reused address, its own fence blocks the attempt. No inbound rejection records it, so it
+  // is reported here.
   const dialled = others
     .filter(({ reason }) => reason === 'peer_not_admitted' || reason === 'peer_foreign')
     .map(({ peer: { address } }) => ring.otherRingAt(address) ?? address);
@@ -142,7 +152,7 @@ function nobody(ring: RingReading): Knocks {
   return { kind: 'none', head: 'No unexpected senders', text, short: 'None' };
 }
 
-/** "3 members of tempo.dev", "2 unlabelled senders". */
+/** Returns phrases such as "3 members of tempo.dev" and "2 unlabelled senders". */
 function outsidersText(outside: readonly Cluster[]): string[] {
   const labelled = outside.filter(({ label }) => label !== '');
   const bare = outside.filter(({ label }) => label === '');

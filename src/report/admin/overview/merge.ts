@@ -1,4 +1,7 @@
-/** A merge as the overview tells it: which foreigners came in, which member brought them, and the steps of docs/oncall/merged-rings.md that part the rings. */
+/**
+ * The merge section of the overview: which foreign members joined, which member introduced them, and the steps from
+ * docs/oncall/merged-rings.md that separate the rings.
+ */
 
 import type { Clock } from '../../../base/process/clock.ts';
 import { groups } from '../../../base/process/group-by.ts';
@@ -16,7 +19,7 @@ import { bounded, nameList, sentences, some, withFullStop } from '../../findings
 import { time } from '../http.ts';
 import type { Arrival, Merge, NextStep, RemedyStep } from './model.ts';
 
-/** Arrivals, members of each, and warnings that are listed. */
+/** The maximum number of arrivals, members per arrival, and warnings listed. */
 const ROWS_MAX = 10;
 
 const DATA_TEXT =
@@ -96,7 +99,10 @@ function showArrival(alarms: readonly [MergeAlarm, ...MergeAlarm[]], clock: Cloc
   };
 }
 
-/** Undefined unless an elected gateway moves the ring's fences. Foreigners that are not known pods need quarantine. */
+/**
+ * Returns the step that patches the GossipRing, or undefined unless the leader manages the ring's stage. Quarantine is
+ * needed for foreign members that are not known pods.
+ */
 function specSteps(
   id: string | undefined,
   all: readonly ClusterRing[],
@@ -135,8 +141,9 @@ function quarantineStep({ cluster, fences, lowest, members }: RingReading, isGat
 }
 
 /**
- * A pattern that fits all of `ours` and none of `theirs`. It is the widest that ends at a separator, so that it cuts off as few of our future
- * members as it can, and it holds nothing that means something in YAML or in a pattern.
+ * Returns a name pattern that matches all of `ours` and none of `theirs`. It uses the shortest prefix that ends at a
+ * separator, so that it excludes as few future members as possible. The prefix has no characters that are special in
+ * YAML or in a pattern.
  */
 export function namePattern(ours: readonly string[], theirs: readonly string[]): string | undefined {
   const [plain = ''] = /^[\w.-]*/.exec(ours[0] ?? '') ?? [];
@@ -155,7 +162,10 @@ function advanceStep(next: NextStep | null): RemedyStep[] {
   return [{ text, code: next.command }];
 }
 
-/** A ring that stays behind keeps our instances, and goes on writing to them. Only a gateway knows the other ring's name, and so its command. */
+/**
+ * Returns the steps for the other ring, which otherwise keeps our instances and continues to write to them. Only a
+ * gateway knows the other ring's name, so only a gateway can show its command.
+ */
 function otherRingSteps(ring: RingReading, next: NextStep | null, all: readonly ClusterRing[]): RemedyStep[] {
   const others = groups(foreignersIn(ring), (one) => ring.otherRingAt(one.member.address) ?? clustersOf([one]));
   const ours = `--ring ${shellWord(ring.id)}`;
@@ -171,7 +181,10 @@ function otherRingSteps(ring: RingReading, next: NextStep | null, all: readonly 
   });
 }
 
-/** If our own app or a member of ours named the foreigners first, they had come in elsewhere. */
+/**
+ * Returns the step that fixes the cause. If our own app or a member of ours introduced the foreign members, they first
+ * joined somewhere else.
+ */
 function causeStep({ members }: RingReading, alarms: readonly MergeAlarm[]): RemedyStep {
   const ours = new Set(members.filter(({ belongs }) => belongs === 'own').map(({ member }) => member.address));
   const bringers = alarms

@@ -1,51 +1,59 @@
 /**
- * The overview: what the page and `ringfence watch` draw. The server judges and words everything, so that both say the same. This file imports
- * nothing, because browsers use it too.
+ * The overview is the data that the web UI and `ringfence watch` display. The server evaluates everything and writes
+ * all texts, so that both show the same. This file imports nothing, because the browser bundle uses it too.
  *
- * `GET /api/v1/overview` answers one Overview. `GET /api/v1/events` sends server-sent events, each with one line of JSON:
+ * `GET /api/v1/overview` returns one Overview. `GET /api/v1/events` sends server-sent events, each with one line of
+ * JSON:
+ * - `time`: a ServerTime, sent first and then every 5 s. A stream that is silent for 15 s counts as lost.
+ * - `overview`: a complete Overview, sent immediately and then after each change. It is sent at most once a second,
+ *   and less often for large rings.
  *
- *     event: time        a ServerTime: first, and then every 5 s. A stream that is silent for 15 s is lost.
- *     event: overview    a whole Overview: at once, and then whenever it has changed; at most once a second, less often for large rings.
+ * If there are too many listeners, the server responds with 503, after which an EventSource does not retry.
  *
- * With too many listeners it answers 503, after which an EventSource does not try again by itself.
- *
- * A quiet ring gives the same overview again and again: times are absolute, and passing frames are not counted. Names and labels are escaped to
- * printable ASCII, but others chose them, and they stand inside of sentences too: show every string as text, never as markup.
+ * The overview of a quiet ring does not change, because times are absolute and allowed frames are not counted. Names
+ * and labels are escaped to printable ASCII, but they are untrusted and also appear inside sentences. Display every
+ * string as text, never as markup.
  */
 
 export interface Overview {
   readonly version: string;
-  /** Whose overview this is: "tempo.prod, fence of ingester-2", "3 fences", "gateway of node-7". */
+  /** Identifies the process, such as "tempo.prod, fence of ingester-2", "3 fences" or "gateway on node-7". */
   readonly title: string;
-  /** Of all rings together, at a gateway also of those on other nodes. With one ring it is that ring's. */
+  /**
+   * The combined verdict of all rings. At a gateway, it includes the rings on other nodes. With one ring, it is that
+   * ring's verdict.
+   */
   readonly verdict: Verdict;
-  /** One for each ring, however many fences this process has in it; by name. A gateway may have none. */
+  /** One entry per ring, sorted by name, however many fences this process has in each. A gateway may have none. */
   readonly rings: readonly RingOverview[];
-  /** The id of the ring that needs a look most; null without rings. */
+  /** The ID of the ring that most needs attention, or null if there are no rings. */
   readonly worst: string | null;
   /** Null unless this is `ringfence gateway`. */
   readonly gateway: GatewayOverview | null;
-  /** Null unless fences of this process were away lately. */
+  /** Null unless fences of this process were down recently. */
   readonly away: AwayOverview | null;
   /** Whether admin.writeToken is set. Without it every token is refused. */
   readonly takesToken: boolean;
-  /** Of the demo alone, which passes `story` to startAdmin. */
+  /** Set only by the demo, which passes `story` to startAdmin. */
   readonly story?: Story;
 }
 
-/** The times within the last hour in which fences were down, frozen or short of CPU, and the kernel held their rings. */
+/**
+ * The periods in the last hour during which fences were down, frozen or starved of CPU, and the kernel fallback handled
+ * their gossip.
+ */
 export interface AwayOverview {
-  /** It was long enough to need an operator. Otherwise it is told for a few minutes only. */
+  /** Whether the downtime was long enough to need attention. Shorter downtime is shown for only a few minutes. */
   readonly isLong: boolean;
-  /** A heading, without a full stop: "The fence was away for 125 s". */
+  /** A heading without a full stop, which gives the length of the downtime. */
   readonly head: string;
-  /** What the kernel did meanwhile, and where to look for the cause. */
+  /** What the kernel fallback did in the meantime, and how to find the cause. */
   readonly text: string;
-  /** When the last absence ended. */
+  /** When the last downtime ended. */
   readonly until: Time;
 }
 
-/** The server's clock, to tell how long ago a Time was. */
+/** The server's clock, from which clients compute how long ago a Time was. */
 export interface ServerTime {
   readonly now: Time;
 }
@@ -53,7 +61,7 @@ export interface ServerTime {
 /** ISO 8601, in UTC. */
 export type Time = string;
 
-/** When something last happened that happens all the time. `lately`: within two minutes. Null: never. */
+/** The last time of a frequent event. `lately` means within two minutes, and null means never. */
 export type LastTime = Time | 'lately' | null;
 
 /** The first rows of a list, and how long the list is. */
@@ -64,7 +72,7 @@ export interface Bounded<Row> {
 
 export type StageName = 'observe' | 'accept' | 'label' | 'enforce';
 
-/** The answer to one of an operator's questions. */
+/** A summary that answers one of the user's main questions, in three lengths. */
 export interface Answer<Kind extends string> {
   readonly kind: Kind;
   /** A heading, without a full stop: "Gossip in tempo.prod is healthy and protected". */
@@ -76,10 +84,14 @@ export interface Answer<Kind extends string> {
 }
 
 /**
- * Is the ring isolated? `own`: every living member is known to belong, every listed one is there, and dskit's instances are theirs. `no_merge_seen`: not all
- * of that is known, as just after a start, and nothing speaks against a member. `unsure`: there is a doubt, a member has another key, or the fence cannot
- * tell. `split`: listed members run apart from the ring. `merged`: members or dskit instances of another cluster are in the ring. `cut_off`: Ringfence keeps a member
- * from the ring, which may have merged or split besides.
+ * Whether the ring is isolated:
+ * - `own`: every alive member is confirmed as ours, every listed member is present, and all hash ring instances belong
+ *   to them.
+ * - `no_merge_seen`: not all of that is confirmed, as just after a start, but no member looks foreign.
+ * - `unsure`: a merge is suspected, a member has a different key, or the fence cannot detect merges.
+ * - `split`: listed members are running outside the ring.
+ * - `merged`: members or hash ring instances of another cluster are in the ring.
+ * - `cut_off`: Ringfence is blocking a member from the ring. The ring may also be merged or split.
  */
 export type Verdict = Answer<'own' | 'no_merge_seen' | 'unsure' | 'split' | 'merged' | 'cut_off'> & {
   /** The code of the ring's worst finding. Absent in earlier releases, and for several rings together. */
@@ -89,56 +101,65 @@ export type Verdict = Answer<'own' | 'no_merge_seen' | 'unsure' | 'split' | 'mer
 /** docs/oncall/findings.md lists the codes. */
 export interface ShownFinding {
   readonly code: string;
-  /** A `problem` needs a person now, a `warning` needs a look, and a `note` needs nobody. */
+  /** A `problem` needs action now, a `warning` should be checked, and a `note` needs no action. */
   readonly level: 'problem' | 'warning' | 'note';
   readonly text: string;
-  /** What tells it from other findings of its code, if its text has figures that change. */
+  /** Distinguishes findings with the same code. Set if the text contains figures that change. */
   readonly subject?: string | undefined;
   readonly remedy: string | null;
-  /** Set where a gateway's finding is about one ring alone. */
+  /** Set if a gateway's finding concerns only one ring. */
   readonly ring?: string;
   /** The fences of this process that have the problem. Empty for all other findings. */
   readonly fences: readonly string[];
-  /** False if the answer tells it in another place too, such as the headline. */
+  /** False if the response also shows the finding elsewhere, such as in the headline. */
   readonly isListed: boolean;
 }
 
-/** Who knocked in the last hour? `let_in`: frames passed that `accept` would reject, because a fence was at `observe`. */
+/**
+ * The foreign traffic of the last hour. `let_in` means that a fence at `observe` allowed frames that `accept` would
+ * reject.
+ */
 export type Knocks = Answer<'none' | 'rejected' | 'let_in'>;
 
-/** Is it safe to go on? `unknown`: evidence is missing, which never counts as safe. `top`: there is no next stage. */
+/**
+ * Whether it is safe to advance. `unknown` means that evidence is missing, which never counts as safe. `top` means that
+ * there is no next stage.
+ */
 export type Advice = Answer<'safe' | 'unsafe' | 'unknown' | 'top'>;
 
 export interface RingOverview {
-  /** Unique and stable: what `--ring` takes. */
+  /** The ring's unique, stable ID, as passed to `--ring`. */
   readonly id: string;
   /** The names of this process's fences in the ring. */
   readonly fences: readonly string[];
-  /** The ring's label; a long one is cut. */
+  /** The ring's label, truncated if it is long. */
   readonly cluster: string;
   readonly verdict: Verdict;
   readonly knocks: Knocks;
   readonly ladder: Ladder;
   /** Null unless members or dskit instances of another cluster are in the ring, or may be. */
   readonly merge: Merge | null;
-  /** Living members (alive or suspect), also those beyond the rows of `members`. */
+  /** The number of alive or suspect members, including those that do not fit in `members`. */
   readonly living: Readonly<Record<Belongs | 'total', number>>;
-  /** Living members come first, and among them foreigners, doubtful members and those that block the next stage. Then they are sorted by name. */
+  /**
+   * Alive members come first, starting with those that are foreign, possibly foreign, or blocking the next stage. Ties
+   * are sorted by name.
+   */
   readonly members: Bounded<MemberRow>;
-  /** Senders that knocked in the last hour and are not living members, by label and address. */
+  /** The senders of foreign traffic in the last hour that are not alive members, sorted by label and address. */
   readonly outsiders: Bounded<Outsider>;
-  /** The same by label, the most frequent first. */
+  /** The same senders grouped by label, most traffic first. */
   readonly outsideClusters: Bounded<OutsideCluster>;
   /** The newest first. */
   readonly rejections: Bounded<RejectionRow>;
   /** Addresses that the fence remembers: those with a foreign label first, then by address. */
   readonly peers: Bounded<PeerRow>;
-  /** The worst first; at a gateway also those of other nodes. Absent in earlier releases. */
+  /** The findings, worst first. At a gateway, they include those of other nodes. Absent in earlier releases. */
   readonly findings?: readonly ShownFinding[];
-  /** The sentences of the listed findings: the problems, and all others. */
+  /** The texts of the listed findings. `problems` has those at level `problem`, and `notes` has the rest. */
   readonly problems: readonly string[];
   readonly notes: readonly string[];
-  /** About the fence itself: its app, mode, admission rules, quarantine. */
+  /** Details of the fence itself: its app, mode, allowlist and quarantine setting. */
   readonly facts: readonly { readonly name: string; readonly value: string }[];
   /** When counting began. */
   readonly since: Time;
@@ -146,7 +167,7 @@ export interface RingOverview {
 
 export type Belongs = 'own' | 'foreign' | 'unknown';
 
-/** The label on somebody's frames: this ring's, another one, or none. */
+/** The label on a sender's frames: this ring's, another one, or none. */
 export type ShownLabel = 'own' | 'foreign' | 'none';
 
 export interface MemberRow {
@@ -155,34 +176,43 @@ export interface MemberRow {
   readonly port: number;
   readonly zone: string | null;
   readonly state: 'alive' | 'suspect' | 'dead' | 'left';
-  /** It is behind a fence of this process. */
+  /** Whether the member's fence runs in this process. */
   readonly local: boolean;
-  /** Null: no frame of its own was seen. */
+  /** Null if no frame from the member itself was seen. */
   readonly labelState: ShownLabel | null;
   readonly belongs: Belongs;
-  /** Why, as a sentence: "It recently sent this ring's cluster label." */
+  /** The reason for `belongs`, as a sentence: "It recently sent this ring's cluster label." */
   readonly evidence: string;
-  /** The label of a foreigner's cluster. */
+  /** The label of a foreign member's cluster. */
   readonly cluster: string | null;
-  /** A merge warning or another cluster's gossip names it, or another cluster's fence answers at its address. False for a foreigner. */
+  /**
+   * Whether the member may be foreign: it has a merge warning, another cluster's gossip lists it, or another cluster's
+   * fence responds at its address. False if it is confirmed as foreign.
+   */
   readonly doubtful: boolean;
   /** Present if it is running, but TCP connections to its gossip port fail. */
   readonly unreachable?: true;
-  /** It blocks the next stage: the step would cut it off, or that is not known. A fence names 200 at most. */
+  /**
+   * Set if the member blocks the next stage: `cut` if advancing would cut it off, and `unknown` if that is not known. A
+   * fence reports at most 200 such members.
+   */
   readonly inTheWay: 'cut' | 'unknown' | null;
-  /** The stage of its fence. `none`: no fence answers there. `foreign`: it guards another cluster. `unknown` also covers an outdated answer. */
+  /**
+   * The stage of the member's fence. `none` means that no fence responds there, and `foreign` that it belongs to
+   * another cluster. `unknown` includes a stale response.
+   */
   readonly fence: StageName | 'none' | 'foreign' | 'unknown';
   /** When `fence` was last checked. Earlier releases leave it out. */
   readonly fenceHeard?: LastTime;
   readonly heard: LastTime;
 }
 
-/** Counts are of the last hour. */
+/** A sender of foreign traffic that is not in the ring. The counts cover the last hour. */
 export interface Outsider {
-  /** Null where its frames did not name it. */
+  /** Null if the sender's frames did not contain its name. */
   readonly name: string | null;
   readonly address: string;
-  /** Null: it showed no label. */
+  /** Null if the sender used no label. */
   readonly cluster: string | null;
   readonly rejected: number;
   /** Frames that passed at `observe`. */
@@ -191,31 +221,31 @@ export interface Outsider {
 }
 
 export interface OutsideCluster extends Pick<Outsider, 'cluster' | 'rejected' | 'letIn' | 'last'> {
-  /** How many outsiders showed this label. */
+  /** How many senders used this label. */
   readonly members: number;
 }
 
 /** The frames of one address that were rejected for one reason. */
 export interface RejectionRow {
-  /** Unique in its ring, and stable while the row counts on. */
+  /** Unique within the ring, and stable as long as the row exists. */
   readonly id: string;
   readonly name: string | null;
   readonly address: string;
-  /** The label on the frame; null: none. */
+  /** The label on the frame, or null if it had none. */
   readonly label: string | null;
   readonly direction: 'inbound' | 'outbound';
   readonly kind: 'packet' | 'stream';
-  /** As in metrics and logs: "label_foreign". */
+  /** The reason code that metrics and logs also use, such as "label_foreign". */
   readonly reason: string;
   /** What the reason means. */
   readonly sentence: string;
-  /** What else is known of the peer: "DNS does not list it yet". */
+  /** Further information about the peer, such as "not in DNS yet". */
   readonly why: string | null;
-  /** What the last frame held, decoded; empty where it was not read. */
+  /** A summary of the last frame's content. Empty if it was not decoded. */
   readonly excerpt: string;
-  /** Null: they were rejected. Otherwise they passed, and this stage would reject them. */
+  /** Null if the frames were rejected. Otherwise they were allowed, and this is the stage that would reject them. */
   readonly wouldRejectAt: StageName | null;
-  /** Since `first`. */
+  /** The number of frames since `first`. */
   readonly count: number;
   readonly first: Time;
   readonly last: Time;
@@ -223,23 +253,26 @@ export interface RejectionRow {
 
 export interface PeerRow {
   readonly address: string;
-  /** Null where nobody is known there, or several are. */
+  /** Null if no member, or more than one, is known at the address. */
   readonly name: string | null;
-  /** What the address shows. `mixed`: several members share it, so it proves nothing. Null: it sent nothing. */
+  /**
+   * The label that the address sent. `mixed` means that several members share the address, so its label proves nothing.
+   * Null if it sent nothing.
+   */
   readonly labelState: ShownLabel | 'mixed' | null;
-  /** Whether the admission rules let it in. Without rules they let everybody in. */
+  /** Whether the address is on the allowlist. Always true if no allowlist is configured. */
   readonly admitted: boolean;
   readonly heard: LastTime;
 }
 
 export interface Ladder {
-  /** The lowest among this process's fences in the ring. */
+  /** The lowest stage among this process's fences in the ring. */
   readonly stage: StageName;
   readonly since: Time;
   readonly advice: Advice;
-  /** All four, the lowest first. */
+  /** All four stages, lowest first. */
   readonly rungs: readonly Rung[];
-  /** Null where the fence cannot go higher. */
+  /** Null if the fence cannot advance further. */
   readonly next: NextStep | null;
 }
 
@@ -247,7 +280,7 @@ export interface Rung {
   readonly stage: StageName;
   /** What the stage does, as a sentence. */
   readonly does: string;
-  /** Fences of the ring that are known to be there, this one included. */
+  /** How many of the ring's fences are known to be at this stage, including those of this process. */
   readonly fences: number;
 }
 
@@ -255,19 +288,20 @@ export interface NextStep {
   readonly to: StageName;
   /** The members that the step would cut off come first. */
   readonly against: Bounded<Obstacle>;
-  /** What does not stand against the step, but should be known. */
+  /** Remarks that do not block the step. */
   readonly notes: readonly string[];
-  /** The fence takes the step by itself once it is safe. */
+  /** Whether the fence advances automatically once the step is safe. */
   readonly auto: boolean;
   /** Set if the step only needs more time: "wait about 9 min". */
   readonly wait?: string;
-  /** The words before the command: "Run this at every member:". */
+  /** The sentence that introduces the command, such as "Run this on every member:". */
   readonly lead: string;
-  /** For a POSIX shell beside the fence. */
+  /** The command that takes the step, for a POSIX shell on the fence's host or in its pod. */
   readonly command: string;
   /**
-   * The same as a body for `POST /api/v1/stage`, with `content-type: application/json` and `authorization: Bearer TOKEN`. A refusal has a status
-   * of 400 or more and `{ error }`. With `label` the answer is 200 and `{ fences: [{ fence, stage, error? }] }`, as each fence judges for itself.
+   * The equivalent body for `POST /api/v1/stage`. Send it with `content-type: application/json` and `authorization:
+   * Bearer TOKEN`. A refusal has a status of 400 or more and the body `{ error }`. With `label`, each fence decides
+   * separately, so the response is 200 with `{ fences: [{ fence, stage, error? }] }`.
    */
   readonly request: { readonly stage: StageName; readonly fence?: string; readonly label?: string };
 }
@@ -275,25 +309,28 @@ export interface NextStep {
 export interface Obstacle {
   /** Stable while the obstacle lasts. Absent in earlier releases. */
   readonly key?: string;
-  /** Name and address are null where the ring as a whole is meant, and for what another node objects to. */
+  /** The name and address are null if the obstacle concerns the whole ring, or was reported by another node. */
   readonly name: string | null;
   readonly address: string | null;
-  /** The step would cut it off. Otherwise evidence is missing. */
+  /** True if the step would cut the member off, and false if evidence is missing. */
   readonly cuts: boolean;
-  /** Follows the name, as in `ringfence stage`: "drops labelled pings". It may hold a span of time, which changes while the step waits. */
+  /**
+   * The text that follows the name, as in `ringfence stage`: "drops labelled pings". It may contain a duration that
+   * changes over time.
+   */
   readonly text: string;
 }
 
 export interface Merge {
-  /** False where there are only warnings. */
+  /** False if the merge is only suspected. */
   readonly certain: boolean;
-  /** "3 foreign members came in from tempo.staging". */
+  /** A heading such as "3 foreign members joined from tempo.staging". */
   readonly head: string;
-  /** The foreigners, by who brought them, the earliest first. */
+  /** The foreign members, grouped by the peer that introduced them, earliest first. */
   readonly arrivals: Bounded<Arrival>;
   /** Merge warnings, a sentence each. */
   readonly warnings: Bounded<string>;
-  /** What to do: "Part the rings again". */
+  /** What to do, with a heading such as "Separate the rings". */
   readonly remedy: { readonly head: string; readonly text: string; readonly steps: readonly RemedyStep[] };
 }
 
@@ -301,7 +338,10 @@ export interface Arrival {
   readonly cluster: string;
   readonly members: Bounded<{ readonly name: string; readonly address: string }>;
   readonly at: Time;
-  /** "Brought by a push/pull of 10.0.0.9:7946 (stream dialled from outside, native)." */
+  /**
+   * How the members arrived, such as "Introduced by a push/pull from 10.0.0.9:7946 (inbound connection, native
+   * transport)."
+   */
   readonly text: string;
 }
 
@@ -315,9 +355,12 @@ export interface GatewayOverview {
   readonly node: string;
   /** The selected pods of the node, by state. */
   readonly counts: Readonly<Record<PodRow['state'], number>>;
-  /** Those without a fence or with a problem first, then by name. */
+  /** Pods without a fence or with a problem come first. Ties are sorted by name. */
   readonly pods: Bounded<PodRow>;
-  /** What is wrong with the gateway as a whole, and the sentences of the problems among that. Earlier releases have only the sentences. */
+  /**
+   * The findings about the gateway as a whole. `problems` has the texts of those at level `problem`. Earlier releases
+   * have only `problems`.
+   */
   readonly findings?: readonly ShownFinding[];
   readonly problems: readonly string[];
   /** Absent in earlier releases. */
@@ -326,7 +369,7 @@ export interface GatewayOverview {
 
 /** The rings of all nodes, the worst first. */
 export interface ClusterOverview {
-  /** The pod of the elected gateway. Null while none leads, and then `note` says why, as a sentence. */
+  /** The leader's pod. Null if there is no leader, in which case `note` explains why. */
   readonly leader: string | null;
   readonly note: string | null;
   readonly rings: Bounded<ClusterRow>;
@@ -334,30 +377,36 @@ export interface ClusterOverview {
 
 export interface ClusterRow extends Pick<RingOverview, 'id' | 'verdict'> {
   readonly app: string;
-  /** Its pods, those of them with a fence, and the members of other rings that are alive in it. */
+  /**
+   * `members` counts the ring's pods, `fenced` those with a fence, and `foreign` the foreign members that are alive in
+   * the ring.
+   */
   readonly members: number;
   readonly fenced: number;
   readonly foreign: number;
-  /** The lowest on any node. */
+  /** The lowest stage on any node. */
   readonly stage: StageName | null;
-  /** The stage that it should have, with its source, such as `enforce (spec)`. */
+  /** The target stage and its source, such as `enforce (spec)`. */
   readonly goal: string | null;
-  /** Why it is not at the stage that it should go to, or why its spec is refused, as a sentence. */
+  /** A sentence on why the ring is not at its target stage, or why its spec was rejected. */
   readonly progress: string | null;
-  /** This node's fences have taken a step that the leader has not reported yet. `stage` is then that of this node alone. */
+  /**
+   * Set if this node's fences have changed their stage and the leader has not reported it yet. `stage` then applies
+   * only to this node.
+   */
   readonly isOutdated?: true;
 }
 
 export interface PodRow {
   /** `namespace/name`. */
   readonly name: string;
-  /** `waiting`: for its fence. `alone`: it is skipped. */
+  /** `waiting` means that the pod is waiting for its fence, and `alone` that the gateway skips it. */
   readonly state: 'fenced' | 'waiting' | 'alone';
   readonly rings: readonly string[];
-  /** Why it has no fence, in words that follow its name. */
+  /** Why the pod has no fence, as a phrase that follows its name. */
   readonly why: string | null;
   readonly problems: readonly string[];
-  /** Set if it has a fence and does not gossip: which ports are unused. */
+  /** Set if the pod has a fence but does not gossip. The text lists the unused ports. */
   readonly idle?: string;
 }
 
@@ -366,6 +415,6 @@ export interface Story {
   readonly title: string;
   /** The oldest first. */
   readonly steps: readonly { readonly at: Time; readonly text: string; readonly command?: string }[];
-  /** Nothing more will be told. */
+  /** Whether the demo has finished. */
   readonly ended: boolean;
 }

@@ -19,7 +19,10 @@ import { type CommandTarget, rolloutOf } from './rollout.ts';
 import { tablesOf } from './tables.ts';
 import { overallVerdict, ringVerdict, worstRing } from './verdict.ts';
 
-/** Rows of members, and of peers: of one ring, and of all rings together, which get equal shares. */
+/**
+ * The maximum number of member rows, and of peer rows: per ring, and in total. The total is divided equally among the
+ * rings.
+ */
 export const ROWS_MAX = { ring: 2_000, all: 10_000 } as const;
 
 export interface OverviewOptions {
@@ -39,7 +42,7 @@ export async function overviewOf(
   const rings: RingOverview[] = [];
   for (const ring of local) {
     const report = await ring.report();
-    // The ring's last fence may have gone while the report was made.
+    // The ring's last fence may have been removed while the report was being built.
     if (report !== undefined && ring.fences.length > 0)
       rings.push(ringOverview(readingOf(report, state.gateway), ring.fences, state, target, rowsMax));
   }
@@ -73,7 +76,7 @@ function ringOverview(
   const knocked = knocksOf(ring);
   const own = ringFindings({ fences }, ring, state);
   const verdict = verdictOverCluster(ringVerdict(own, ring, knocked.knocks), ring.id, gateway);
-  // A gateway has a place of its own for the findings about its process.
+  // A gateway shows the findings about its process in a separate section.
   const findings = withCluster([...own, ...(gateway === undefined ? processFindings(state) : [])], ring.id, gateway);
   const living = countLiving(ring.members);
   return {

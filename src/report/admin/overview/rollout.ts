@@ -18,7 +18,7 @@ import { DEFAULT_ADMIN, time } from '../http.ts';
 import type { StepOverCluster } from './cluster.ts';
 import type { Advice, Ladder, NextStep, Obstacle, Rung } from './model.ts';
 
-/** Objections and notes that are listed; `ringfence stage` names more. */
+/** The maximum number of objections and notes listed. `ringfence stage` lists more. */
 const ROWS_MAX = 20;
 
 const DOES: Readonly<Record<Stage, string>> = {
@@ -28,12 +28,12 @@ const DOES: Readonly<Record<Stage, string>> = {
   enforce: 'Rejects all gossip without the cluster label.',
 };
 
-/** What a command has to know of the process. */
+/** The facts about the process that determine the flags of a suggested command. */
 export interface CommandTarget {
   /** Where the admin API listens. */
   readonly admin: Endpoint;
   readonly isGateway: boolean;
-  /** Whether it has a write token, which `--fleet` needs. */
+  /** Whether the process has a write token, which `--fleet` needs. */
   readonly takesToken: boolean;
   /** How many fences the process has, in all rings. */
   readonly fences: number;
@@ -90,7 +90,8 @@ function stepAdvice(stage: Stage, { to, readiness: kind, against, againstTotal, 
   }
   const cut = against.map(({ objection }) => objection).filter(({ cuts }) => cuts);
   const names = nameList(cut.map(({ name, address }) => escapeText(name ?? address ?? 'the app behind the fence')));
-  // A step keeps only its first objections, and those that cut come first.
+  // The list of objections may be truncated. Those that cut a member off come first, so there may be more only if they
+  // fill the list.
   const atLeast = cut.length === against.length && againstTotal > cut.length ? 'at least ' : '';
   const text =
     cut.length === 0
@@ -104,7 +105,8 @@ function nextOf(ring: RingReading, step: StepOverCluster, target: CommandTarget)
   const { flags, ...whom } = whomToAsk(ring, to, target);
   const admin = localEndpoint(target.admin);
   const url = `http://${formatEndpoint(admin)}`;
-  // `--fleet` would move a fence down that is above the step, and refuses while a member has no fence.
+  // Do not suggest `--fleet` if it would lower a fence that is already above the step, or if a member has no fence, in
+  // which case it refuses.
   const isFleet =
     target.takesToken &&
     !ring.members.some(
@@ -138,7 +140,7 @@ function nextOf(ring: RingReading, step: StepOverCluster, target: CommandTarget)
 }
 
 function whomToAsk({ id, fences, lowest: { config } }: RingReading, to: Stage, target: CommandTarget) {
-  // A request to the whole ring would move such a fence down.
+  // A request to the whole ring would lower any fence that is already above `to`.
   const isAnyAbove = fences.some(({ stage }) => STAGE_INDEX[stage] > STAGE_INDEX[to]);
   if (!isAnyAbove && (target.isGateway || fences.length > 1)) {
     return { flags: ['--ring', id], label: ringKeyOf(config) };
@@ -146,7 +148,7 @@ function whomToAsk({ id, fences, lowest: { config } }: RingReading, to: Stage, t
   return { flags: target.fences > 1 ? ['--fence', config.name] : [], fence: config.name };
 }
 
-/** Where a command beside the fence reaches the admin API. */
+/** Returns the address at which a command on the fence's host reaches the admin API. */
 function localEndpoint({ address, port }: Endpoint): Endpoint {
   return { address: address === '0.0.0.0' || address === '::' ? '127.0.0.1' : address, port };
 }
@@ -165,7 +167,7 @@ function leadOf({ auto, readiness }: RingStep, isGateway: boolean, isFleet: bool
   return readiness === 'safe' ? `Run ${how}` : `Once nothing blocks the next stage, run ${how}`;
 }
 
-/** A peer that gossip does not name may still be known as a pod. */
+/** A peer that is not in gossip is described by its pod, if the gateway knows one. */
 function showObstacle(objection: Objection, { peerText }: RingReading): Obstacle {
   const { name, address, cuts, text } = objection;
   const pod = name === undefined && address !== undefined ? peerText({ peer: { address } }) : undefined;

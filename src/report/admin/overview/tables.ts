@@ -22,13 +22,13 @@ import type { Bounded, LastTime, MemberRow, PeerRow, RejectionRow, RingOverview 
 
 const REJECTIONS_MAX = 50;
 
-/** As LastTime says. */
+/** Times within this span are reported as `lately` (LastTime). */
 const LATELY_MS = 120_000;
 
-/** The living member at an address, escaped. */
+/** Returns the escaped name of the alive member at an address. */
 type NameAt = (address: string) => string | null;
 
-/** `against`: what stands against the next step. `rowsMax`: of members, and of peers. */
+/** `against` has the objections to the next step. `rowsMax` limits the member rows and the peer rows. */
 export function tablesOf(
   ring: RingReading,
   against: readonly Objection[],
@@ -154,7 +154,7 @@ function rejectionsOf(ring: RingReading, nameAt: NameAt): Bounded<RejectionRow> 
     const { peer, label, labelState, direction, kind, reason } = latest;
     return {
       id: idOf(latest),
-      // A foreigner may have the address of a member of ours that died.
+      // A foreign member may have reused the address of a member of ours that died.
       name: labelState === 'foreign' ? ring.foreignName(peer.address, label) : nameAt(peer.address),
       address: peer.address,
       label: label || null,

@@ -1,4 +1,7 @@
-/** The headline: a ring's worst finding together with who knocks, and the same for all rings of the process. */
+/**
+ * Builds the headline from the worst finding and the summary of foreign traffic, for one ring and for all rings of the
+ * process.
+ */
 
 import { lowestOf, type Stage } from '../../../core/policy/stage.ts';
 import { type Finding, found, rowOf, worstFirst } from '../../findings/finding.ts';
@@ -7,7 +10,7 @@ import { isBroken } from '../../findings/row.ts';
 import { healthyAt, nameList, sentences, some } from '../../findings/words.ts';
 import type { GatewayOverview, Knocks, RingOverview, Verdict } from './model.ts';
 
-/** What a stage leaves open. */
+/** The risk that remains at each stage. */
 const OPEN = {
   observe: 'Foreign members are not blocked yet.',
   accept: 'Unlabelled foreign members could still join.',
@@ -15,7 +18,10 @@ const OPEN = {
   enforce: '',
 } as const;
 
-/** The first headline among ranked findings. Further headlines that are mere notes add their text, because nothing else shows them. */
+/**
+ * Returns the first headline among ranked findings. The text of further headlines at level `note` is appended, because
+ * it is shown nowhere else.
+ */
 export function headlineOf(findings: readonly Finding[]): Verdict {
   const [first, ...others] = findings.flatMap(({ code, level, headline }) =>
     headline ? { code, level, headline } : [],
@@ -39,10 +45,13 @@ export function ringVerdict(findings: readonly Finding[], ring: RingReading, kno
   return { ...verdict, text };
 }
 
-/** What the verdict on several rings needs of each. */
+/** The fields of each ring that the combined verdict needs. */
 export type JudgedRing = Pick<RingOverview, 'cluster' | 'verdict' | 'knocks' | 'problems'> & { readonly stage: Stage };
 
-/** Of all rings together. It names pods without a fence, because no ring speaks for them. */
+/**
+ * Returns the combined verdict of all rings. It also counts the pods without a fence, because no ring's verdict covers
+ * them.
+ */
 export function overallVerdict(all: readonly JudgedRing[], gateway: GatewayOverview | null): Verdict {
   const watched = all.filter(({ verdict }) => verdict.code !== 'opted_out' && verdict.code !== 'no_gossip');
   const [only = all[0], second] = watched;
@@ -100,7 +109,7 @@ function allHealthy(rings: readonly JudgedRing[]): string {
   return `${all} ${healthyAt(lowestOf(rings.map(({ stage }) => stage)) ?? 'observe')}`;
 }
 
-/** Rings whose knocks are told in full; more are only named. */
+/** Foreign traffic is described in full for up to this many rings. With more, the rings are only listed. */
 const TOLD_MAX = 2;
 
 function knocksAt(rings: readonly JudgedRing[]): string {

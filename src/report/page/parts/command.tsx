@@ -13,7 +13,7 @@ export function Command({ text }: { readonly text: string }): VNode {
   };
   return (
     <div class="command">
-      {/* Each word in a box, so that no line ends in the middle of a flag. */}
+      {/* Each word has its own span, so that lines do not break in the middle of a flag. */}
       <code ref={code}>
         {text.split(/(\s+)/).map((part, i) => (i % 2 === 0 ? <span key={part}>{part}</span> : part))}
       </code>

@@ -2,7 +2,7 @@
 import type { VNode } from 'preact';
 import type { Advice, Knocks, StageName, Verdict } from '../../admin/overview/model.ts';
 
-/** Paths around a centre. */
+/** SVG paths for shapes with the centre `x`, `y` and the radius `r`. */
 export const OUTLINES = {
   circle: (x: number, y: number, r: number) => `M${x} ${y - r}a${r} ${r} 0 1 1 0 ${2 * r}a${r} ${r} 0 1 1 0 ${-2 * r}`,
   diamond: (x: number, y: number, r: number) =>
@@ -46,7 +46,7 @@ export interface IconProps {
   readonly shape: keyof typeof SHAPES;
   readonly tone?: 'own' | 'foreign' | 'soft' | undefined;
   readonly style?: 'filled' | 'thick' | undefined;
-  /** Draws the outline as the fence looks at this stage: from dotted to solid. */
+  /** Draws the outline in this stage's line style, from dotted to solid. */
   readonly line?: StageName;
 }
 
@@ -58,7 +58,7 @@ export function Icon({ shape, tone, style, line }: IconProps): VNode {
   );
 }
 
-/** These show on light and on dark tabs. */
+/** These colours are visible on both light and dark tabs. */
 const FAVICON_COLOURS = { own: '#2f86cc', foreign: '#d9480f', soft: '#8a98a3' } as const;
 
 export function faviconOf({ shape, tone = 'soft' }: IconProps): string {

@@ -1,22 +1,25 @@
-/** A table to search and to sort. Unsorted, it keeps the server's order, which has the rows that matter first. */
+/** A searchable, sortable table. By default it keeps the server's order, which puts the important rows first. */
 import type { ComponentChildren, VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import type { Bounded } from '../../admin/overview/model.ts';
 import { count, number } from '../format.ts';
 import { Name } from './text.tsx';
 
-/** Rows that are drawn until somebody asks for all. */
+/** The number of rows shown until the user expands the table. */
 const FIRST_ROWS = 50;
 /** ingester-2 comes before ingester-10, and 10.0.0.9 before 10.0.0.10. */
 const NATURAL = new Intl.Collator('en', { numeric: true });
 
 export interface Column<Row> {
   readonly title: string;
-  /** What is searched and sorted, and shown unless there is `cell`. A column that is empty in every row is left out. */
+  /**
+   * Returns the text used for searching and sorting. It is also displayed, unless `cell` is set. A column that is empty
+   * in every row is hidden.
+   */
   text(row: Row): string;
   cell?(row: Row): ComponentChildren;
   readonly isName?: boolean;
-  /** It holds sentences, which get a line of their own on a phone. */
+  /** Whether the column holds sentences, which get their own line on a phone. */
   readonly isProse?: boolean;
   /** Excludes the column from the search, because its text is not what the cell shows. */
   readonly isUnsearched?: boolean;
@@ -33,7 +36,7 @@ export interface Search {
 }
 
 interface TableProps<Row> extends Search {
-  /** In lower case and with hyphens for spaces, it is the id of the section. */
+  /** The heading. The section's ID is derived from it, in lower case and with hyphens for spaces. */
   readonly title: string;
   /** Follows the title. The default is the number of rows. */
   readonly totalText?: string;
@@ -95,7 +98,7 @@ interface HeadProps<Row> {
   onOrder(order: Order<Row> | undefined): void;
 }
 
-/** A heading sorts up, then down, then not at all. */
+/** Clicking a heading cycles through ascending, descending and unsorted. */
 function Head<Row>({ columns, order, onOrder }: HeadProps<Row>): VNode {
   const next = (column: Column<Row>): Order<Row> | undefined => {
     if (order?.column !== column) return { column, direction: 'ascending' };
@@ -116,7 +119,7 @@ function Head<Row>({ columns, order, onOrder }: HeadProps<Row>): VNode {
   );
 }
 
-/** Each update brings every row as a new object. Only those that differ are drawn again. */
+/** Every update delivers all rows as new objects, so rows are memoised by their content. */
 function BodyRow<Row>({ columns, row }: { readonly columns: readonly Column<Row>[]; readonly row: Row }): VNode {
   const content = JSON.stringify([row, columns.map(({ title }) => title)]);
   return useMemo(() => <tr>{columns.map((column) => cellOf(column, row))}</tr>, [content]);

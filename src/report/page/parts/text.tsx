@@ -4,7 +4,7 @@ import type { Bounded } from '../../admin/overview/model.ts';
 import { keepStart, number } from '../format.ts';
 import { Icon, type IconProps } from './icon.tsx';
 
-/** The longest name of a pod fits. */
+/** Long enough for the longest pod name. */
 const NAME_CHARS_MAX = 80;
 
 /** A name, a label or an address. It is untrusted text. */
@@ -45,11 +45,11 @@ interface FirstRowsProps<Row> {
   readonly list: Bounded<Row>;
   readonly max: number;
   readonly class?: string;
-  /** Gives an `li` with a key. */
+  /** Renders a row as an `li` with a key. */
   children(row: Row): VNode;
 }
 
-/** The start of a list. The rest unfolds. */
+/** Shows the first `max` rows of a list, with the rest in a collapsed section. */
 export function FirstRows<Row>({ list, max, class: kind = 'rows', children }: FirstRowsProps<Row>): VNode | null {
   const { rows, total } = list;
   if (total === 0) return null;
@@ -80,7 +80,7 @@ export function Sentences({ sentences }: { readonly sentences: readonly string[]
   );
 }
 
-/** What needs an operator now. */
+/** Shows the problems that need action now. */
 export function Problems({ problems }: { readonly problems: readonly string[] }): VNode | null {
   if (problems.length === 0) return null;
   return (

@@ -1,4 +1,4 @@
-/** The server's time. Only what shows a time is drawn again each second. */
+/** Provides the server's time. Only the components that show a time are rendered again each second. */
 import { type ComponentChildren, createContext, type VNode } from 'preact';
 import { useContext, useEffect, useState } from 'preact/hooks';
 import type { Time } from '../../admin/overview/model.ts';

@@ -8,10 +8,12 @@ const ANSWER_TIMEOUT_MS = 30_000;
 
 interface AdvanceProps {
   readonly next: NextStep | null;
-  /** If not, the command and the form are collapsed. */
+  /** Whether advancing is the ring's next action. If not, the command and the form are collapsed. */
   readonly isNextAction: boolean;
   readonly takesToken: boolean;
-  /** The form needs a live connection, because the next stage of a stale overview may be a step down by now. */
+  /**
+   * The form needs a live connection, because the next stage in a stale overview may now be below the current stage.
+   */
   readonly isLive: boolean;
 }
 
@@ -28,7 +30,7 @@ export function Advance({ next, isNextAction, takesToken, isLive }: AdvanceProps
     if (next === null || outcome?.kind === 'waiting') return;
     setOutcome({ kind: 'waiting', text: 'Changing the stage…' });
     const answer = await requestStage(next, token.trim());
-    // A second click must not take a second step.
+    // Clear the token, so that a second click does not advance another stage.
     if (answer.kind === 'done') setToken('');
     setOutcome(answer);
   };

@@ -1,4 +1,4 @@
-/** The ring as a picture: members inside the fence, and in the corners the clusters whose frames were denied. */
+/** Draws the ring: the members inside the fence, and the sources of foreign traffic in the corners. */
 import type { VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
 import type { MemberRow, OutsideCluster, RingOverview } from '../../admin/overview/model.ts';
@@ -18,14 +18,14 @@ import {
 } from './geometry.ts';
 import { markOf, memberKey } from './marks.ts';
 
-/** More members leave no room for their names. */
+/** Names are drawn for up to this many members. More would not fit. */
 const CAPTIONS_MAX = 8;
 export const CORNERS = 4;
 const CORNER = { diamondsMax: 6, diamondRadius: 6, step: 0.13, labelCharsMax: 24 } as const;
 
 interface DrawingProps {
   readonly ring: RingOverview;
-  /** The living members, foreigners last. */
+  /** The alive members, with foreign members last. */
   readonly members: readonly MemberRow[];
 }
 

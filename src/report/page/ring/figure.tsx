@@ -35,7 +35,10 @@ export function Figure({ ring, onPick }: { readonly ring: RingOverview; onPick(n
   );
 }
 
-/** Sorts living members by properties that seldom change, so that dots stay in place: the local member on top, zones together, foreigners last. */
+/**
+ * Sorts the alive members by properties that rarely change, so that dots stay in place: the local member on top, zones
+ * together, and foreign members last.
+ */
 function inSeatOrder(rows: readonly MemberRow[]): MemberRow[] {
   const sideOf = ({ belongs, doubtful, local }: MemberRow) =>
     belongs === 'foreign' ? 3 : doubtful ? 2 : local ? 0 : 1;

@@ -4,10 +4,10 @@ export const TURN = 2 * Math.PI;
 /** From the centre to the edge of the drawing. */
 export const HALF = 190;
 export const FENCE_RADIUS = 158;
-/** Members stay between these, which leaves the middle free for their number. */
+/** Members are drawn between these radii, which leaves the centre free for the member count. */
 const SEATS = { outer: 144, inner: 62 } as const;
 const ONE_ROW_MAX = 48;
-/** From the centre of a dot to that of the next, in radii. */
+/** The distance between the centres of neighbouring dots, in dot radii. */
 const PITCH = 2.9;
 
 export interface Point {
@@ -17,7 +17,7 @@ export interface Point {
 
 export interface Seating {
   readonly dotRadius: number;
-  /** Clockwise through all rows at once, so that neighbours in a list fill one slice of the ring. */
+  /** The dot positions, sorted clockwise across all rows, so that neighbours in a list fill one slice of the ring. */
   readonly seats: readonly Point[];
 }
 
@@ -26,7 +26,7 @@ export function pointAt(radius: number, angle: number): Point {
   return { x: round(radius * Math.sin(angle)), y: round(-radius * Math.cos(angle)) };
 }
 
-/** A seat for each of `members`: rows from the fence inwards, with dots as large as there is room for. */
+/** Computes a position for each member. Rows are filled from the fence inwards, with the largest dots that fit. */
 export function seatingOf(members: number): Seating {
   let dotRadius = members <= 12 ? 9 : members <= ONE_ROW_MAX ? 6 : 4.5;
   while (roomOf(rowsOf(members, dotRadius)) < members) dotRadius *= 0.95;
@@ -60,11 +60,11 @@ function roomOf(rows: readonly Row[]): number {
   return rows.reduce((sum, { room }) => sum + room, 0);
 }
 
-/** The line of the fence. It is open beside the last `foreigners` of the seats. */
+/** Returns the SVG path of the fence. It has a gap next to the foreign members, which take the last positions. */
 export function fencePath(members: number, foreigners: number): string {
   const seat = TURN / Math.max(1, members);
   const span = TURN - foreigners * seat;
-  // In quarters: one arc cannot end where it starts, and rounding moves the centre of a half.
+  // Draw four arcs. A single arc cannot end where it starts, and with two arcs, rounding would shift their centres.
   const points = [0, 0.25, 0.5, 0.75, 1].map((share) => pointAt(FENCE_RADIUS, share * span - seat / 2));
   return `M${points.map(({ x, y }) => `${x} ${y}`).join(`A${FENCE_RADIUS} ${FENCE_RADIUS} 0 0 1 `)}`;
 }
@@ -75,7 +75,10 @@ const CAPTION_WIDTH = 112;
 const CHAR_WIDTH = 7.3;
 export const CAPTION_CHARS_MAX = Math.floor(CAPTION_WIDTH / CHAR_WIDTH);
 
-/** Where the first of `lines` lines beside a seat goes: towards the centre, and inside of the fence. */
+/**
+ * Returns the position of the first line of a caption with `lines` lines. The caption is placed next to its dot,
+ * towards the centre and inside the fence.
+ */
 export function captionAt({ x, y }: Point, lines: number): Point & { readonly anchor: 'start' | 'middle' | 'end' } {
   const height = (lines - 1) * LINE_HEIGHT;
   if (Math.abs(x) > 1.5 * Math.abs(y)) {

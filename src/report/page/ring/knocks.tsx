@@ -1,4 +1,4 @@
-/** Denied frames ("knocks") as they happen, grouped by reason. */
+/** Shows the traffic that was or would be rejected, live and grouped by reason. */
 import type { VNode } from 'preact';
 import type { RejectionRow, RingOverview } from '../../admin/overview/model.ts';
 import { count, number } from '../format.ts';
@@ -42,7 +42,9 @@ export function Knocks({ ring: { knocks, rejections }, showsSummary }: KnocksPro
   );
 }
 
-/** Active rows come first. They are sorted by their first frame, so that they do not swap places with each new frame. */
+/**
+ * Active rows come first. They are sorted by their first frame, so that they do not swap places with each new frame.
+ */
 function inSteadyOrder(rows: readonly RejectionRow[]): RejectionRow[] {
   const newestMs = Math.max(...rows.map(({ last }) => Date.parse(last)));
   const restMs = ({ last }: RejectionRow) => Math.max(COUNTING_MS, newestMs - Date.parse(last));

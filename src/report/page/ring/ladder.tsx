@@ -15,7 +15,10 @@ interface StageHeading {
   readonly text: string;
 }
 
-/** While something else needs attention, "Safe to advance" would read as the next action. */
+/**
+ * Returns the heading of the stages section. It avoids "Safe to advance" while something else needs attention, because
+ * that would read as the next action.
+ */
 export function stageHeadingOf(ring: RingOverview): StageHeading {
   const { advice, stage, next } = ring.ladder;
   const { kind } = nextActionOf(ring);

@@ -4,7 +4,7 @@ import type { IconProps, OUTLINES } from '../parts/icon.tsx';
 
 export interface Mark extends IconProps {
   readonly shape: keyof typeof OUTLINES;
-  /** Follows a number in the legend. */
+  /** The legend text, which follows a count. */
   readonly meaning: string;
 }
 
@@ -24,7 +24,10 @@ export function markOf({ belongs, doubtful, unreachable, inTheWay }: MemberRow):
   return inTheWay === 'cut' ? MARKS.inTheWay : MARKS[belongs];
 }
 
-/** Two clusters often have members of the same name. */
+/**
+ * Returns a unique key for a member. The name is not enough, because two clusters often have members with the same
+ * name.
+ */
 export function memberKey({ name, address, port }: MemberRow): string {
   return `${name} ${address} ${port}`;
 }

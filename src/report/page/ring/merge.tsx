@@ -1,4 +1,4 @@
-/** A merge: what to do about it, and who came in how. */
+/** Shows a merge: how to fix it, and how the foreign members joined. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { Arrival, Merge } from '../../admin/overview/model.ts';
@@ -12,7 +12,7 @@ const ROWS_SHOWN = 4;
 
 interface RemedyProps {
   readonly merge: Merge;
-  /** If not, no command is shown until the user asks for one. */
+  /** Whether the fix is the ring's next action. If not, no command is shown until the user requests one. */
   readonly isNextAction: boolean;
 }
 

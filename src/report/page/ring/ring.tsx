@@ -1,4 +1,7 @@
-/** One ring in full, in the order of an operator's questions: who is in it, whose frames are denied, and is it safe to advance? */
+/**
+ * The full view of one ring. It shows, in this order, the members, the rejected traffic, and whether it is safe to
+ * advance.
+ */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { RingOverview } from '../../admin/overview/model.ts';
@@ -18,7 +21,7 @@ interface RingProps {
   readonly takesToken: boolean;
   readonly isLive: boolean;
   readonly isTrafficInBanner: boolean;
-  /** The demo's own command is then the next action. */
+  /** Whether the demo is showing a command, which is then the next action. */
   readonly hasDemoCommand: boolean;
 }
 
@@ -65,7 +68,7 @@ export function Ring({ ring, takesToken, isLive, isTrafficInBanner, hasDemoComma
   );
 }
 
-/** On a phone, these bring all answers onto the first screen. */
+/** Links to each section, so that on a phone all summaries fit on the first screen. */
 function Shortcuts({ ring }: { readonly ring: RingOverview }): VNode {
   const { merge, knocks } = ring;
   const links = [
@@ -102,7 +105,7 @@ function Facts({ ring: { facts, since } }: { readonly ring: RingOverview }): VNo
   );
 }
 
-/** Warnings are shown at once, and standing notes on request. */
+/** Warnings are always shown, and notes are collapsed. */
 function Notes({ ring: { findings = [] } }: { readonly ring: RingOverview }): VNode {
   const [warnings = [], standing = []] = ['warning', 'note'].map((wanted) =>
     findings.flatMap(({ level, isListed, text }) => (isListed && level === wanted ? text : [])),

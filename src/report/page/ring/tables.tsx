@@ -21,7 +21,7 @@ function countColumn<Row>(title: string, countOf: (row: Row) => number): Column<
   return { title, text, cell: (row) => `${number(countOf(row))}×`, isUnsearched: true };
 }
 
-/** In a large ring minutes pass between two questions to the same fence, so an old answer is shown with its age. */
+/** In a large ring, each fence is queried only every few minutes, so an old result is shown with its age. */
 function fenceCell({ fence, fenceHeard = null }: MemberRow): VNode | string {
   if (fence === 'unknown') return '';
   if (fenceHeard === null || fenceHeard === 'lately') return fence;
