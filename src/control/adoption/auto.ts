@@ -1,4 +1,7 @@
-/** The steps that a fence takes by itself: up by `stage: auto`, and towards its ring's goal while no gateway leads. */
+/**
+ * Automatic stage changes of one fence. With `stage: auto` it advances towards `enforce`. While there is no leader, it
+ * also moves towards its ring's target stage.
+ */
 
 import { type Clock, every } from '../../base/process/clock.ts';
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
@@ -15,23 +18,29 @@ import {
   verdictText,
 } from './stage-guard.ts';
 
-/** How often auto judges the next step, ms. */
+/** How often auto evaluates the next step. */
 export const LOOK_INTERVAL_MS = 1_000;
 
-/** What auto waits for is logged at most this often, ms, because members come and go. */
+/**
+ * The minimum time between two log lines about what auto is waiting for. The reason changes often as members come and
+ * go.
+ */
 export const SAY_INTERVAL_MS = 10_000;
 
 interface AutoOptions {
   readonly clock: Clock;
   readonly on: boolean;
-  /** While a manual step down applies: the fence's stage before that command. Auto does not advance the fence then. */
+  /**
+   * While a manual step down is in effect, returns the stage that the fence had before that command. Auto does not
+   * advance the fence during that time.
+   */
   heldFrom(): Stage | undefined;
   settleMs(): number;
   random(): number;
   stage(): Stage;
-  /** Where the fence goes while auto is off. */
+  /** The target stage, which the fence moves towards while auto is off. */
   goal(): Stage | undefined;
-  /** False while the stage is changing or not known. */
+  /** Whether the next step can be evaluated. False while the stage is changing or unknown. */
   mayLook(): boolean;
   isLed(): boolean;
   whyNotAlone(to: Stage): string | undefined;
@@ -49,7 +58,7 @@ export interface Auto {
   stop(): void;
 }
 
-/** What auto waits for. It is logged when `key` changes. */
+/** The reason why auto is waiting. It is logged when `key` changes. */
 interface Finding {
   readonly key: string;
   readonly text: string | undefined;
@@ -57,16 +66,19 @@ interface Finding {
 
 const NOTHING: Finding = { key: '', text: undefined };
 
-/** Auto takes one step at a time, up to the last stage or towards a goal, once the next step has been safe for long enough. Otherwise it waits, and says for what. */
+/**
+ * Creates the loop that changes the stage one step at a time, towards `enforce` or the target stage. It takes a step
+ * once that step has stayed safe for long enough, and otherwise reports what it is waiting for.
+ */
 export function createAuto(options: AutoOptions): Auto {
   const { clock } = options;
   let { on } = options;
   let safe: Settling | undefined;
-  /** The random factor on how long the step must stay safe. */
+  /** Jitter: a random factor applied to the time for which the step must stay safe. */
   let factor = 1;
   let waitMs = 0;
   let found = NOTHING;
-  /** The stage at which `found` was judged. */
+  /** The stage at which `found` was evaluated. */
   let foundAt: Stage | undefined;
   let said = NOTHING;
   let saidMs = Number.NEGATIVE_INFINITY;
@@ -155,7 +167,7 @@ export function createAuto(options: AutoOptions): Auto {
   };
 }
 
-/** The objections without their figures, which change by themselves. */
+/** Returns a key for the step's objections. It omits their texts, whose counts and ages change constantly. */
 function keyOf({ to, readiness, against }: Step): string {
   const who = against.map(({ code, name, address }) => JSON.stringify([code, name, address])).sort();
   return `${to} ${readiness} ${who.join()}`;

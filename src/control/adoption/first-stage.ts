@@ -1,4 +1,7 @@
-/** Decides the stage at which a fence starts. Pure. docs/reference/stage-sources.md has the ranks of the sources. */
+/**
+ * Decides the stage at which a fence starts. docs/reference/stage-sources.md lists the sources in order of precedence.
+ * No I/O.
+ */
 
 import type { Contact } from '../../core/gossip/open-joins.ts';
 import { highestOf, lowestOf, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
@@ -12,38 +15,45 @@ export interface Predecessor {
   readonly stage: Stage;
   readonly origin: StageOrigin;
   readonly manualStep: ManualStep | undefined;
-  /** `stage` in its configuration. */
+  /** The `stage` setting in its configuration. */
   readonly configured: Stage | undefined;
-  /** Its stage may not be that of the ring, so only a manual step down is resumed. */
+  /**
+   * Whether its stage may differ from the ring's. If so, the new fence inherits the stage only after a manual step
+   * down.
+   */
   readonly isProvisional: boolean;
 }
 
 /** What a gateway knows about the pod of a new fence. */
 export interface PodStart {
   readonly uid: string;
-  /** Its app runs already. */
+  /** Whether the pod's app is already running. */
   readonly foundRunning: boolean;
-  /** This gateway has guarded the pod before, perhaps with other fences. */
+  /** Whether this gateway has guarded the pod before, possibly with other fences. */
   readonly wasGuarded: boolean;
-  /** Its last rules were removed because they blocked its gossip, or another program took its gossip port. */
+  /**
+   * Whether the pod's last rules were removed, because they blocked its gossip or another program took its gossip port.
+   */
   readonly ranWithoutRules: boolean;
-  /** Another program took its gossip port, and has released it. */
+  /** Whether another program took the pod's gossip port and has since released it. */
   readonly wasPortTaken: boolean;
-  /** Its ring has its name from the table of known apps, and is not known to be above `observe`. */
+  /** Whether the ring's name comes from the table of known apps, and the ring is not known to be above `observe`. */
   readonly wasNotAdvanced: boolean;
-  /** The fence guards an extra gossip port. */
+  /** Whether the fence guards an extra gossip port. */
   readonly isExtraPort: boolean;
-  /** The gateway has seen the ring before any of its pods ran. */
+  /** Whether the gateway saw the ring before any of its pods ran. */
   readonly isRingNew: boolean;
-  /** The stage of the pod's annotation. The ring's running fences may have refused it, so the gateway requests it later. */
+  /**
+   * The stage in the pod's annotation. The ring's running fences may have refused it, so the gateway requests it later.
+   */
   readonly annotatedStage: Stage | undefined;
 }
 
-/** What the process that creates a fence knows about its start. */
+/** Startup facts, supplied by the process that creates the fence. */
 export interface FenceStart {
   readonly predecessor?: Predecessor | undefined;
   readonly pod?: PodStart;
-  /** The failed joins that the predecessor had yet to retry. Its own label may have caused them. */
+  /** The failed joins that the predecessor had not retried yet. The predecessor's own label may have caused them. */
   readonly openJoins?: readonly Contact[] | undefined;
 }
 
@@ -51,19 +61,19 @@ export interface StartFacts extends FenceStart {
   readonly stateFile: Pick<StateFile, 'stageOf' | 'manualStepOf' | 'ringOf'> | undefined;
   /** The stage that the ring's GossipRing has reached. */
   readonly reached?: Stage | undefined;
-  /** The stages that the fences of the first peers have reported. Undefined until they have been asked. */
+  /** The stages that the first peers' fences reported. Undefined until they have been queried. */
   readonly peerStages?: readonly Stage[] | undefined;
 }
 
 export interface FirstStage {
   readonly stage: Stage;
-  /** The stage that the source names. It differs where the fence cannot be at that stage. */
+  /** The stage that the source specifies. It differs from `stage` if the fence cannot run at that stage. */
   readonly wanted: Stage;
   readonly origin: StageOrigin;
-  /** Whether `stage` only stands in until the fences of the first peers have answered. */
+  /** Whether `stage` is only a placeholder until the first peers' fences have responded. */
   readonly starting: boolean;
   readonly manualStep?: ManualStep | undefined;
-  /** Whether the stage is that of the fence that this one replaces. `origin` is then that fence's too. */
+  /** Whether the stage was inherited from the replaced fence. If so, `origin` is inherited too. */
   readonly isInherited?: true;
   /** Whether the fence's entry in the state file still applies. */
   readonly isStoredStateCurrent: boolean;
@@ -78,9 +88,9 @@ export function predecessorOf(machine: StageMachine, { stage: configured }: Fenc
 }
 
 /**
- * A fence takes its configured stage, else that of the fence that it replaces or of the state file, else that of its
- * first peers' fences, else that of the GossipRing, else the lowest. If the result is `starting`, call this again
- * with the peers' answers.
+ * Returns a fence's first stage, from the first of these sources that has one: its configuration, the fence that it
+ * replaces, the state file, its first peers' fences, the GossipRing, and finally the lowest possible stage. If the
+ * result has `starting` set, call this again with the peers' responses.
  */
 export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {
   const { predecessor, pod, peerStages } = facts;
@@ -93,7 +103,7 @@ export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {
     return { stage, wanted, origin, starting, manualStep, isStoredStateCurrent: stored !== undefined };
   };
 
-  // To replace a fence is not to restart it, so a stage that was configured before does not undo a manual step.
+  // Replacing a fence is not a restart, so an unchanged `stage` setting must not undo a manual stage change.
   const isNewlyConfigured = replaced === undefined || predecessor?.configured !== config.stage;
   if (config.stage !== undefined && isNewlyConfigured && peerStages === undefined)
     return startAt(config.stage, 'config');
@@ -103,32 +113,36 @@ export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {
   }
   const ofPeers = stageAmong(peerStages ?? []);
   if (ofPeers !== undefined) return startAt(ofPeers, 'peers');
-  // If frames do not wait, there is no time to ask.
+  // If frames are not buffered, there is no time to query the peers.
   const asksPeers = peerStages === undefined && config.adoption.strangerWaitMs > 0;
   return startAt(defaultStage(config, facts), 'default', asksPeers);
 }
 
 function replacedState({ predecessor, pod }: StartFacts): Resumed | undefined {
-  // The ring of a pod that has run without rules may have advanced meanwhile.
+  // While the pod ran without rules, its ring may have advanced.
   const isDoubtful = predecessor?.isProvisional || pod?.ranWithoutRules;
   return isDoubtful && predecessor?.manualStep?.kind !== 'down' ? undefined : predecessor;
 }
 
-/** The fence's entry in the state file, unless its ring may have moved on since it was stored. */
+/** Returns the fence's entry in the state file, unless the ring may have changed stage since the entry was stored. */
 function storedState({ name, label }: FenceConfig, { stateFile, pod }: StartFacts): Resumed | undefined {
   const stage = stateFile?.stageOf(name, label);
   if (stateFile === undefined || stage === undefined) return undefined;
   const stored = { stage, origin: 'state_file', manualStep: stateFile.manualStepOf(name, label) } as const;
   if (pod === undefined) return stored;
   if (!pod.foundRunning || pod.ranWithoutRules) return undefined;
-  // An extra ring runs without fences while a gateway of an earlier release exists. Either this gateway has then
-  // guarded the pod without that fence, or the earlier release has rewritten the state file, which drops the pod's UID.
+  // A ring on an extra port runs without fences while a gateway of an earlier release exists. There are two signs of
+  // that: this gateway has guarded the pod without this fence, or the earlier release has rewritten the state file,
+  // which drops the pod's UID.
   const mayHaveBeenSuspended = pod.isExtraPort && (pod.wasGuarded || stateFile.ringOf(name, label).podUid !== pod.uid);
-  // In both cases a stage above `observe` may be from before a rollback.
+  // In both cases, a stored stage above `observe` may date from before a rollback.
   return stage !== 'observe' && (pod.wasNotAdvanced || mayHaveBeenSuspended) ? undefined : stored;
 }
 
-/** Fences may be one stage apart. So this is the lowest stage, or the one below the highest if they are further apart. */
+/**
+ * Chooses a stage that is compatible with the peers' stages. Fences may be at most one stage apart, so this is the
+ * lowest of them, or the one below the highest if they are further apart.
+ */
 function stageAmong(stages: readonly Stage[]): Stage | undefined {
   const highest = highestOf(stages);
   return highestOf([lowestOf(stages), highest && stageBelow(highest)]);
@@ -141,7 +155,7 @@ export function areFarApart(stages: readonly Stage[]): boolean {
 
 function defaultStage({ birthStage, floor }: FenceConfig, { pod, reached, peerStages }: StartFacts): Stage {
   const annotated = pod?.annotatedStage;
-  // After another program has had the port, the rules must pass a trial, which runs only at the lowest stage.
+  // After another program has had the port, the rules must pass a test, which runs only at the lowest stage.
   if (pod?.wasPortTaken) return (peerStages && reached) ?? annotated ?? floor;
   return reached ?? annotated ?? (pod?.isRingNew ? birthStage : undefined) ?? floor;
 }

@@ -1,45 +1,48 @@
 /**
- * The record of the last `ringfence stage` command, and the order of such records. Pure.
+ * Records the last manual stage change (a `ringfence stage` command), and defines the order of these records. No I/O.
  *
- * Each fence has one record. A `--fleet` command gets a higher counter than every command that is known to have come
- * before it, and gateways pass its record on (modes/leader/fleet-steps.ts). Any other command keeps the counter of the
- * last `--fleet` command that its process knows, and counts as later than that one.
+ * Each fence has one record. A `--fleet` command gets a higher sequence number than every command that is known to
+ * precede it, and gateways forward its record (modes/leader/fleet-steps.ts). A command without `--fleet` reuses the
+ * sequence number of the last `--fleet` command known to its process, and counts as later than that command.
  */
 
 import { isBelow, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 
 /**
- * `down` keeps the fence from advancing past its stage. `up` overrides the configured stage. `ended` has no effect of its own any
- * more. Both `up` and `ended` withdraw an earlier `down`.
+ * `down` prevents the fence from advancing past the record's stage. `up` overrides the configured stage. `ended` no
+ * longer affects the stage. Both `up` and `ended` cancel an earlier `down`.
  */
 export const STEP_KINDS = ['down', 'up', 'ended'] as const;
 
 export interface StepOrder {
-  /** Counts the ring's `--fleet` commands. */
+  /** The sequence number of the ring's `--fleet` commands. */
   readonly sequence: number;
   /**
-   * When the command was given, ms since the epoch, but never before the commands that it knew. Earlier releases order
-   * commands by it. Here it can only show that a command with a higher counter did not know this one.
+   * When the command was issued, in milliseconds since the epoch, but never earlier than the commands known at that
+   * time. Earlier releases order commands by this field. This release uses it only to detect that a command with a
+   * higher sequence number was issued without knowledge of this one.
    */
   readonly atMs: number;
 }
 
-/** A `--fleet` command, as gateways pass it on. */
+/** A `--fleet` command, in the form in which gateways forward it. */
 export interface FleetStep extends StepOrder {
   readonly kind: (typeof STEP_KINDS)[number];
   readonly stage: Stage;
 }
 
-/** The last command, as one fence has taken it. */
+/** The last command, as one fence applied it. */
 export interface ManualStep extends FleetStep {
   readonly isFleet: boolean;
   /** The fence's stage before the command. */
   readonly from: Stage;
-  /** The fence's configured goal at that time. The command overrides only that goal. */
+  /**
+   * The fence's configured target stage at that time. The command stops overriding the target stage once that changes.
+   */
   readonly goal?: Stage | undefined;
 }
 
-/** The lowest order that is not before any of `orders`. */
+/** Returns the highest sequence number and the latest time among `orders`. */
 export function highestOrder(orders: readonly (StepOrder | undefined)[]): StepOrder {
   const known = orders.filter((order) => order !== undefined);
   return {
@@ -48,13 +51,16 @@ export function highestOrder(orders: readonly (StepOrder | undefined)[]): StepOr
   };
 }
 
-/** The order of a new `--fleet` command: `proposed`, unless that is not after `last`. */
+/** Returns the order of a new `--fleet` command: `proposed`, raised if necessary so that it comes after `last`. */
 export function orderAfter(last: StepOrder, proposed: Partial<StepOrder> = {}): StepOrder {
   const above = (known: number, wanted = 0) => Math.min(Math.max(known + 1, wanted), Number.MAX_SAFE_INTEGER);
   return { sequence: above(last.sequence, proposed.sequence), atMs: above(last.atMs, proposed.atMs) };
 }
 
-/** Whether `later` was given with knowledge of `earlier`. If neither of two commands was, their order is unknown. */
+/**
+ * Whether `later` was issued with knowledge of `earlier`. If this is false in both directions, the order of the two
+ * commands is unknown.
+ */
 export function isAfter(later: StepOrder | ManualStep, earlier: StepOrder): boolean {
   const isLocal = 'isFleet' in later && !later.isFleet;
   const isCountedLater = isLocal ? later.sequence >= earlier.sequence : later.sequence > earlier.sequence;
@@ -62,16 +68,16 @@ export function isAfter(later: StepOrder | ManualStep, earlier: StepOrder): bool
 }
 
 /**
- * Whether a `--fleet` command for `stage` must be refused, because it does not know that `last` has taken the ring
- * lower. A command without a counter is from an earlier release, which cannot know.
+ * Whether a `--fleet` command for `stage` must be refused, because it was issued without knowing that `last` lowered
+ * the ring's stage. Commands from earlier releases have no sequence number and cannot know, so they are not refused.
  */
 export function isOvertaken(stage: Stage, order: StepOrder, last: FleetStep | undefined): boolean {
   return order.sequence > 0 && last?.kind === 'down' && isBelow(last.stage, stage) && !isAfter(order, last);
 }
 
 /**
- * The `--fleet` command that counts. Among commands whose order is unknown a step down wins, and then the lower stage.
- * The winner takes their highest order, so that it wins wherever it is passed on.
+ * Returns the `--fleet` command that is in effect. Among concurrent commands, a step down wins, and then the lower
+ * stage. The winner gets the highest order of them all, so that it also wins on every gateway that it is forwarded to.
  */
 export function lastFleetStep(steps: readonly (FleetStep | undefined)[]): FleetStep | undefined {
   const known = steps.filter((step) => step !== undefined);
@@ -96,8 +102,8 @@ export interface Command extends Move {
 }
 
 /**
- * A fence's record after it has taken a command. A command for the present stage counts only if it is forced. It then
- * renews a step down, or keeps the fence at its lowest stage.
+ * Returns a fence's record after it has applied a command. A command for the current stage is recorded only if it is
+ * forced. In that case it renews a step down, or pins the fence at its lowest stage.
  */
 export function afterCommand(own: ManualStep | undefined, command: Command): ManualStep | undefined {
   const { from, to, isLowest, isFleet, order, goal } = command;
@@ -107,12 +113,18 @@ export function afterCommand(own: ManualStep | undefined, command: Command): Man
   return isLowest ? { ...taken, kind: 'down' } : own;
 }
 
-/** A fence's record after its configuration or its peers have withdrawn a step down. That concerns this fence alone. */
+/**
+ * Returns a fence's record after its configuration or its peers have cancelled a step down. This affects only that
+ * fence.
+ */
 export function endedLocally(stage: Stage, { sequence, atMs }: StepOrder): ManualStep {
   return { kind: 'ended', stage, sequence, atMs, isFleet: false, from: stage };
 }
 
-/** A fence's record after anything but a command has moved it. A step down remains unless the fence has passed it. */
+/**
+ * Returns a fence's record after a stage change that was not a command. A step down stays in effect unless the fence
+ * has advanced past its stage.
+ */
 export function afterOtherMove(own: ManualStep | undefined, { from, to }: Move): ManualStep | undefined {
   if (own === undefined || from === to) return own;
   if (own.kind !== 'down') return { ...own, kind: 'ended' };
@@ -120,9 +132,9 @@ export function afterOtherMove(own: ManualStep | undefined, { from, to }: Move):
 }
 
 /**
- * The record of a fence at `stage` that has heard of `step`, and need not move for it. A step up is never replayed: it
- * only withdraws a `--fleet` step down. A command that was given at this fence alone may be the later one, so it gives
- * way only to a step down that is at least as low.
+ * Returns the record of a fence at `stage` that has learned of `step` and does not need to change stage for it. A step
+ * up is never replayed: it only cancels a `--fleet` step down. A command that was issued at this fence alone may be
+ * more recent than `step`, so only a step down to the same or a lower stage replaces it.
  */
 export function afterHearing(own: ManualStep | undefined, step: FleetStep, stage: Stage): ManualStep {
   const isLocalCommand = own !== undefined && !own.isFleet && own.kind !== 'ended';

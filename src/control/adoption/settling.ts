@@ -1,21 +1,22 @@
-/** How long a step has stayed safe. A fence's `auto` and the elected gateway both count by this rule. Pure. */
+/** Measures how long a step has stayed safe. Both a fence's `auto` and the leader use it. No I/O. */
 import type { Stage } from '../../core/policy/stage.ts';
 
-/** After a longer pause between two looks, ms, nobody knows whether the step was safe all the time. */
+/** If two checks are further apart than this, it is unknown whether the step stayed safe in between. */
 export const LOOK_GAP_MAX_MS = 10_000;
 
 export interface Settling {
   readonly to: Stage;
-  /** For how long the step has been seen to be safe. */
+  /** How long the step has been observed to be safe. */
   readonly safeMs: number;
   readonly lookedMs: number;
-  /** A longer pause starts the count anew. */
+  /** A longer gap between two checks resets `safeMs`. */
   readonly pauseMaxMs: number;
 }
 
 /**
- * Counts a look that found the step safe. `before` is the result of the last look, if that found a step safe too. On a busy machine every pause may be
- * long. So after a long pause only one of twice its length starts the count anew, and no pause counts for more than LOOK_GAP_MAX_MS.
+ * Records a check that found the step safe. `before` is the result of the previous check, if that also found a step
+ * safe. On a busy machine every gap may be long, and the count would never grow. So after a long gap, only a gap of
+ * twice that length resets the count, and no gap adds more than LOOK_GAP_MAX_MS.
  */
 export function settle(before: Settling | undefined, to: Stage, nowMs: number): Settling {
   if (before?.to !== to) return { to, safeMs: 0, lookedMs: nowMs, pauseMaxMs: LOOK_GAP_MAX_MS };

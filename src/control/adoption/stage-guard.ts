@@ -1,4 +1,7 @@
-/** Judges requests for another stage, and words the refusals. Pure: what is known of the ring comes as a `Step` of readiness. */
+/**
+ * Decides whether to allow a requested stage change, and formats the refusals. The facts about the ring arrive as a
+ * `Step` from readiness.ts. No I/O.
+ */
 
 import { isLiving } from '../../core/gossip/members.ts';
 import {
@@ -15,28 +18,31 @@ import type { Situation } from './readiness/situation.ts';
 import { isForeigner } from './readiness/standing.ts';
 import { waitText } from './readiness/texts.ts';
 
-/** What set a stage. The list is closed, because it is a metric label. */
+/** The sources that can set a stage. The list is fixed, because it is a metric label. */
 const STAGE_ORIGINS = ['config', 'state_file', 'peers', 'default', 'api', 'auto', 'ring'] as const;
 export type StageOrigin = (typeof STAGE_ORIGINS)[number];
 
 export interface StageRequest {
   readonly stage: Stage;
-  /** Take the step even if it is not known to be safe, or is more than one. */
+  /** Whether to change the stage even if that is not known to be safe, or skips a stage. */
   readonly force: boolean;
-  /** `ring`: the elected gateway has judged the step for the whole ring, so the fence does not judge it again. */
+  /** With `ring`, the leader has checked the step for the whole ring, so the fence does not check it again. */
   readonly origin: Extract<StageOrigin, 'config' | 'api' | 'auto' | 'ring'>;
-  /** Who asked, for the log. */
+  /** The requester, for the log. */
   readonly by: string;
-  /** The caller has just awaited `refresh`, so the other fences are not asked again. */
+  /** Whether the caller has just awaited `refresh`, so that the other fences need not be queried again. */
   readonly isRefreshed?: boolean;
   /** Set for a `--fleet` command. */
   readonly fleet?: StepOrder | undefined;
 }
 
 export type StageAnswer =
-  /** The stage is in force in every thread. `step` says which members a forced change cuts off. */
+  /** The stage is in effect in every thread. `step` shows which members a forced change cuts off. */
   | { readonly ok: true; readonly from: Stage; readonly to: Stage; readonly step: Step | undefined }
-  /** The request is refused. `why` is one line. `step` holds the objections, if they are the reason. `final` means that force does not help. */
+  /**
+   * The request was refused. `why` is one line. `step` contains the objections, if they are the reason. `final` means
+   * that forcing does not help.
+   */
   | {
       readonly ok: false;
       readonly from: Stage;
@@ -51,39 +57,42 @@ export interface StageMachine {
   stage(): Stage;
   origin(): StageOrigin;
   sinceMs(): number;
-  /** Whether the stage is not known yet, because the fences of the first peers are being asked. */
+  /** Whether the stage is still unknown, because the first peers' fences are being queried. */
   starting(): boolean;
   auto(): boolean;
   /** The record of the last `ringfence stage` command. */
   manualStep(): ManualStep | undefined;
-  /** Whether the fence is at the stage of a manual step down. Only a command advances it then. */
+  /** Whether the fence is pinned at its stage by a manual step down. Only another command can advance it then. */
   isHeld(): boolean;
-  /** Whether a command has advanced the fence to its present stage, and its goal has not changed since. */
+  /** Whether a command advanced the fence to its current stage, and the target stage has not changed since. */
   isRaised(): boolean;
-  /** Applies the ring's last `--fleet` command, unless a later command was given at this fence. Does nothing during another change. */
+  /**
+   * Applies the ring's last `--fleet` command, unless a later command was issued at this fence. Does nothing during
+   * another stage change.
+   */
   hear(step: FleetStep): Promise<void>;
-  /** What auto waits for, in one escaped line. Undefined while auto is off, and at the highest stage. */
+  /** Returns what auto is waiting for, in one escaped line. Undefined while auto is off, and at the highest stage. */
   waitsFor(): string | undefined;
-  /** Asks the other members' fences again, if their answers matter to the request. Ends within a bounded time. */
+  /** Queries the other members' fences again, if the request depends on their responses. Has a timeout. */
   refresh(wanted: StageRequest): Promise<void>;
-  /** How a request would be refused now; undefined: it would be granted. */
+  /** Returns the refusal that the request would get now, or undefined if it would be allowed. */
   refusal(wanted: StageRequest): (StageAnswer & { readonly ok: false }) | undefined;
   request(wanted: StageRequest): Promise<StageAnswer>;
-  /** Changes since the start, by stage and origin. */
+  /** Returns the number of stage changes since startup, by stage and origin. */
   changes(): readonly { readonly to: Stage; readonly origin: StageOrigin; readonly count: number }[];
 }
 
-/** The stages that a fence can be at. */
+/** The settings that limit which stages a fence can run at. */
 export interface StageBounds {
   readonly labelModes: LabelModes;
-  /** The highest stage that its mode can carry out, and why it ends there. */
+  /** The highest stage that the fence's mode supports, and the reason for that limit. */
   readonly ceiling: { readonly stage: Stage; readonly why: string } | undefined;
 }
 
 interface Refusal {
   /** One escaped line. */
   readonly why: string;
-  /** Whether force does not help. */
+  /** Whether the request would be refused even if forced. */
   readonly final: boolean;
 }
 
@@ -91,7 +100,7 @@ interface Refusal {
 export const STARTING_WHY =
   'the stage is not known yet: once the app gossips, the fences of the first peers are asked; force sets it now';
 
-/** Objections that one line names; the others are only counted. */
+/** The maximum number of objections that one line lists. The rest are only counted. */
 const AGAINST_SAID_MAX = 3;
 
 export function stageAbove(stage: Stage): Stage | undefined {
@@ -102,14 +111,14 @@ export function stageBelow(stage: Stage): Stage | undefined {
   return STAGES[STAGE_INDEX[stage] - 1];
 }
 
-/** Why a fence can never be at `stage`; undefined when it can. */
+/** Returns why the fence can never run at `stage`, or undefined if it can. */
 export function impossible(stage: Stage, { labelModes, ceiling }: StageBounds): string | undefined {
   if (ceiling !== undefined && STAGE_INDEX[stage] > STAGE_INDEX[ceiling.stage])
     return `${stage} is not possible: ${ceiling.why}`;
   return stage === 'observe' ? whyNotObserve(labelModes) : undefined;
 }
 
-/** The possible stage nearest to `stage`. */
+/** Returns the supported stage that is nearest to `stage`. */
 export function nearestPossible(stage: Stage, bounds: StageBounds): Stage {
   const { ceiling } = bounds;
   const top = ceiling !== undefined && STAGE_INDEX[stage] > STAGE_INDEX[ceiling.stage] ? ceiling.stage : stage;
@@ -117,8 +126,11 @@ export function nearestPossible(stage: Stage, bounds: StageBounds): Stage {
 }
 
 /**
- * Why a request is refused; undefined: it is granted. There are four reasons: the fence can never be at that stage, which force does not change; the stage
- * is more than one step away; a step up is not known to be safe; a step down is known to be unsafe.
+ * Returns why a request is refused, or undefined if it is allowed. There are four reasons:
+ * - The fence can never run at that stage. Forcing does not change this.
+ * - The stage is more than one step from the current one.
+ * - A step up is not known to be safe.
+ * - A step down is known to be unsafe.
  */
 export function refusalOf(
   from: Stage,
@@ -146,9 +158,11 @@ export function verdictText({ readiness, waitMs }: Step): string {
 }
 
 /**
- * Why a fence must not be the first of a merged ring to enter `to` by itself, and what a person can do. `command` takes the step with the whole ring.
- * Foreigners accuse the members that they no longer reach, and a fence that stayed behind would let that into the ring. Once another fence is at `to`, to
- * wait would only prolong that.
+ * Returns why a fence in a merged ring must not be the first to enter `to` automatically, and what the user can do.
+ * `command` changes the stage of the whole ring at once.
+ *
+ * Foreign members accuse the members that they can no longer reach, and a fence that is still at a lower stage would
+ * let those accusations into the ring. Once another fence is at `to`, waiting would only prolong that state.
  */
 export function whyNotAlone(
   to: Stage,
@@ -166,12 +180,15 @@ export function whyNotAlone(
   return ours.length > 0 ? `the ring has merged, so its fences must advance together: run ${command}` : undefined;
 }
 
-/** The addresses of the living members that a step cuts off without any objection, because they are another ring's. */
+/** Returns the addresses of the alive foreign members. A step cuts them off without raising an objection. */
 export function foreignAddressesIn(evidence: Situation['evidence']): readonly string[] {
   return evidence.filter((row) => isLiving(row) && isForeigner(row)).map(({ address }) => address);
 }
 
-/** People may have joined two releases on purpose, as in a migration between charts. So neither `auto` nor the elected gateway parts them until a person has decided. */
+/**
+ * Whether the step would separate two releases without a user's decision. They may have been joined on purpose, as in a
+ * migration between charts, so neither `auto` nor the leader separates them automatically.
+ */
 export function wouldPartReleases(to: Stage | undefined, foreigners: readonly string[], isDecided: boolean): boolean {
   return to === 'accept' && foreigners.length > 0 && !isDecided;
 }
@@ -183,7 +200,7 @@ function asLine(joint: string, step: Step): string {
   return line === '' ? '' : `${joint}${line}`;
 }
 
-/** The objections to a step in one escaped line; empty when there are none. */
+/** Formats the objections to a step as one escaped line. Empty if there are none. */
 export function describeStep({ against, againstTotal }: Step): string {
   if (againstTotal === 0) return '';
   const shown = against.slice(0, AGAINST_SAID_MAX).map(objectionText);

@@ -1,6 +1,6 @@
 /**
- * The stage of a fence and whatever changes it. Every change goes through the same checks (stage-guard.ts), one at a time, and is answered once
- * every thread decides by it.
+ * The state machine for a fence's stage. Changes run one at a time, and all pass the same checks (stage-guard.ts). A
+ * request resolves once every thread uses the new stage.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -32,67 +32,89 @@ import {
   type StageRequest,
 } from './stage-guard.ts';
 
-/** A change that is in force. */
+/** A stage change that has taken effect. */
 export interface StageChange {
   readonly from: Stage;
   readonly to: Stage;
   readonly origin: StageOrigin;
   readonly force: boolean;
-  /** Who asked, for the log. */
+  /** The requester, for the log. */
   readonly by: string;
-  /** The verdict on the step before it was taken. Undefined for the change that ends a start. */
+  /** The evaluation of the step before it was taken. Undefined for the change that sets the first stage at startup. */
   readonly step: Step | undefined;
 }
 
 export interface StageMachineOptions {
   readonly clock: Clock;
   readonly start: { readonly stage: Stage; readonly origin: StageOrigin; readonly manualStep?: ManualStep | undefined };
-  /** Whether the stage is not known yet (starter.ts), and `start.stage` stands in for it. */
+  /** Whether the stage is still unknown (starter.ts), so that `start.stage` is only a placeholder. */
   readonly starting: boolean;
   readonly auto: boolean;
-  /** As in FenceConfig. Asked each time, because a reload changes it. */
+  /** Returns the configured target stage. It is a function because a reload can change it. */
   goal?(): Stage | undefined;
-  /** How long a step must stay safe before auto takes it, ms. It depends on what is known of the ring. */
+  /** How long a step must stay safe before auto takes it. This depends on what is known about the ring. */
   settleMs(): number;
-  /** From 0 to 1. It delays steps, so that fences that become ready together do not step together. */
+  /**
+   * Returns a number from 0 to 1. It adds jitter, so that fences that become ready together do not step at the same
+   * moment.
+   */
   random(): number;
-  /** Asked each time, because a reload changes it. */
+  /** A function, because a reload can change the result. */
   bounds(): StageBounds;
   step(stage: Stage): Step;
-  /** Whether the step looks safe only by old answers. Default: never. */
+  /** Whether the step looks safe only because of stale responses. Defaults to false. */
   needsFreshAnswers?(step: Step): boolean;
-  /** Whether the app is known to be a ring of one, which has no peers to take a stage from. Default: never. */
+  /**
+   * Whether the app is known to be a single-member ring, which has no peers to take a stage from. Defaults to false.
+   */
   isAlone?(): boolean;
-  /** Whether the app has never opened its gossip port. The fence then follows its ring, and auto takes no steps. Default: never. */
+  /**
+   * Whether the app has never opened its gossip port. The fence then follows its ring, and auto takes no steps.
+   * Defaults to false.
+   */
   isUnused?(): boolean;
-  /** Whether the elected gateway takes the steps of auto. Default: never. */
+  /** Whether the leader takes the automatic steps for this fence. Defaults to false. */
   isLed?(): boolean;
-  /** Why auto must leave a safe step to a person. Default: it may. */
+  /** Returns why auto must leave a safe step to the user. By default there is no such reason. */
   whyNotAlone?(to: Stage): string | undefined;
-  /** Asks the other members and their fences again, because their answers may be old, and one of them may just have stepped the other way. Ends within a bounded time. */
+  /**
+   * Queries the other members and their fences again. Their cached responses may be stale, and one of them may just
+   * have stepped in the opposite direction. Has a timeout.
+   */
   refresh(): Promise<void>;
-  /** Resolves when every thread decides by `stage`. */
+  /** Resolves once every thread uses `stage`. */
   apply(stage: Stage): Promise<void>;
-  /** Called after a change is in force. */
+  /** Called after a change has taken effect. */
   onChange(change: StageChange): void;
-  /** The order of the last command that this process knows for the fence's ring. */
+  /** Returns the order of the last command for this ring that the process knows of. */
   lastOrder?(): StepOrder;
-  /** Resolves once both are stored for the next start, or cannot be. */
+  /** Stores both values for the next start. Resolves once they are written, or the write has failed. */
   keep(stage: Stage, manualStep: ManualStep | undefined): Promise<void>;
-  /** Called with what auto waits for, in one line, whenever that changes. Undefined means that it no longer waits. */
+  /**
+   * Called with a one-line reason whenever auto starts waiting for something else. Undefined means that it has stopped
+   * waiting.
+   */
   onWaits(text: string | undefined): void;
 }
 
 export interface OwnedStageMachine extends StageMachine {
-  /** Ends the start with `stage`. A later call has an effect only if peers answered late, and the stage is still the default one or `advancedAlone`. */
+  /**
+   * Sets the first stage and ends the startup phase. A later call has an effect only if peers responded late, and the
+   * stage is still the default or `advancedAlone` is true.
+   */
   begin(stage: Stage, origin: 'peers' | 'default', by: string): Promise<void>;
-  /** Moves a fence whose gossip port is unused to the stage of its ring. If the ring has advanced, an earlier manual step down no longer applies. */
+  /**
+   * Moves a fence whose gossip port is unused to the stage of its ring. If the ring has advanced, an earlier manual
+   * step down no longer applies.
+   */
   follow(stage: Stage, by: string): Promise<void>;
-  /** Whether auto has advanced as a ring of one since the start, and no peer's fence has told its stage since. */
+  /**
+   * Whether auto has advanced as a single-member ring since startup, and no peer's fence has reported its stage since.
+   */
   advancedAlone(): boolean;
-  /** Turning auto on anew ends an operator's hold, unless `keepsHold` is set. */
+  /** Switching auto from off to on cancels a manual step down, unless `keepsHold` is set. */
   setAuto(on: boolean, keepsHold?: boolean): void;
-  /** Lets auto work from now on. */
+  /** Starts auto's periodic checks. */
   start(): void;
   stop(): void;
 }
@@ -151,18 +173,18 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     options.onChange(change);
   };
 
-  /** Judges a request: the verdict on its step, and why it is refused if it is. */
+  /** Evaluates a request. Returns the evaluation of its step, and the refusal if there is one. */
   const weigh = (wanted: StageRequest) => {
     const no = (why: string, final: boolean, step?: Step) => ({ ok: false, from: stage, why, step, final }) as const;
     if (busy) return { step: undefined, refused: no(BUSY_WHY, false) };
     if (wanted.origin === 'ring' && isBelow(stage, wanted.stage) && exceedsLimit(wanted.stage))
       return { step: undefined, refused: no(HELD_WHY, false) };
-    // A stage that the configuration or the leader names is better than what peers would say.
+    // An explicit stage from the configuration or the leader takes precedence over the peers' stages.
     const isNamed = wanted.origin === 'config' || wanted.origin === 'ring' || wanted.force;
     if (waitsForPeers() || (starting && isNamed)) {
       if (!isNamed) return { step: undefined, refused: { ...no(STARTING_WHY, false), code: 'starting' as const } };
       const never = impossible(wanted.stage, options.bounds());
-      // With force, the answer still says which members the step cuts off.
+      // For a forced change, the response still lists the members that the step cuts off.
       const step = wanted.force ? options.step(wanted.stage) : undefined;
       return { step, refused: never === undefined ? undefined : no(never, true) };
     }
@@ -194,16 +216,16 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
       } finally {
         busy = false;
       }
-      // There is no await from here to the change, so that no other request comes in between.
+      // There is no await between this check and the change, so no other request can run in between.
       ({ step, refused } = weigh({ ...wanted, isRefreshed: true }));
     }
     if (refused !== undefined) return refused;
     if (wanted.origin === 'api') recordCommand(wanted);
-    // A higher configured stage also withdraws a `--fleet` step down that this fence has yet to hear of.
+    // A higher configured stage also cancels a `--fleet` step down that has not reached this fence yet.
     else if (wanted.origin === 'config' && isBelow(from, to) && limit() === undefined)
       manualStep = endedLocally(to, lastOrder());
     await enter({ from, to, origin: wanted.origin, force: wanted.force, by: wanted.by, step });
-    // The caller may end the process as soon as it has the answer, so the stage is stored first.
+    // The caller may stop the process as soon as it has the response, so the stage is stored first.
     await keep();
     return { ok: true, from, to, step };
   };
@@ -215,7 +237,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
       await request({ stage: to, force: true, origin: 'api', by: MISSED_BY, fleet: step });
       return;
     }
-    // The stage of a fence that is starting only stands in, and must not be stored.
+    // The stage of a starting fence is only a placeholder, and must not be stored.
     if (starting) return;
     const before = manualStep;
     manualStep = afterHearing(before, step, stage);
@@ -284,7 +306,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
   };
 }
 
-/** One escaped line for the log. */
+/** Formats a stage change as one escaped log line. */
 export function changeText({ from, to, origin, force, step, by }: StageChange): string {
   if (origin === 'peers' || origin === 'default') return `stage ${to}: ${by}`;
   const way = STAGE_INDEX[to] > STAGE_INDEX[from] ? 'advanced' : 'lowered';

@@ -1,66 +1,85 @@
 /**
- * Asks the fences of the first peers for their stages, for a fence that has no stage yet (first-stage.ts). So a new app
- * in an enforcing ring is not cut off by its own fence. The app's first frames wait until then.
+ * Finds the first stage of a fence that has none yet (first-stage.ts), by querying the fences of its first peers. This
+ * prevents a new app in a ring at `enforce` from being cut off by its own fence. The app's first frames are buffered
+ * until the stage is known.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import { areFarApart, type FirstStage } from './first-stage.ts';
 
-/** The most addresses whose fences are asked. Each costs a connection while the app waits. */
+/** The maximum number of addresses to query. Each needs a connection while the app waits. */
 export const ASKED_MAX = 8;
 
-/** How many of them may come from DNS alone. The rest is kept for the peers that the app dials, which come later. */
+/**
+ * How many of those addresses may come from DNS alone. The rest are reserved for the peers that the app dials, which
+ * become known later.
+ */
 export const ASKED_BY_DNS_MAX = 6;
 
-/** The start is decided after this share of the time that frames wait, so that it is in force before the first of them is given up. */
+/**
+ * The stage is decided after this fraction of the time that frames may wait, so that it takes effect before the first
+ * frame times out.
+ */
 const DECIDE_AT = 0.9;
 
 /**
- * If no fence answers in time, the same peers are asked again at this interval, for 10 minutes. Otherwise a fence that took its lowest stage in an enforcing
- * ring would stay cut off, and would see no gossip that could let it advance.
+ * If no fence responds in time, the same peers are queried again at this interval, for 10 minutes. Otherwise a fence
+ * that fell back to its lowest stage in a ring at `enforce` would stay cut off, and would never see gossip that lets it
+ * advance.
  */
 export const LATE_EVERY_MS = 5_000;
 export const LATE_MAX = 120;
 
 interface StarterOptions {
   readonly clock: Clock;
-  /** How long a frame waits at most, ms. */
+  /** The longest time that a frame may wait. */
   readonly waitMs: number;
-  /** Whether the app was gossiping before the fence started. Its ring then suspects it while its frames wait. */
+  /** Whether the app was gossiping before the fence started. If so, its ring suspects it while its frames wait. */
   readonly foundRunning: boolean;
   /** The fence's first stage, given the stages that peers have reported. */
   choose(peerStages: readonly Stage[]): Pick<FirstStage, 'stage' | 'wanted'>;
-  /** Addresses that DNS lists, without our own. */
+  /** The addresses that DNS lists, without our own. */
   listed(): readonly string[];
-  /** Whether `address` is admitted and not our own. */
+  /** Whether `address` is allowed and not our own. */
   mayAsk(address: string): boolean;
-  /** The stages that the fences at `addresses` report, without those that are starting themselves. `onAnswer` gets them as they arrive. Never rejects. */
+  /**
+   * Resolves to the stages that the fences at `addresses` report, excluding fences that are starting themselves.
+   * `onAnswer` receives them as they arrive. Never rejects.
+   */
   first(addresses: readonly string[], onAnswer?: (stages: readonly Stage[]) => void): Promise<readonly Stage[]>;
-  /** Puts the start in force, and once more if it was the default and a fence answers later. `by` says why, in one line. */
+  /**
+   * Applies the first stage. It is called again if that stage was the default and a fence responds later. `by` is a
+   * one-line reason.
+   */
   begin(stage: Stage, origin: 'peers' | 'default', by: string): Promise<void>;
 }
 
 export interface Starter {
   /**
-   * Notes that a frame of the peer at `address` waits. `reached` means that no single forged datagram could have caused that. The first such frame, or the
-   * first frame of an admitted address, starts the clock.
+   * Records that a frame of the peer at `address` is waiting. `reached` means that a single forged datagram could not
+   * have caused this. The timeout starts with the first such frame, or with the first frame of an allowed address.
    */
   seen(peer: { readonly address: string; readonly reached: boolean }): void;
   /** Called when the sources may list more addresses. */
   look(): void;
-  /** Resolves when the stage is in force, or the starter was stopped; at once while no frame waits. */
+  /**
+   * Resolves once the stage is in effect or the starter has stopped. Resolves immediately while no frame is waiting.
+   */
   ended(): Promise<void>;
-  /** Asks no more, and drops answers that are under way. */
+  /** Stops querying, and ignores the responses that are still in flight. */
   stop(): void;
 }
 
 export function createStarter(options: StarterOptions): Starter {
   const { clock } = options;
   const asked = new Set<string>();
-  /** Addresses that only datagrams came from. Anybody can forge those, so they are asked last, after the start is over. */
+  /**
+   * Addresses that have only sent datagrams. Those can be forged, so these addresses are queried last, in the retries
+   * after startup.
+   */
   const heard = new Set<string>();
-  /** The answers to each batch of questions, as far as they have arrived. */
+  /** The responses received so far, for each batch of queries. */
   const batches: (readonly Stage[])[] = [];
   const reported = () => batches.flatMap((stages) => stages.slice(0, ASKED_MAX));
   let waiting = 0;
@@ -101,7 +120,8 @@ export function createStarter(options: StarterOptions): Starter {
       batches[batch] = [...(batches[batch] ?? []), ...stages];
     });
     waiting--;
-    // Everybody who was asked has answered, and at least one knew. An app that was found running must not be silent until another peer may know.
+    // Decide once all queries have finished and at least one fence has reported a stage. For an app that was already
+    // running, decide even without a stage, because its gossip must not stay blocked while we wait for another peer.
     if (waiting === 0 && (reported().length > 0 || options.foundRunning)) decide();
   };
   const look = () => {
@@ -112,7 +132,8 @@ export function createStarter(options: StarterOptions): Starter {
   };
   return {
     seen({ address, reached }) {
-      // Anybody can forge this datagram, and the app may not be there yet. If it started the clock, the time for real peers would be lost.
+      // This datagram could be forged, and the app may not be running yet. If it started the timeout, no time would be
+      // left for the real peers.
       if (over || (!reached && !options.mayAsk(address))) return;
       cancel ??= clock.after(options.waitMs * DECIDE_AT, decide);
       if (!reached && heard.size < ASKED_MAX) heard.add(address);
@@ -130,7 +151,10 @@ export function createStarter(options: StarterOptions): Starter {
   };
 }
 
-/** The stage to start at when fences reported `stages`, and why. `asked` is how many were asked. */
+/**
+ * Returns the stage to start at and the reason, given the `stages` that other fences reported. `asked` is the number of
+ * addresses queried.
+ */
 export function startFrom(
   stages: readonly Stage[],
   asked: number,

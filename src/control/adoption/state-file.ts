@@ -1,6 +1,6 @@
 /**
- * The state file: the stage of every fence of the process, and what it remembers of its ring, for the next start. A file that cannot be read or
- * written is reported and stops nothing.
+ * The state file stores each fence's stage and ring data for the next start of the process. A failure to read or write
+ * it is reported, but is not fatal.
  */
 
 import { randomUUID } from 'node:crypto';
@@ -18,38 +18,53 @@ import { readSmallFile } from '../../inputs/config/secrets/watched-files.ts';
 import { type ManualStep, STEP_KINDS } from './manual-step.ts';
 import type { Remembered } from './readiness/remembered.ts';
 
-/** How long after a failed write the next one is tried, ms. */
+/** The delay before a failed write is retried. */
 export const RETRY_MS = 30_000;
 
-/** How long a change of stage waits for the disk, ms. A network file system may hang, and the caller gives up after a few seconds. */
+/**
+ * How long a stage change waits for the disk. A network file system may hang, and the caller times out after a few
+ * seconds.
+ */
 export const WRITE_WAIT_MS = 1_000;
 
-/** A file that was not understood is renamed before it is replaced: this is added to its name. */
+/** The suffix with which an unreadable file is renamed before it is replaced. */
 const UNREAD = '.unread';
 
 interface StateFileOptions {
   readonly file: string;
   readonly clock: Clock;
-  /** What is wrong, in one line; undefined: the file was written again. */
+  /** Called with a one-line description of a problem, or with undefined once a write has succeeded again. */
   onProblem(why: string | undefined): void;
 }
 
 export interface StateFile {
-  /** The label that the file had for a fence at the start. */
+  /** Returns the label that the file had for a fence at startup. */
   labelOf(fence: string): Uint8Array | undefined;
-  /** The last stored stage of a fence that the file had at the start; undefined for any other fence, and for another label. */
+  /**
+   * Returns the last stored stage of a fence that was in the file at startup. Undefined for any other fence, or if the
+   * label differs.
+   */
   stageOf(fence: string, label: Uint8Array): Stage | undefined;
-  /** The record that was stored with that stage. */
+  /** Returns the manual stage change that was stored with that stage. */
   manualStepOf(fence: string, label: Uint8Array): ManualStep | undefined;
-  /** The ring that the file had for this fence at the start, however old, with times by `clock`. Empty for another label. */
+  /**
+   * Returns the ring data that the file had for this fence at startup, however old, with its times converted to
+   * `clock`. Empty if the label differs.
+   */
   ringOf(fence: string, label: Uint8Array): RingMemory;
-  /** Stores a stage. Resolves when it was written or could not be, after WRITE_WAIT_MS at the latest. Never rejects. */
+  /**
+   * Stores a stage. Resolves once the write has succeeded or failed, and after WRITE_WAIT_MS at the latest. Never
+   * rejects.
+   */
   save(fence: string, label: Uint8Array, stage: Stage, manualStep?: ManualStep): Promise<void>;
-  /** Stores the ring of a fence whose stage is stored. Resolves when it was written or could not be. Never rejects. */
+  /**
+   * Stores the ring data of a fence whose stage is already stored. Resolves once the write has succeeded or failed.
+   * Never rejects.
+   */
   remember(fence: string, label: Uint8Array, ring: RingMemory): Promise<void>;
-  /** Deletes the file, and writes it no more. Never rejects. */
+  /** Deletes the file and stops writing it. Never rejects. */
   discard(): Promise<void>;
-  /** What is wrong with the file now, in one line. */
+  /** Returns the current problem with the file, in one line. */
   problem(): string | undefined;
   /** Stops retrying. Resolves once nothing is being written. */
   stop(): Promise<void>;
@@ -119,7 +134,7 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
       const before = entryOf(kept, fence, label);
       const isStored = before?.stage === stage && isDeepStrictEqual(before.manualStep, manualStep);
       if (isStored && problem === undefined) return Promise.resolve();
-      // The newest is last, so that the oldest is dropped first.
+      // Reinserting moves the entry to the end, so the oldest entry is dropped first.
       kept.delete(fence);
       const at = new Date(clock.wallNow()).toISOString();
       kept.set(fence, { stage, manualStep, label: hexOf(label), at, ring: before?.ring ?? NO_RING });
@@ -135,7 +150,7 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
     async discard() {
       isDiscarded = true;
       await writing;
-      // A file that was not understood may be somebody else's.
+      // A file that could not be parsed may belong to another program, so it is not deleted.
       if (!isUnread) await rm(file, { force: true }).catch((error) => tell(`${file}: ${whyNotWritten(error)}`));
     },
     problem: () => problem,
@@ -148,8 +163,8 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
 }
 
 /**
- * The same with times moved by `byMs`. 0 means never, and stays. If the wall clock was set back since a time was stored,
- * that time lies in the future and would count as recent for too long. So none is later than `latestMs`.
+ * Returns the ring data with all times shifted by `byMs`, except 0, which means never. If the wall clock has been set
+ * back, a stored time can be in the future and would count as recent for too long. So times are capped at `latestMs`.
  */
 function shifted({ addresses, ...ring }: RingMemory, byMs: number, latestMs = Number.POSITIVE_INFINITY): RingMemory {
   const shift = (ms: number) => (ms === 0 ? 0 : Math.max(0, Math.round(Math.min(ms + byMs, latestMs))));
@@ -164,13 +179,16 @@ function shifted({ addresses, ...ring }: RingMemory, byMs: number, latestMs = Nu
 
 interface Loaded {
   readonly entries: Entries;
-  /** What is wrong, in one line. */
+  /** The problem with the file, in one line. */
   readonly why?: string;
-  /** The file was not understood and must not be lost: it may be a newer release's, or somebody else's. */
+  /**
+   * Whether the file could not be parsed. It must be preserved, because a newer release or another program may have
+   * written it.
+   */
   readonly isUnread: boolean;
 }
 
-/** No entries when there is no file. */
+/** Reads the file. Returns no entries if it does not exist. */
 async function load(file: string): Promise<Loaded> {
   const entries: Entries = new Map();
   let bytes: Uint8Array;
@@ -195,15 +213,18 @@ async function setAside(file: string): Promise<void> {
   if (isFile) await rename(file, `${file}${UNREAD}`);
 }
 
-/** During an update two gateways write the same files. Each is in a container, so they may have the same process id. */
+/**
+ * A unique ID for temporary files. During an update two gateways write the same files, and since each runs in a
+ * container, they may have the same process ID.
+ */
 const WRITER = randomUUID();
 
-/** Where this process writes the next version of `file`. */
+/** Returns the temporary path at which this process writes the next version of `file`. */
 export function temporaryOf(file: string): string {
   return join(dirname(file), `.${basename(file)}.${WRITER}.new`);
 }
 
-/** Replaces the file as a whole, so that a crash leaves the old one or the new one. */
+/** Replaces the file atomically, so that a crash leaves either the old or the new version. */
 export async function replaceFile(file: string, text: string): Promise<void> {
   const directory = dirname(file);
   const next = temporaryOf(file);
@@ -215,7 +236,8 @@ export async function replaceFile(file: string, text: string): Promise<void> {
     await handle.close();
   }
   await rename(next, file);
-  // The new name must survive a power cut too. Where a file system cannot sync a directory, the file is written all the same.
+  // Sync the directory so that the rename survives a power cut too. Some file systems cannot do this, which is not an
+  // error.
   const dir = await open(directory, 'r');
   await dir.sync().catch(() => undefined);
   await dir.close();
@@ -238,36 +260,53 @@ function whyNotWritten(error: unknown): string {
 }
 
 /**
- * The file is JSON; version 1 has no `ring`. Times in ms are since the epoch. `manualStep`, `heldFrom`, `app`, `appPort`, `podUid` and `joins` are optional, and releases that do not know them skip them.
- * Such a release would cut off an app whose label was learned. So it finds `observe` in `stage` then, and the real stage is in `app`.
- * `heldFrom` repeats a manual step down for releases that do not know `manualStep`.
+ * The file is JSON, and its times are in milliseconds since the epoch. Version 1 has no `ring`. `manualStep`,
+ * `heldFrom`, `app`, `appPort`, `podUid` and `joins` are optional, and releases that do not know them ignore them.
  *
- *   {version: 2, fences: {NAME: {stage, manualStep: {kind, stage, sequence, atMs, isFleet, from, goal}, heldFrom, label (hex), at, app: {label (hex), wire, takesAny, stage}, ring: {transport, appPort, podUid, joins: [{address, direction, hasLabel, members: [{name, address}]}], addresses: [{address, atMs, ownMs, sharedMs, members: [{name, port}]}]}}}}
+ * A release that ignores `app` would cut off an app whose label was learned. For such an app, `stage` is therefore
+ * `observe`, and the real stage is in `app`. `heldFrom` duplicates a manual step down for releases that do not know
+ * `manualStep`.
+ *
+ *   {version: 2, fences: {NAME: {
+ *     stage, manualStep: {kind, stage, sequence, atMs, isFleet, from, goal}, heldFrom, label (hex), at,
+ *     app: {label (hex), wire, takesAny, stage},
+ *     ring: {transport, appPort, podUid,
+ *       joins: [{address, direction, hasLabel, members: [{name, address}]}],
+ *       addresses: [{address, atMs, ownMs, sharedMs, members: [{name, port}]}]}}}}
  */
 const VERSION = 2;
 
 /** Enough for 80 fences with the longest names and labels, and their rings. */
 export const STATE_FILE_MAX_BYTES = 4 * 1024 * 1024;
 
-/** Bytes for the rings of all fences, in equal parts: some 20,000 addresses, the latest first. */
+/**
+ * The space for the ring data of all fences, divided equally among them. It fits about 20,000 addresses, and the most
+ * recent are kept.
+ */
 const RINGS_MAX_BYTES = 3 * 1024 * 1024;
 
-/** Fences that are kept. Those that left the configuration are among them, because they may come back. */
+/**
+ * The maximum number of fences in the file. Fences that were removed from the configuration are kept too, because they
+ * may come back.
+ */
 const FENCES_KEPT_MAX = 80;
 
-/** Members of one address. */
+/** The maximum number of members at one address. */
 const MEMBERS_MAX = 16;
 
-/** What a fence remembers of its ring. */
+/** The data that a fence stores about its ring. */
 export interface RingMemory {
-  /** The transport that its members use, for a configuration that leaves that open. */
+  /** The transport that the members use, in case the configuration does not specify it. */
   readonly transport: 'native' | 'dskit' | undefined;
   readonly addresses: readonly Remembered[];
   /** Whether the app has ever listened on its gossip port. Undefined while it may still be starting. */
   readonly appPort?: 'used' | 'unused' | undefined;
-  /** At a gateway: the pod that `appPort` is about. A StatefulSet gives its name to the next pod. */
+  /**
+   * At a gateway: the pod that `appPort` refers to. The name is not enough, because a StatefulSet reuses it for the
+   * next pod.
+   */
   readonly podUid?: string | undefined;
-  /** What the fence has learned from its app. */
+  /** The label that the fence has learned from its app. */
   readonly app?: LearnedLabel;
   readonly joins?: readonly IndirectJoin[];
 }
@@ -284,7 +323,10 @@ interface Entry {
 
 type Entries = Map<string, Entry>;
 
-/** Reads the file field by field, because anybody may have edited it. A string says why the file is not used; `fault` says that a ring's memory is damaged. */
+/**
+ * Parses the file and validates every field, because anyone may have edited it. Returns a string with the reason if the
+ * file is unusable. `fault` is set if only some ring data is corrupt.
+ */
 function parseState(bytes: Uint8Array): { readonly entries: Entries; readonly fault?: string } | string {
   let value: unknown;
   try {
@@ -305,7 +347,7 @@ function parseState(bytes: Uint8Array): { readonly entries: Entries; readonly fa
   let fault: string | undefined;
   for (const [i, name] of names.entries()) {
     const entry = readEntry(fences[name]);
-    // The name may be any text, so the message gives its place.
+    // The name is untrusted text, so the message uses the entry's position instead.
     if (entry === undefined) return `fence entry ${i + 1} is not of the form {stage, label, at}`;
     const ring = version === 1 ? NO_RING : readRing(entry.ring);
     if (ring === undefined) fault ??= `the saved ring data in fence entry ${i + 1} is corrupt`;
@@ -335,7 +377,7 @@ function formatApp(app: LearnedLabel | undefined, stage: Stage): object {
   return { app: { ...app, label: hexOf(app.label), stage }, ...(app.label.length > 0 && { stage: 'observe' }) };
 }
 
-/** Undefined where it is missing or damaged. */
+/** Returns undefined if the value is missing or corrupt. */
 function readApp(value: unknown): { readonly app: LearnedLabel; readonly stage: Stage } | undefined {
   if (!isRecord(value) || typeof value['label'] !== 'string' || !/^(?:[0-9a-f]{2}){0,255}$/.test(value['label']))
     return undefined;
@@ -356,7 +398,7 @@ function readApp(value: unknown): { readonly app: LearnedLabel; readonly stage: 
   );
 }
 
-/** The joins, and then the latest addresses, as far as they fit into `maxBytes`. */
+/** Formats the ring data within `maxBytes`. Joins take priority, then the most recent addresses. */
 function formatRing({ transport, appPort, podUid, joins, addresses }: RingMemory, maxBytes: number): object {
   let left = maxBytes;
   const fits = (row: object): boolean => {
@@ -380,7 +422,9 @@ function readEntry(value: unknown): (Omit<Entry, 'ring' | 'manualStep'> & { read
   return /^(?:[0-9a-f]{2}){1,255}$/.test(label) && at.length <= 40 ? { stage: known, label, at, ring } : undefined;
 }
 
-/** Without a whole record, `heldFrom` stands for a step down at this fence alone, whose place in the order is unknown. */
+/**
+ * Reads `manualStep`. If that is missing or incomplete, `heldFrom` is read as a local step down whose order is unknown.
+ */
 function readManualStep(entry: Record<string, unknown>, entryStage: Stage): ManualStep | undefined {
   const stageIn = (value: unknown) => STAGES.find((name) => name === value);
   const fields = isRecord(entry['manualStep']) ? entry['manualStep'] : {};
@@ -398,7 +442,7 @@ function isCount(value: unknown): value is number {
   return isTime(value) && Number.isSafeInteger(value);
 }
 
-/** Undefined when any part is damaged. */
+/** Returns undefined if any part is corrupt. */
 function readRing(value: unknown): RingMemory | undefined {
   if (!isRecord(value) || !Array.isArray(value['addresses'])) return undefined;
   const { transport, appPort, podUid, joins = [] } = value;

@@ -1,4 +1,7 @@
-/** Builds the adoption of one fence: its admission rules, the questions to other members, and the stage machine, which judges steps by their answers. */
+/**
+ * Assembles the rollout logic of one fence: its allowlist, the probes of other members, and the stage machine, which
+ * uses the probe results to check each step.
+ */
 
 import { hasOutboundTls } from '../../core/policy/counters.ts';
 import { listingOf } from '../../core/policy/source.ts';
@@ -42,18 +45,18 @@ export interface FenceAdoption {
   readonly own: OwnAddresses;
   readonly loneApp: LoneApp;
   readonly unusedPort: UnusedPort;
-  /** Finds out who an unknown peer is, while its frames wait. Calls `answered` at the end. */
+  /** Identifies an unknown peer while its frames are buffered. Calls the data path's `answered` when done. */
   ask(peer: UnclearPeer): void;
   /**
-   * Called every few seconds: logs peers that fell back, pings missing members, and checks members that may belong to another cluster, by pings and
-   * through their fences. Resolves when all have answered or time is over.
+   * Called every few seconds. Logs peers that stopped sending the label, pings missing members, and checks possibly
+   * foreign members by pinging them and querying their fences. Resolves once all have responded or timed out.
    */
   watchPeers(): Promise<void>;
-  /** Asks the fences of a few listed peers for their stages. Ends within a bound and never rejects. */
+  /** Queries the fences of a few listed peers for their stages. Has a timeout and never rejects. */
   peerStages(): Promise<readonly Stage[]>;
-  /** Runs `Fleet.recheck`, and makes the evidence show its answers. */
+  /** Runs `Fleet.recheck`, and updates the evidence with the responses. */
   recheckFences(): Promise<boolean>;
-  /** The listed addresses that no living member has. */
+  /** Returns the listed addresses that have no alive member. */
   missing(): readonly MissingMember[];
   start(): void;
   stop(): void;
@@ -69,7 +72,9 @@ const ORIGIN_TEXT: Readonly<Record<StageOrigin, string>> = {
   ring: 'the leader',
 };
 
-/** Gathers the facts for `firstStage`. `peerStages` is set once the fences of the first peers have been asked. */
+/**
+ * Collects the facts for `firstStage` and calls it. `peerStages` is set once the first peers' fences have been queried.
+ */
 export function firstStageOf(
   { incoming: config, ring, env }: Pick<FenceParts, 'incoming' | 'ring' | 'env'>,
   peerStages?: readonly Stage[],
@@ -78,7 +83,7 @@ export function firstStageOf(
   return firstStage(config, { ...start, stateFile: env.stateFile, reached: ring.leader.reached(), peerStages });
 }
 
-/** `before` is what the state file remembers of the ring. */
+/** `before` is the ring data from the state file. */
 export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdoption {
   const { context, env } = fence;
   const { clock, stateFile } = env;
@@ -115,7 +120,8 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     answersKeptMs: pace.keptMs,
     isResting: fence.rest.isResting,
     stage: () => machine.stage(),
-    // A reload may change the stage and the label modes together. The new stage is judged by the new label modes.
+    // A reload may change the stage and the label modes together, so the new stage is checked against the new label
+    // modes.
     labelModes: () => fence.appLabel.of(fence.incoming),
     settings: () => ({ ...incomingPolicy(fence), quarantine: fence.incoming.quarantine }),
     readySinceMs: ready.sinceMs,
@@ -152,7 +158,8 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     heardMs: () => (guardsOutbound(fence.config) ? gossip?.heardMs() : undefined),
     expected: () => expected().filter((address) => !evidence.isIdle(address)),
     isReady() {
-      // Gossip is never heard if it has another label, or is in TLS that passes unread.
+      // The fence cannot recognise gossip that has another label or passes through in TLS, so silence means nothing
+      // then.
       const situation = evidence.situation();
       return ready.sinceMs() > 0 && !hasOtherLabel(situation) && situation.tlsWithoutCertificates?.() !== true;
     },
@@ -160,7 +167,10 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
   });
   const logFallbacks = watchFallbacks(fence, evidence);
   const starter = fence.firstStage.starting ? startFromPeers(fence, machine, admission, probes.fleet, own) : undefined;
-  /** Open questions about each address. `answered` ends the wait of all its frames, so it is called after the last answer. */
+  /**
+   * The number of pending lookups for each address. `answered` releases all buffered frames of the address, so it is
+   * called only after the last lookup.
+   */
   const asking = new Map<string, number>();
   return {
     machine,
@@ -202,7 +212,8 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
       void ready.look(mayAdvanceAlone || loneApp.isQuiet());
       loneApp.look();
       if (machine.advancedAlone()) {
-        // The app may only have been slow to join a ring that is at another stage. So the fences of its first peers are still asked.
+        // The app may just have been slow to join a ring that is at another stage, so its first peers' fences are still
+        // queried.
         const dialled = context.peers
           .records(clock.now())
           .filter(({ lastSentMs, address }) => lastSentMs > 0 && !own.has(address));
@@ -233,7 +244,10 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
   };
 }
 
-/** Members at the app's own address are reached over lo, where nothing is marked or held. */
+/**
+ * Excludes members at the app's own address. They are reached over loopback, where neither DSCP marks nor the kernel
+ * fallback apply.
+ */
 function marksReport(
   mode: FenceConfig['mode'],
   unmarked: readonly string[] | undefined,
@@ -247,7 +261,8 @@ function admissionOf({ config, ring, env: { clock }, inspection: { gossip }, con
   return new FenceAdmission({
     config,
     refreshMs: config.adoption.dnsRefreshMs,
-    // Members are asked before the app's frames leave for them, which only a transparent fence sees, and by the names that only inspection knows.
+    // The fence pings a member by name before it forwards the app's frames to it. Only a transparent fence sees those
+    // frames, and only inspection provides the names.
     asksMembers: config.mode.kind === 'transparent' && gossip !== undefined,
     gossip,
     discovery: ring.discovery,
@@ -292,7 +307,8 @@ function createMachine(
       await probes.refresh();
       evidence.renew();
     },
-    // Stage and policy change together, so that no frame is judged by the new stage and the old label modes.
+    // The stage and the policy change together, so that no frame is evaluated with the new stage and the old label
+    // modes.
     apply(stage) {
       fence.appLabel.enter(stage);
       return fence.setRules({ stage, starting: false, policy: incomingPolicy(fence) });
@@ -361,8 +377,8 @@ function startFromPeers(
 }
 
 /**
- * Makes a function that logs peers that fell back from the own label to none, and stale destinations. A fall-back stays visible until the peer sends the
- * label again, so none is missed.
+ * Returns a function that logs stale destinations, and peers that stopped sending our label. Such a peer stays in the
+ * list until it sends the label again, so polling misses none.
  */
 function watchFallbacks(fence: FenceParts, evidence: FenceEvidence): () => void {
   const { name } = fence.config;
@@ -373,7 +389,7 @@ function watchFallbacks(fence: FenceParts, evidence: FenceEvidence): () => void 
     () => FELL_BACK,
     (fields, message) => fence.say('warn', message, fields),
   );
-  // No warning, because every restart of a pod looks like this for a while.
+  // This is logged as info, not as a warning, because every pod restart looks like this for a while.
   const left = createPeerLog(name, words, (fields, message) => fence.say('info', message, fields));
   return () => {
     fallen.look(evidence.fallbacks(), clock.now());

@@ -1,6 +1,7 @@
 /**
- * Asks a listen fence's app for its member table while no gossip reaches the fence. The app may be alone, or it may advertise a port that leads past the
- * fence (gossip/advertised-port.ts), and then no table passes by itself.
+ * In listen mode, requests the app's member table while no gossip reaches the fence. The app may have no peers, or it
+ * may advertise a port that bypasses the fence (gossip/advertised-port.ts). In both cases the fence would never see a
+ * table in passing.
  */
 
 import type { AdvertisedPort } from '../../core/gossip/advertised-port.ts';
@@ -11,7 +12,10 @@ import type { MemberTransport } from '../probe/member-stream.ts';
 import { keyringInUse } from './app-connection.ts';
 import type { FenceParts } from './parts.ts';
 
-/** The wait between questions, ms. It doubles after each one without an answer, because the app logs what it cannot read. */
+/**
+ * The delay between requests. It doubles after each unanswered request, because the app logs every request that it
+ * cannot parse.
+ */
 export const ASK_WAIT_MS = { min: 60_000, max: 60 * 60_000 } as const;
 
 type Parts = Pick<FenceParts, 'config' | 'context' | 'inspection' | 'app'> & {
@@ -23,7 +27,7 @@ export class AdvertisedPortCheck {
   /** Undefined while the app is down. */
   #dueMs: number | undefined;
   #waitMs: number = ASK_WAIT_MS.min;
-  /** The transport on which the app last answered. */
+  /** The transport on which the app last responded. */
   #transport: MemberTransport | undefined;
 
   constructor(fence: Parts) {
@@ -45,7 +49,10 @@ export class AdvertisedPortCheck {
     this.#dueMs = nowMs + this.#waitMs;
   }
 
-  /** The answer does not feed the gossip view: a table that did not pass the fence must not make a step look safe. */
+  /**
+   * The response is not fed into the gossip view, because a table that did not pass through the fence must not make a
+   * step look safe.
+   */
   async #ask(advertised: AdvertisedPort, { app }: ListenMode): Promise<boolean> {
     const fence = this.#fence;
     for (const transport of this.#transports()) {

@@ -1,4 +1,4 @@
-/** How a fence opens a connection of its own to its app or to a peer, for a ping or a push/pull. */
+/** Connection settings for the fence's own pings and push/pulls, to its app or to a peer. */
 
 import type { Clock } from '../../base/process/clock.ts';
 import type { Contact } from '../../core/gossip/open-joins.ts';
@@ -15,14 +15,18 @@ import type { FenceParts } from './parts.ts';
 
 type ConnectionOptions = MemberStreamOptions & { readonly clock: Clock; readonly keyring: Keyring | undefined };
 
-/** The keys that the fence's own messages are encrypted with. Undefined without keys, and while the app sends plaintext. */
+/**
+ * Returns the keys for encrypting the fence's own messages. Undefined if there are none, or while the app sends
+ * plaintext.
+ */
 export function keyringInUse(context: FenceContext): Keyring | undefined {
   return appSeals(context) === false ? undefined : context.payload.keyring();
 }
 
 /**
- * Calls `send` for each address at which the app may listen, and returns the first answer that is not undefined. The family of the contact's address comes
- * first, but an app may dial in a family in which it does not listen. Rejects if the network namespace has disappeared.
+ * Calls `send` for each address at which the app may listen, and returns the first result that is not undefined. It
+ * tries the address family of the contact first, and then the other, because an app may dial in a family in which it
+ * does not listen. Rejects if the network namespace has disappeared.
  */
 export async function sendToApp<Answer>(
   { config: { mode }, context, env: { clock, network }, tls }: Pick<FenceParts, 'config' | 'context' | 'env' | 'tls'>,
@@ -39,7 +43,10 @@ export async function sendToApp<Answer>(
   return undefined;
 }
 
-/** How to speak to another member as the app's gossip does at the present stage. At `observe` the fence does not replace the app's label. */
+/**
+ * Returns connection settings that match how the app's gossip leaves the fence at the current stage. At `observe`, the
+ * fence does not replace the app's label.
+ */
 export function wireConnection(
   fence: FenceParts,
   { machine, identity }: Pick<FenceAdoption, 'machine' | 'identity'>,
@@ -50,7 +57,7 @@ export function wireConnection(
     : peerConnection(fence, transport, identity.labelMode());
 }
 
-/** How to speak to another member as the app would without a fence. */
+/** Returns connection settings that match what the app would send without a fence. */
 export function bareConnection(fence: FenceParts, transport: Contact['transport']): PushPullOptions {
   const { sends, appLabel = fence.context.label } = fence.labelModes;
   const label = sends === 'own' ? appLabel : new Uint8Array(0);
@@ -58,7 +65,7 @@ export function bareConnection(fence: FenceParts, transport: Contact['transport'
   return { ...how, label, seal: seal && { ...seal, aad: label } };
 }
 
-/** How to speak to another member as the app's gossip does when it leaves the fence in `labelMode`. */
+/** Returns connection settings that match how the app's gossip leaves the fence in `labelMode`. */
 export function peerConnection(
   { config, context, labelModes, env: { clock, network }, tls }: FenceParts,
   transport: Contact['transport'],

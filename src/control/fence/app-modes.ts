@@ -1,4 +1,12 @@
-/** Keeps the label modes of one fence in step with its app: it decides when the app is asked for its label, and puts the answer in force. */
+/**
+ * Keeps a fence's label modes in sync with its app. It decides when to probe the app for its label, and applies the
+ * result. Learning a label never changes the stage, and the state file stores the result.
+ *
+ * A fence in listen mode does not learn its app's label, although it could ping the app. The app's outbound connections
+ * bypass such a fence, so the fence neither sees the join that reveals a new label nor labels what the app sends. A
+ * learned `sends: own` would let the ring advance beyond `accept`, and the first pod that then dropped the label would
+ * be cut off at `enforce`. Only a configured `app.sends` lifts that limit.
+ */
 
 import type { FrameSource } from '../../core/gossip/gossip.ts';
 import { type Contact, contactOf } from '../../core/gossip/open-joins.ts';
@@ -19,7 +27,10 @@ import { keyringInUse, sendToApp } from './app-connection.ts';
 import type { FenceParts, LearnedModes } from './parts.ts';
 
 const NO_LABEL = new Uint8Array(0);
-/** An app that refuses it logs it, so it says what it is for. */
+/**
+ * The label for testing whether the app verifies labels. An app that rejects it writes it to its log once, so the text
+ * explains itself.
+ */
 const WRONG_LABEL = new TextEncoder().encode('ringfence-checks-once-that-labels-are-verified');
 
 type Parts = Pick<FenceParts, 'config' | 'firstStage' | 'ring' | 'env' | 'context' | 'tls' | 'say'>;
@@ -31,12 +42,15 @@ export class AppLabelWatch implements LearnedModes {
   #learned: LearnedLabel | undefined;
   #made = new WeakMap<FenceConfig, AppModes>();
 
-  /** Only `config`, `env` and `firstStage` of the fence must exist yet. `onChange` resolves once the rules have the new modes. */
+  /**
+   * Of the fence's parts, only `config`, `env` and `firstStage` need to exist yet. `onChange` resolves once the rules
+   * use the new modes.
+   */
   constructor(fence: Parts, onChange: () => Promise<void>) {
     const { config, env } = fence;
     this.#fence = fence;
     this.#onChange = onChange;
-    // A pod that starts anew may have another label than its namesake had.
+    // A new pod may have a different label than the previous pod of the same name.
     if (fence.firstStage.isStoredStateCurrent) this.#learned = env.stateFile?.ringOf(config.name, config.label).app;
     this.#learned = config.learned ?? this.#learned;
     this.#try = createLabelTrial({
@@ -61,13 +75,13 @@ export class AppLabelWatch implements LearnedModes {
       this.#set({ ...this.#learned, ...learnedAt(stage, this.#learned.label, this.#learned) });
   }
 
-  /** Takes every frame that was inspected. */
+  /** Called for every inspected frame. */
   noteFrame(source: FrameSource): void {
     if (source.direction === 'inbound' || source.answer || source.labelState === 'malformed') return;
     const contact = contactOf(source);
     if (contact === undefined || this.#fence.config.learnedModes.length === 0) return;
     if (this.#isUnexpected(source.label)) void this.ask(Uint8Array.from(source.label), contact);
-    // A missing label is what the fence assumes anyway, so the app need not confirm it.
+    // The fence assumes no label by default, so the app does not need to confirm an unlabelled frame.
     else this.#learned ??= { label: NO_LABEL, wire: 'none' };
   }
 
@@ -75,7 +89,12 @@ export class AppLabelWatch implements LearnedModes {
     if (this.#isUnexpected(label)) await this.#try([label], contact);
   }
 
-  /** An app that joins nobody sends nothing. If it leaves a peer's join unanswered, it may have the ring's label, none, that of the peer's app, or one with which it failed to join the peer. */
+  /**
+   * Called when the app does not respond to a peer's join. An app that joins no peer sends nothing, so its label has to
+   * be guessed. The candidates are the ring's label, no label, the label of the peer's app, and any label with which
+   * this app failed to join that peer. Without a gateway there is no roster of the peers' labels, so only the first two
+   * can be found.
+   */
   noteUnansweredJoin(contact: Contact): void {
     const { config, ring } = this.#fence;
     const { learnsLabel, sends, appLabel = config.label } = this.of(config);
@@ -101,7 +120,8 @@ export class AppLabelWatch implements LearnedModes {
 
   async #learn(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void> {
     if (!this.#isUnexpected(label)) return;
-    // Only dskit can set a label without verifying it.
+    // Only dskit can set a label without verifying it. Such an app responds to a ping with any label, so a label sent
+    // by another process in its network namespace is mistaken for the app's.
     const takesAny = label.length > 0 && contact.transport === 'dskit' && (await this.#answersTo(WRONG_LABEL, contact));
     const learned = learnedAt(this.#fence.context.snapshot().settings.stage, label, this.#learned);
     this.#set({ ...learned, ...(takesAny && { takesAny }) });

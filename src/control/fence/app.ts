@@ -1,4 +1,4 @@
-/** The app behind one fence: all of the fence's own push/pulls with it start here. */
+/** The client for the app behind a fence. All push/pulls from the fence to its app go through this file. */
 
 import { appLabelMismatch } from '../../core/gossip/app-label.ts';
 import { isLiving, REAPED_MS } from '../../core/gossip/members.ts';
@@ -13,7 +13,7 @@ import { shareAnswers } from '../probe/shared-answers.ts';
 import { keyringInUse, sendToApp } from './app-connection.ts';
 import type { App, AppContact, FenceParts } from './parts.ts';
 
-/** How often the fence looks whether it can ask for the first table, and after how many looks it gives up. */
+/** How often the fence checks whether it can request the first member table, and after how many checks it stops. */
 const FIRST_TABLE = { everyMs: 1_000, looksMax: 30 } as const;
 
 type Parts = Pick<
@@ -28,7 +28,7 @@ export class FenceApp implements App {
   #cancel = () => {};
   #recheckedMs = 0;
 
-  /** `listed` gives the addresses that the ring's sources list. */
+  /** `listed` returns the addresses that DNS or the API server lists for the ring. */
   constructor(fence: Parts, listed: () => readonly string[]) {
     this.#fence = fence;
     this.#listed = listed;
@@ -63,12 +63,13 @@ export class FenceApp implements App {
 
   async refreshView(): Promise<boolean> {
     const { config, env, inspection, tls } = this.#fence;
-    // Gossip may go past a listen fence, and then the app's table must not make a step look safe.
+    // In listen mode gossip may bypass the fence, so the app's table must not make a step look safe.
     const contact = config.mode.kind === 'transparent' ? this.#contact() : undefined;
     if (contact === undefined) return false;
     return this.#once('', async () => {
       const answer = await this.table(contact).catch(() => undefined);
-      // A table above the shield's limit must pass through the fence, where it is recorded as an objection to `accept`.
+      // A table that exceeds the shield's limit is ignored here. It has to pass through the fence, which records it as
+      // an objection to `accept`.
       if (answer?.outcome !== 'table' || answer.rows.length > tls.streams.limits.pushPullNodes) return false;
       inspection.gossip?.appTable({ ...contact, atMs: env.clock.now() }, answer.rows);
       return true;
@@ -76,8 +77,9 @@ export class FenceApp implements App {
   }
 
   /**
-   * Asks whether the app still has a member outside of the rules that gossip no longer names. No frame tells of the end of an app's last peer, or of a
-   * foreigner that the fence has removed, and such a member would look like a merge for an hour.
+   * Refreshes the view if it has an alive member that is not on the allowlist and that gossip has stopped mentioning.
+   * No frame reports the death of an app's last peer, or of a foreign member that the fence has removed. Without this
+   * check, such a member would look like a merge for an hour.
    */
   recheck(): void {
     const nowMs = this.#fence.env.clock.now();
@@ -89,8 +91,9 @@ export class FenceApp implements App {
   }
 
   /**
-   * Asks an app that was running before its fence for its table, at most once, because its next push/pull may be minutes away. Until a table was read, no
-   * step is safe, and no member is stripped for having the name of another ring's pod.
+   * If the app was running before its fence, requests its member table once, because its next push/pull may be minutes
+   * later. Until a table has been read, no step is safe, and no member is stripped for having the name of another
+   * ring's pod.
    */
   start(): void {
     if (this.#fence.env.foundRunning === true) this.#awaitFirstTable(FIRST_TABLE.looksMax);
@@ -109,7 +112,10 @@ export class FenceApp implements App {
     });
   }
 
-  /** Undefined until the app's own frames have shown how to speak to it, so that it logs no error. */
+  /**
+   * Returns how to contact the app. Undefined until the app's own frames have shown its transport, label and
+   * encryption, because a wrong guess would put an error in its log.
+   */
   #contact(): AppContact | undefined {
     const { context, inspection, labelModes } = this.#fence;
     const [transport, appLabel] = [this.transport(), inspection.gossip?.appLabel()];

@@ -1,4 +1,11 @@
-/** Examines an address that may be cut off (identity/cut-off.ts). It asks no more than it must, because the address may be a foreigner's, and sends no member's name. */
+/**
+ * Probes an address whose member may be cut off (identity/cut-off.ts). The address may belong to a foreign member, so
+ * this sends as few probes as possible, and never a member's name.
+ *
+ * It first queries the fence at the address. If there is none, it pings the address once as the app's gossip leaves our
+ * fence, and once as the app would send it without a fence. A member that responds only to the second ping is cut off.
+ * Its member table, read with an empty push/pull, shows which ring it belongs to.
+ */
 
 import { addressText } from '../../core/gossip/gossip.ts';
 import { lacksListing } from '../../core/policy/admission.ts';
@@ -15,7 +22,7 @@ import type { FenceAdoption } from './adoption.ts';
 import { bareConnection, peerConnection, wireConnection } from './app-connection.ts';
 import type { FenceParts } from './parts.ts';
 
-/** How long a ping's answer may take, ms. */
+/** The timeout for a ping. */
 const REPLY_MS = 2_000;
 
 export async function examine(
@@ -31,7 +38,7 @@ export async function examine(
     const cause = { code: 'refused', reason: 'peer_not_admitted', address, isTold: true } as const;
     return { fence: 'ours', told: { cause, isApp: false } };
   }
-  // A member that is well may have a second address.
+  // The address may be the second address of a healthy member.
   const isWell = !isAppAlone && fence.inspection.gossip?.stateOf(ofFence.member ?? '') === 'alive';
   if (isWell && ofFence.told === undefined) return { ...ofFence, reply: 'absent' };
   const labelMode = adoption.identity.labelMode();
@@ -53,7 +60,8 @@ export async function examine(
     return result.because === 'absent' ? 'absent' : 'rebuffs';
   };
   const reply = await replyTo(wireConnection(fence, adoption, transport));
-  // Unlabelled gossip from behind a fence of ours has gone past that fence, as it does where a mesh takes the port.
+  // Unlabelled gossip from a pod that has one of our fences must have bypassed that fence, as happens when a service
+  // mesh takes the port.
   const isKnown = isOurs && !(reply === 'rebuffs' && refusal?.reason === 'label_missing');
   if (isKnown || reply === 'absent' || reply === 'hangs' || (reply === 'answers' && !isAccused))
     return { ...ofFence, reply };
@@ -63,7 +71,8 @@ export async function examine(
     const labelled = labelMode === 'own' ? reply : await replyTo(peerConnection(fence, transport, 'own'));
     return { ...ofFence, reply, takesLabel: labelled === 'answers' && !fence.config.isLabelShared };
   }
-  // Once the way is open, the join is made up for, and that takes a fresh look at who is there.
+  // Reuse the cached table only while the member still drops our pings. Once it responds, the join will be retried, and
+  // that needs a fresh check of who has the address.
   if (lastRead !== undefined && reply === 'rebuffs') return { ...ofFence, reply, bare: lastRead };
   const table = await pushPull(bare, member, []);
   if (table.outcome !== 'table') return { ...ofFence, reply };
@@ -79,7 +88,11 @@ export async function examine(
   return { ...ofFence, reply, bare: { writer, hasStrangers: table.rows.some(isStranger), endsAt } };
 }
 
-/** A fence whose app is cut off pings what the app dials, with the label and without. From behind a load balancer that is all that arrives of it. */
+/**
+ * Whether one of our fences appears to be behind the address, which may be a load balancer's. A fence whose app is cut
+ * off pings the addresses that its app dials, with and without the label. Through a load balancer, those pings are the
+ * only sign of that fence.
+ */
 function hidesOurFence({ inspection: { gossip }, config, context }: FenceParts, suspicion: Suspicion): boolean {
   const { address, isAdmitted, isLiving, refusal } = suspicion;
   if (gossip === undefined || config.isLabelShared || isAdmitted || isLiving || refusal?.direction !== 'inbound')
@@ -94,7 +107,7 @@ async function askFence(fence: FenceParts, adoption: FenceAdoption, address: str
   const answer = told ?? (fence.env.adminPort === 0 ? undefined : await adoption.probes.askAdmin(address));
   if (answer?.outcome !== 'fences') return { fence: answer?.outcome ?? 'unknown' };
   const ours = answer.fences.find((one) => isOfRing(one, fence.config));
-  // A ring of the same name in another cluster has a finding of its own.
+  // A ring with the same name in another Kubernetes cluster is reported by a separate finding.
   const isNamesake =
     told === undefined &&
     lacksListing(fence.context.admission(), address) &&
@@ -113,7 +126,10 @@ function toldBy(other: AnsweredFence, fence: FenceParts, adoption: FenceAdoption
   return { cause: { code: 'refused', ...what, isTold: true }, isApp: !isApp };
 }
 
-/** Undefined unless this fence and one at the stage `other` lose each other's frames. */
+/**
+ * Returns the two stages in order, if this fence and a fence at stage `other` drop each other's frames. Otherwise
+ * undefined.
+ */
 export function gapTo(
   other: Stage,
   { labelModes }: FenceParts,

@@ -1,4 +1,7 @@
-/** Gives the watch for members that are cut off (identity/cut-off.ts) what one fence knows of its ring. */
+/**
+ * Connects the cut-off detection (identity/cut-off.ts) to one fence's view of its ring. It covers only members on the
+ * fence's own gossip port.
+ */
 
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import { isLiving } from '../../core/gossip/members.ts';
@@ -15,7 +18,10 @@ import type { FenceAdoption } from './adoption.ts';
 import { examine, gapTo } from './cut-off-questions.ts';
 import type { FenceParts } from './parts.ts';
 
-/** How many of the addresses that a lone app dials are examined. They most likely fail for one reason. */
+/**
+ * The maximum number of addresses that are probed among those that an isolated app dials. They most likely all fail for
+ * the same reason.
+ */
 const DIALLED_MAX = 4;
 
 export function composeCutOffWatch(
@@ -23,7 +29,10 @@ export function composeCutOffWatch(
   adoption: FenceAdoption,
   vetoed: () => readonly VetoedJoin[],
 ): CutOffWatch {
-  /** The member that a fence of the ring was seen to guard at each address, for as long as gossip has it there. */
+  /**
+   * For each address, the member that one of the ring's fences was seen to guard there. An entry is kept for as long as
+   * gossip has the member at that address.
+   */
   let guarded = new Map<string, string>();
   return new CutOffWatch({
     clock: fence.env.clock,
@@ -43,12 +52,12 @@ export function composeCutOffWatch(
   });
 }
 
-/** The watch's cut-offs as reports show them (identity/cut-off-report.ts). */
+/** Returns the watch's cut-offs, updated for use in reports (identity/cut-off-report.ts). */
 export function reportedCutOffs(fence: FenceParts, adoption: FenceAdoption, watch: CutOffWatch): readonly CutOff[] {
   const cutOffs = watch.all();
   if (cutOffs.length === 0) return [];
   const situation = adoption.evidence.situation();
-  // Where gossip can no longer be read, the member table is from before that.
+  // If gossip can no longer be read, the member table is stale.
   const isReadable = situation.inspects && whyUnreadable(situation) === undefined;
   const rows = situation.evidence.filter((row) => !isForeigner(row) && row.port === adoption.own.port);
   const shared = fence.rejections
@@ -67,8 +76,9 @@ export function reportedCutOffs(fence: FenceParts, adoption: FenceAdoption, watc
 }
 
 /**
- * A member without a fence can join at `label`, but it discards our labelled frames, so both sides soon declare each other dead. Its fence may start before
- * the watch reports it as cut off, and neither app joins again. So the loss is recorded as a failed join, which is retried once the member has a fence.
+ * A member without a fence can join at `label`, but it discards our labelled frames, so both sides soon declare each
+ * other dead. Its fence may start before the watch reports it as cut off, and neither app joins again. So the loss is
+ * recorded as a failed join, which is retried once the member has a fence.
  */
 function rememberUnfencedLosses(fence: FenceParts, adoption: FenceAdoption, evidence: readonly Evidence[]): void {
   if (adoption.identity.labelMode() !== 'own') return;
@@ -96,7 +106,7 @@ function sightOf(
   const isAdmitted = (address: string) => context.admission().admits(address);
   const isBlind = once(() => !inspects || whyUnreadable(situation) !== undefined);
   const traffic = once(() => context.peers.records(nowMs).filter(({ address }) => !own.has(address)));
-  // A listen fence does not see what its app sends.
+  // A fence in listen mode does not see what its app sends.
   const passed = fence.config.mode.kind === 'listen' ? 'lastOwnMs' : 'lastSentMs';
   const passedMs = once(() => traffic().reduce((ms, one) => Math.max(ms, one[passed]), 0));
   const foreignPeers = once(() => fence.rejections.foreignPeers(nowMs));
@@ -113,7 +123,8 @@ function sightOf(
   const rejections = fence.rejections.rejections(REJECTION_ROWS_MAX);
   const recentlyDialled = (): readonly { readonly address: string }[] => {
     const sentTo = traffic().filter(({ lastSentMs }) => isLately(lastSentMs));
-    // A remembered member whose kernel fallback drops our pings looks like a new owner of its address, so the app's joins to it never leave the fence.
+    // If a remembered member's kernel fallback drops our pings, its address appears to have a new owner. The app's
+    // joins to it are then rejected as `peer_changed`, and never leave the fence.
     const withheld = rejections.filter(({ reason, lastMs }) => reason === 'peer_changed' && isLately(lastMs));
     return [...sentTo, ...withheld.map(({ peer }) => peer)];
   };
@@ -131,9 +142,11 @@ function sightOf(
       const isOtherPod = pod?.rings.includes(ringIdOf(fence.config)) === false;
       const hasNoMember = adoption.evidence.isSpare(address) || adoption.evidence.isIdle(address);
       if (own.has(address) || hasOtherLabel || isOtherPod || hasNoMember) return undefined;
-      // An idle app takes no part in the ring, so its fence cuts nobody off, unless it rejects the app's own join.
+      // An idle app takes no part in the ring, so its fence cannot cut a member off, unless it rejects the app's own
+      // join.
       if (refusal?.direction !== 'outbound' && adoption.unusedPort.hasNoListener()) return undefined;
-      // Where gossip cannot be read, the only sign of life is that frames pass and the refusals have ended.
+      // If gossip cannot be read, the only sign of life is that frames are being forwarded and the rejections have
+      // stopped.
       const hasPassed = (afterMs: number) => passedMs() > (refusal?.lastMs ?? 0) + afterMs;
       const lacksLabel =
         refusal?.reason === 'label_missing' &&
@@ -152,7 +165,7 @@ function sightOf(
   };
 }
 
-/** Computes a value when it is first needed, which in a healthy ring is never. */
+/** Computes a value lazily. In a healthy ring these values are never needed. */
 function once<Value>(compute: () => Value): () => Value {
   let value: Value | undefined;
   return () => (value ??= compute());

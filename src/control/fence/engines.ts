@@ -1,16 +1,19 @@
-/** Chooses the engine that carries a fence: node's sockets in listen mode, and in transparent mode the Linux engine, which all fences of the process share. */
+/**
+ * Chooses the engine for a fence's data path. Listen mode uses Node.js sockets. Transparent mode uses the Linux engine,
+ * which all fences of the process share.
+ */
 import { readFileSync } from 'node:fs';
 import type { FenceConfig, ListenMode, TransparentMode } from '../../inputs/config/resolve.ts';
 import type { DataPath, FenceContext, StreamSettings, WorkerOptions } from '../../proxy/contract.ts';
 import { type Network, OWN_NETWORK } from '../../proxy/network.ts';
 import type { LinuxEngine } from '../../proxy/transparent/thread/engine.ts';
 
-/** What a fence gives its data path. */
+/** The dependencies that a fence passes to its data path. */
 export interface PathParts {
   readonly context: FenceContext;
   readonly streams: StreamSettings;
   readonly worker: WorkerOptions;
-  /** The buffer of the context's counters. */
+  /** The buffer that backs the context's counters. */
   readonly counterBuffer: ArrayBufferLike;
 }
 
@@ -22,27 +25,31 @@ export interface EngineChoice {
 
 export interface Engines {
   /**
-   * Starts the engine's thread early, so that it loads while the configuration in `file` is read and checked. Resolves before the thread is ready.
-   * Starts nothing if the file cannot be read or has no transparent fence. `choose` starts what is missing.
+   * Starts the engine thread early, so that it loads while the configuration in `file` is read and validated. Resolves
+   * before the thread is ready. Does nothing if the file cannot be read or has no transparent fence. `choose` starts
+   * the thread if this did not.
    */
   prepare(file: string): Promise<void>;
   /**
-   * Chooses by the fence's mode. `network` is the app's namespace. The engine's thread reads `monotonicNow` and shares timestamps with the fence, so a
-   * transparent fence needs SYSTEM_CLOCK.
+   * Chooses the engine by the fence's mode. `network` is the app's namespace. The engine thread reads `monotonicNow`
+   * and shares timestamps with the fence, so a transparent fence needs SYSTEM_CLOCK.
    */
   choose(fence: FenceConfig, network: Network): Promise<EngineChoice>;
-  /** Resolves once no thread is still starting. A process that exits while one loads native code crashes, and its exit code is lost. */
+  /**
+   * Resolves once no thread is still starting. If the process exits while a thread is loading native code, it crashes
+   * and its exit code is lost.
+   */
   settled(): Promise<void>;
 }
 
 const TRANSPARENT = /\btransparent\b["']?\s*:/;
 
-/** Synchronous, because an asynchronous read would first wait for node's thread pool to start. */
+/** Synchronous, because an asynchronous read would first wait for the Node.js thread pool to start. */
 function textOf(file: string): string | undefined {
   try {
     return readFileSync(file, 'utf8');
   } catch {
-    // The configuration is read again after this, and that reports the error.
+    // The configuration is read again later, and the error is reported then.
     return undefined;
   }
 }
@@ -62,16 +69,16 @@ export function createEngines(): Engines {
   return {
     async prepare(file) {
       const text = textOf(file);
-      // A guess is enough: a needless thread costs memory, and a missing one is started by `choose`.
+      // A guess is enough: an unneeded thread only costs memory, and `choose` starts a missing one.
       if (text === undefined || !TRANSPARENT.test(text)) return;
-      // If this fails, the start of the fence reports it.
+      // A failure is reported when the fence starts.
       void load(await engine());
     },
     async choose(fence, network) {
       const { mode } = fence;
       if (mode.kind === 'listen') return chooseListen(fence, mode);
       const linux = await engine();
-      // If this fails, the start of the fence reports it.
+      // A failure is reported when the fence starts.
       await load(linux);
       return chooseTransparent(fence, mode, network, linux);
     },
@@ -102,7 +109,7 @@ async function chooseTransparent(
   const { createTransparentPath, hostOptions } = await import('../../proxy/transparent/transparent.ts');
   const { kind: _kind, kernelPath: _kernelPath, whenDown, dscpMarks, host, ...settings } = mode;
   const ports = { ...settings, ...(host && (await hostOptions(host.user))) };
-  // A pod has not asked for a gateway's fence, so at `observe` that fence never cuts the pod off.
+  // A pod does not opt in to a gateway's fence, so at `observe` that fence must never cut the pod off.
   const hold = { whenDown, dscpMarks, opensAtObserve: whenDown !== 'closed' || network !== OWN_NETWORK };
   const why = 'transparent mode always uses the Linux engine';
   return {

@@ -1,4 +1,7 @@
-/** Gathers what is known of the other members of a fence's ring, at most once a second, and judges each step to another stage by it. */
+/**
+ * Collects the facts about the other members of a fence's ring, at most once a second, and uses them to evaluate stage
+ * changes.
+ */
 
 import { NO_QUARANTINE_RULES } from '../../core/gossip/merge/quarantine.ts';
 import type { PeerRecord, PeerTable } from '../../core/gossip/peers.ts';
@@ -44,26 +47,29 @@ import { isProofExpiring, reasonsToPing } from './ping-reasons.ts';
 import { REST_MS } from './rest.ts';
 import type { AdoptionEvidence } from './state.ts';
 
-/** How long gathered evidence is used again, ms. To gather it anew means walking every table: some 20 ms for 10,000 members. */
+/** How long the evidence is cached. Collecting it scans every table, which takes about 20 ms for 10,000 members. */
 const FRESH_MS = 1_000;
 
-/** How many sources without an answer are listed. If there are more, they have a common cause. */
+/** The maximum number of unresponsive sources that are listed. If there are more, they have a common cause. */
 const DNS_UNKNOWN_MAX = 8;
 
 export interface EvidenceParts {
   readonly memory: FenceConfig['memory'];
-  /** How long a round of questions takes now, and how long its answers count, ms. */
+  /** How long a round of probes currently takes. `answersKeptMs` is how long the responses stay valid. */
   probeIntervalMs(): number;
   answersKeptMs(): number;
   isResting?(): boolean;
-  /** `stage`, `labelModes` and `admission` may change while the fence runs. Each returns the same value until it does. */
+  /**
+   * `stage`, `labelModes` and `admission` may change while the fence runs. Each returns the identical value until it
+   * changes.
+   */
   stage(): Stage;
   labelModes(): Situation['labelModes'];
   admission(): Admission;
-  /** The other settings that a step is judged by. They change together with `labelModes`. */
+  /** The other settings that affect whether a step is safe. They change together with `labelModes`. */
   settings(): Pick<PolicySettings, 'shield' | 'shieldLimits' | 'unterminatedTls' | 'isLabelShared'> &
     Pick<FenceConfig, 'quarantine'>;
-  /** Since when the app is known to listen and the data path to work, ms; 0: that is not known. */
+  /** Since when the app is known to be listening and the data path to be working, or 0 if unknown. */
   readySinceMs(): number;
   now(): number;
   /** Undefined while inspection is off. */
@@ -74,7 +80,10 @@ export interface EvidenceParts {
       >
     | undefined;
   readonly peers: Pick<PeerTable, 'records' | 'lastLossMs'>;
-  /** What the sources say (discovery/admission.ts): the addresses that should be members, and the health of each source. */
+  /**
+   * The results from DNS and the API server (discovery/admission.ts): the addresses that should be members, and the
+   * health of each source.
+   */
   readonly dns: {
     listed(): readonly string[];
     optional?(): ReadonlySet<string>;
@@ -85,9 +94,11 @@ export interface EvidenceParts {
   };
   probe(target: Target): ProbeReport | undefined;
   fence(target: Target): FenceReport | undefined;
-  /** Whether the admin API at the address was asked for its fence. True also where this fence asks no admin API at all. */
+  /**
+   * Whether the admin API at the address has been queried. Also true if this fence does not query admin APIs at all.
+   */
   fenceAsked(address: string): boolean;
-  /** Our own app's addresses, as formatAddress writes them, and its gossip port. */
+  /** Our own app's addresses, in the format of formatAddress, and its gossip port. */
   readonly local: { has(address: string): boolean; readonly port: number };
   /** Whether gossip was seen to be encrypted, and there are no keys. */
   sealedWithoutKeys(): boolean;
@@ -99,32 +110,42 @@ export interface EvidenceParts {
 }
 
 export interface FenceEvidence extends AdoptionEvidence {
-  /** Takes note of a frame that was rejected, or that a later stage would have rejected or fragmented. */
+  /** Records a frame that was rejected, or that a later stage would have rejected or fragmented. */
   noteRejection(rejection: NotedFrame): void;
-  /** Drops what was gathered, so that the next call gathers it anew. */
+  /** Invalidates the cached evidence. */
   renew(): void;
-  /** Members whose fences are asked: all that gossip or DNS names. Those that seem to be another cluster's are among them, because they may turn out to be ours. */
+  /**
+   * Returns the members whose fences are queried: all that gossip or DNS lists. This includes members that appear to be
+   * foreign, because they may turn out to be ours.
+   */
   targets(): readonly Evidence[];
   /**
-   * Members to ping with the label. At `observe` there are none, because the next step does not need their answers. Later, these are the admitted members
-   * that gossip does not call dead or gone, each once its fence was asked, and unless that fence is known to drop the ping.
+   * Returns the members to ping with the label. At `observe` there are none, because the next step does not depend on
+   * pings. At higher stages, these are the allowed members that are not dead and have not left. A member is included
+   * only after its fence has been queried, and not if its app is known to drop the ping.
    */
   pingTargets(): readonly ProbeTarget[];
-  /** The address of the first member that stands against the next step. That step cannot become safe until it answers differently. */
+  /**
+   * Returns the address of the first member that blocks the next step. The step cannot become safe until that member
+   * responds differently.
+   */
   firstObjector(): string | undefined;
-  /** The members that are no longer listed, and must show the label again before their grace period ends. */
+  /**
+   * Returns the addresses of members that are no longer listed, and must send the label again before their grace period
+   * ends.
+   */
   leaversWithOldProof(): ReadonlySet<string>;
-  /** The addresses that the kernel passes while the fence is away, and those that it must not pass. */
+  /** Returns the addresses that the kernel fallback allows while the fence is down, and those that it must block. */
   knownAddresses(): KnownAddresses;
-  /** Whether a listed address belongs to a dual-stack member that gossips at its other one. */
+  /** Whether a listed address belongs to a dual-stack member that gossips at its other address. */
   isSpare(address: string): boolean;
   /** Whether a listed address belongs to an idle pod. */
   isIdle(address: string): boolean;
-  /** Whether it did so within memory.window. */
+  /** Whether the address belonged to an idle pod within memory.window. */
   wasIdle(address: string): boolean;
 }
 
-/** The time for which the fence has watched its ring counts from this call. Uses no timers. */
+/** The fence's monitoring period starts with this call. Uses no timers. */
 export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   const watchedSinceMs = parts.now();
   const membersEvictedMs = watchGrowth(() => parts.gossip?.evictions().members ?? 0, parts.now);
@@ -140,7 +161,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
     const nowMs = parts.now();
     leavers.note(parts.dns.listed(), nowMs);
     const given = { stage: parts.stage(), labelModes: parts.labelModes(), admission: parts.admission() };
-    // After a change of the stage, the label modes or the rules, older evidence would judge the wrong step.
+    // The cached evidence is invalid after a change of the stage, the label modes or the allowlist.
     const same =
       last?.situation.stage === given.stage &&
       last.situation.labelModes === given.labelModes &&
@@ -156,7 +177,10 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
     }
     return last;
   };
-  /** While the fence rests, its last walk is recent enough to choose whom to ask. People and steps always get fresh evidence. */
+  /**
+   * While the fence is resting, the last scan is recent enough for choosing which members to probe. Status requests and
+   * stage changes always get fresh evidence.
+   */
   const glance = (): EvidenceSnapshot => look(parts.isResting?.() ? REST_MS : FRESH_MS);
   const step = (to: Stage, { steps, situation } = look()): Step => {
     const known = steps.get(to) ?? readiness(to, situation);
@@ -217,9 +241,10 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
     pingTargets() {
       if (parts.stage() === 'observe') return [];
       const { situation } = glance();
-      // Pings serve the fence's own steps, and a fence whose port is unused takes none.
+      // Pings are only needed to check the fence's own steps, and a fence whose port is unused checks none.
       if (situation.followedStages !== undefined) return [];
-      // An app gossips at one address of a dual-stack pod. A ping to the other is refused, and its fence would report the app as down.
+      // An app gossips at only one address of a dual-stack pod. A ping to the other would be refused, and the pod's
+      // fence would report its app as down.
       const dualStack = new Set(parts.dns.hosts().flat());
       const objector = firstObjector();
       const paddings = paddedPingBytes(situation.rejected);
@@ -228,7 +253,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
           .filter(({ foreignLabel, state }) => foreignLabel === undefined && isThere(state))
           .filter(({ name, address }) => name !== undefined || !dualStack.has(address))
           .filter(({ admitted, address }) => admitted && parts.fenceAsked(address))
-          // The fence may have answered since the evidence was gathered.
+          // The member's fence may have responded since the evidence was collected.
           .map((row) => ({ ...row, fence: parts.fence(targetOf(row)) }))
           .filter((row) => !dropsUnasked(row, situation))
           .map((row) => ({
@@ -246,7 +271,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   };
 }
 
-/** The evidence, and the rows of the idle pods. */
+/** Returns the evidence, including the rows of idle pods. */
 function withIdlePods({ evidence, idle = [] }: Situation): readonly Evidence[] {
   return [...evidence, ...idle];
 }
@@ -255,7 +280,10 @@ function members({ evidence }: Pick<Situation, 'evidence'>): readonly Evidence[]
   return evidence.filter(({ state, listed }) => state !== undefined || listed);
 }
 
-/** Whether a member may still be at its address. If it died or left, the address may have a new owner, which must not be pinged. */
+/**
+ * Whether a member may still be at its address. If it died or left, the address may have a new owner, which must not be
+ * pinged.
+ */
 function isThere(state: Evidence['state']): boolean {
   return state !== 'dead' && state !== 'left';
 }
@@ -264,7 +292,10 @@ function targetOf({ name, address, port }: Evidence): Target {
   return { name, address, port };
 }
 
-/** The memory of rejections. It protects the rows of the members in the last snapshot, and of their second addresses. */
+/**
+ * Stores rejections. It protects from eviction the rows of the members in the last snapshot, and of their second
+ * addresses.
+ */
 class MemberRejections {
   readonly #parts: EvidenceParts;
   readonly #memory = new RejectionMemory();
@@ -286,7 +317,7 @@ class MemberRejections {
   }
 }
 
-/** The evidence at one moment, and what was computed from it. */
+/** The evidence at one moment, and the results computed from it. */
 interface EvidenceSnapshot {
   readonly situation: Situation;
   readonly admission: Admission;
@@ -294,7 +325,7 @@ interface EvidenceSnapshot {
   readonly spare: ReadonlySet<string>;
   readonly idleAddresses: ReadonlySet<string>;
   readonly steps: Map<Stage, Step>;
-  /** These are computed when they are first asked for, and kept, because anybody may read the admin API as often as they like. */
+  /** These are computed on first use and cached, because clients can poll the admin API at any rate. */
   fallbacks?: readonly Fallback[];
   leftListing?: readonly LeftListing[];
   removable?: Removable;
@@ -389,7 +420,8 @@ function takeSnapshot(
     oversizeState: parts.oversizeState?.(),
     marks: parts.marks?.(),
     listing: listingOf(dns.sources()),
-    // What an app sends to another port may bypass its fence, and a join through a Service is too rare to be seen soon.
+    // Traffic to another port may bypass the sender's fence, and a join through a Service is too rare to be noticed in
+    // a short period.
     admitsOnlyPods:
       dns.admitsOnlyPods?.() === true &&
       [...evidence.filter(({ listed }) => listed), ...admission.services].every(({ port }) => port === local.port),
@@ -404,7 +436,10 @@ function takeSnapshot(
   return { situation, admission, records, spare, idleAddresses, steps: new Map() };
 }
 
-/** Returns when the counter was last seen to grow, ms; 0: never. To see it late is safe: the loss that it counts matters for longer. */
+/**
+ * Returns a function that gives the time at which the counter was last seen to grow, or 0 if never. Noticing growth
+ * late is safe, because the eviction then blocks steps for longer.
+ */
 function watchGrowth(count: () => number, now: () => number): () => number {
   let known = count();
   let grownMs = 0;

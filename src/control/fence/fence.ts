@@ -1,4 +1,4 @@
-/** One fence: the rules for frames, the data path that carries them, inspection and adoption. */
+/** One fence. It combines the filtering rules, the data path, gossip inspection and the rollout of stages. */
 
 import { isDeepStrictEqual } from 'node:util';
 import { NO_OTHER_PODS, type OtherPods, trackOtherPods } from '../../core/gossip/merge/other-pods.ts';
@@ -41,7 +41,7 @@ import { isWhole, Rest } from './rest.ts';
 import { FenceRuleSet, policyOf, type RulesChange } from './rules.ts';
 import type { FenceState } from './state.ts';
 
-/** How much of an error message is logged. */
+/** The maximum length of an error message in the log. */
 const CAUSE_BYTES = 200;
 
 interface Secrets {
@@ -79,11 +79,11 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   #incoming: FenceConfig | undefined;
 
   /**
-   * Creates the fence that `config` describes; its sockets stay closed until `start`. Rejects with a FileError when its files cannot be read, and with a
-   * StartError when this process cannot run its engine.
+   * Creates the fence that `config` describes. Its sockets stay closed until `start`. Rejects with a FileError if its
+   * files cannot be read, and with a StartError if this process cannot run its engine.
    */
   static async create(config: FenceConfig, ring: FenceRing, env: FenceEnv): Promise<Fence> {
-    // The files are read while the engine's thread starts, which takes a while.
+    // The engine thread takes a while to start, so the files are read concurrently.
     const [secrets, engine] = await Promise.all([openSecrets(config, env), env.engines.choose(config, env.network)]);
     return new Fence(config, ring, env, secrets, engine.why, (fence) =>
       engine.createPath({
@@ -95,7 +95,10 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     );
   }
 
-  /** Creates a listen fence for an app of this process, which also sends through the fence (`outboundPacket`, `outboundStream`). */
+  /**
+   * Creates a fence in listen mode for an app that runs in this process. That app also sends through the fence
+   * (`outboundPacket`, `outboundStream`).
+   */
   static async createInside(
     config: FenceConfig & { readonly mode: ListenMode },
     ring: FenceRing,
@@ -181,16 +184,16 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     return this.appLabel.of(this.#config);
   }
 
-  /** Opens the sockets. Rejects with a StartError; the caller stops the fence then. */
+  /** Opens the sockets. Rejects with a StartError, in which case the caller must stop the fence. */
   async start(): Promise<void> {
-    // Adoption starts first, so that DNS has been asked when the first frame arrives.
+    // Adoption starts first, so that DNS has been queried by the time the first frame arrives.
     this.adoption.start();
     this.#repairs.start();
     this.app.start();
     await this.path.start();
   }
 
-  /** Stops all parts of the fence. Returns how many streams and sessions that cut. */
+  /** Stops all parts of the fence. Returns how many streams and sessions were interrupted. */
   async stop(): Promise<Cut> {
     this.#repairs.stop();
     this.app.stop();
@@ -203,8 +206,9 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   }
 
   /**
-   * Puts `next` in force, or returns why its stage cannot be entered now. What it says about who is let in applies in any case and first, because a change of stage is
-   * judged by them. With `onlyCheck` the other settings stay as they are even if they could change.
+   * Applies `next`, or returns why its stage cannot be entered now. The allowlist settings are always applied, and
+   * applied first, because the stage change is checked against them. With `onlyCheck`, the remaining settings stay
+   * unchanged even if they could be applied.
    */
   async reconfigure(next: FenceConfig, { onlyCheck = false } = {}): Promise<string | undefined> {
     const { admission, machine } = this.adoption;
@@ -229,7 +233,8 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     } finally {
       this.#incoming = undefined;
     }
-    // The chart's values are meant for many rings, and must not close one that an operator has opened.
+    // The chart's values apply to many rings, so they must not turn filtering back on in a ring where someone turned it
+    // off.
     machine.setAuto(next.auto, this.ring.leader !== NO_LEADER);
     await this.#applyPolicy();
     return undefined;
@@ -275,7 +280,8 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       foundRunning: env.foundRunning,
       clock: env.clock,
       proven: proofs.isProven,
-      // At observe quarantine changes nothing, and a reload that turns it on together with accept must be judged with it.
+      // At `observe`, quarantine has no effect on traffic. The incoming configuration is used there, so that a reload
+      // that enables both quarantine and `accept` is checked with quarantine on.
       quarantine: () => (isObserving() ? this.incoming : this.config).quarantine,
       otherPods,
       pods: env.pods,
@@ -337,7 +343,8 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
         this.#cutOffs.hasTrouble() ||
         this.adoption.loneApp.isQuiet() ||
         this.path.isBlocked?.() === true,
-      // A warning that waits for the end of its grace period will come without any news. A negative grace period lists those too.
+      // A pending warning becomes active when its grace period ends, without any change that would wake the fence. A
+      // negative grace period includes pending warnings.
       isWell: () =>
         isWhole(this.adoption.evidence.situation()) &&
         gossip?.warnings(now(), -1).length === 0 &&
@@ -363,7 +370,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   }
 
   #noteRejection(rejection: Rejection): void {
-    // Gossip may have shown meanwhile that several members share the address.
+    // Gossip may have shown in the meantime that several members share the address.
     if (isAboutPeer(rejection.reason)) this.adoption.admission.readGossip();
     const unlisted = rejection.reason === 'peer_not_admitted' && this.rules.admission.awaitsDns(rejection.peer.address);
     const noted = unlisted ? { ...rejection, unlisted } : rejection;
@@ -374,14 +381,17 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.env.sink.rejection(this.config.name, noted);
   }
 
-  /** The fence has already accepted the app's connection, so the app only sees a reset or a read timeout. */
+  /**
+   * Logs a failed outbound connection. The fence has already accepted the app's side of it, so the app itself only sees
+   * a reset or a read timeout.
+   */
   #noteFailedDial(dial: FailedDial): void {
     const message = `cannot connect to ${formatEndpoint(dial.peer)} for the app: ${escapeText(dial.cause, CAUSE_BYTES)}`;
     this.context.onFault({ code: 'dial_failed', message });
     this.adoption.identity.unreachable.recordFailure(dial);
   }
 
-  /** Runs every few seconds. Its parts read the same evidence, so they come together. */
+  /** Runs the periodic checks every few seconds. They run together because they share the same cached evidence. */
   async #tick(): Promise<void> {
     void this.#advertisedPort.look();
     void this.adoption.identity.unreachable.tick();
@@ -401,7 +411,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     };
     const logFindings = (): void =>
       findings && this.env.sink.findings(this.config.name, findings, this.env.clock.now());
-    // A merge that is known already must not wait for peers that do not answer.
+    // Log an already confirmed merge now, so that unresponsive peers do not delay it.
     if (gossip?.alarmsRaised()) logFindings();
     await this.adoption.watchPeers();
     logFindings();
@@ -415,7 +425,7 @@ async function openSecrets(config: FenceConfig, { sink, clock, lastGoodFiles }: 
   return { keys, tls: await openCertificates(config, clock.wallNow, onFault, lastGoodFiles) };
 }
 
-/** How long frames of unknown peers may wait, and how many bytes of them. */
+/** Returns how long the frames of unknown peers may be buffered, and how many bytes of them. */
 function waitLimitsOf({ adoption }: FenceConfig): WorkerOptions['waits'] {
   return { waitMs: adoption.strangerWaitMs, bytesMax: adoption.strangerWaitBytes };
 }

@@ -1,4 +1,4 @@
-/** Keeps the addresses current that the kernel passes while the fence is away. */
+/** Keeps up to date the addresses that the kernel fallback allows while the fence is down. */
 import { isDeepStrictEqual } from 'node:util';
 import type { KnownAddresses } from '../../proxy/contract.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
@@ -6,7 +6,7 @@ import type { FenceEvidence } from './evidence.ts';
 import { TABLE_EVERY_MS } from './kernel-path.ts';
 import type { FenceParts } from './parts.ts';
 
-/** Returns a function to call every few seconds. `before` is what the state file had at the start. */
+/** Returns a function to call every few seconds. `before` is the content of the state file at startup. */
 export function keepHoldCurrent(
   fence: Pick<FenceParts, 'app' | 'config' | 'path' | 'context' | 'setRules'>,
   evidence: Pick<FenceEvidence, 'knownAddresses'>,
@@ -15,8 +15,9 @@ export function keepHoldCurrent(
   const { mode } = fence.config;
   let told: KnownAddresses | undefined;
   /**
-   * The members at the last time that gossip passed the fence. A host may be blocked from its boot on, so that gossip never names a member. Without
-   * those of the state file, the fence would have no address with which to find that out.
+   * The members at the last time that gossip passed through the fence. On a host, gossip may be blocked ever since
+   * boot, so that no member is ever seen. The addresses from the state file are then the only way to detect the
+   * blockage.
    */
   let seen: readonly string[] =
     mode.kind === 'transparent' && mode.host !== undefined ? before.addresses.map(({ address }) => address) : [];
@@ -27,7 +28,8 @@ export function keepHoldCurrent(
     const known = evidence.knownAddresses();
     const isBlocked = fence.path.isBlocked?.() === true;
     hasHadMembers ||= known.members.length > 0;
-    // A blocked fence sees no gossip, and would forget the silent members in the end. Of new ones, only the app can tell.
+    // A blocked fence sees no gossip, and would eventually forget its members, so keep the last list. It can learn of
+    // new members only from the app's table.
     if (hasHadMembers && !isBlocked) seen = known.members;
     if (isBlocked && fence.context.now() >= tableDueMs) {
       tableDueMs = fence.context.now() + TABLE_EVERY_MS;

@@ -1,6 +1,7 @@
 /**
- * Finds out who has an address: whether the member that gossip names there still does, whether a member from before the fence's restart does, and which
- * members belong to another cluster. Each is asked by its name, because a member answers to no other.
+ * Verifies who has an address. It checks whether the member that gossip lists there still has it, whether a member from
+ * before the fence's restart has it, and which members belong to another ring. Members are pinged by name, because
+ * memberlist ignores a ping for any other name.
  */
 
 import { lacksListing } from '../../core/policy/admission.ts';
@@ -27,27 +28,32 @@ import type { Probes } from './probes.ts';
 import type { UnusedPort } from './unused-port.ts';
 
 interface IdentityParts {
-  /** What the state file remembers of the ring. */
+  /** The ring data from the state file. */
   readonly before: RingMemory;
   readonly admission: FenceAdmission;
   readonly evidence: FenceEvidence;
   readonly probes: Probes;
-  /** The app's addresses and gossip port. A member that is known only by its address is taken to have the same port. */
+  /**
+   * The app's addresses and gossip port. A member that is known only by its address is assumed to use the same port.
+   */
   readonly own: OwnAddresses;
   readonly unusedPort: Pick<UnusedPort, 'state'>;
   stage(): Stage;
 }
 
 export interface FenceIdentity {
-  /** Resolves once the admission rules hold all that can be found out about `peer`. Never rejects. */
+  /** Looks up `peer`, and resolves once the allowlist reflects the result. Never rejects. */
   ask(peer: UnclearPeer): Promise<void>;
-  /** Asks members that look like another cluster's; resolves when all have answered or time is over. Never rejects. */
+  /** Probes the members that appear to be foreign. Resolves once all have responded or timed out. Never rejects. */
   findForeigners(): Promise<void>;
   readonly missing: MissingMembers;
   readonly unreachable: UnreachableMembers;
   /** The label mode of the app's frames when they leave the fence. */
   labelMode(): LabelMode;
-  /** Whether another member at the address shows the ring's label or a fence of the ring. */
+  /**
+   * Whether another member at the address proves now that it is ours: it responds to a ping with the ring's label, or
+   * has a fence of the ring.
+   */
   isProven(address: string): Promise<boolean>;
   start(): void;
   stop(): void;
@@ -65,14 +71,18 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     return now === 'observe' ? wire : wireLabelMode(now, wire);
   };
   let isStopped = false;
-  // A question may come up after a pause, when the pod's network is closed already.
+  // A delayed probe may run after the fence has stopped, when the pod's network namespace is already closed.
   const round = () => (isStopped ? undefined : probes.pinger.round(labelMode()));
   const isFenced = async (address: string) => {
     if (adminPort === 0 || isStopped) return false;
-    // The API server lists a new pod seconds after it starts. Until then only a gateway of this cluster can vouch for it.
+    // The API server lists a new pod only seconds after it starts. Until then, only a gateway of this installation can
+    // confirm the address. The confirmation allows the address until the API server lists the pod, or for up to a
+    // minute. If the pod is deleted before it is listed, or the gateway has not seen the deletion yet, the next owner
+    // of the address is allowed for that time.
     const isUnlisted = lacksListing(context.admission(), address);
     const told = isUnlisted ? fence.ring.leader.fencesAt(address) : undefined;
-    // The leader's roster keeps a deleted pod's fence for seconds, so it vouches only for an address at which no earlier pod is known.
+    // The leader's roster keeps a deleted pod's fence for some seconds, so it counts only for an address at which no
+    // earlier pod is known. At any other address, the new pod's own fence must respond on the admin port.
     if (fencesOfRing(told, fence.config).length > 0 && pods?.at(new Set([address])).length === 0) return true;
     const fences = fencesOfRing(await probes.askAdmin(address), fence.config);
     return fences.some(({ installation }) => !isUnlisted || installation === fence.config.installation);
@@ -87,7 +97,8 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   const share = fence.ring.answers.paced;
   const times = lookupTimesFor(fence.config.adoption.strangerWaitMs);
   const callAnybody = createIdentityProbe({ clock, round, secondaryChecks: [showsLabel, isFenced], share, times });
-  // Gossip may have named another ring's pod before the API server did. That it answers to its name does not make it a member.
+  // Gossip may have listed another ring's pod before the API server did. Such a pod responds to its name, but that does
+  // not make it a member.
   const isOtherPod = ({ name = '', address, port }: ProbeTarget) =>
     gossip?.isOtherPod({ name, address, port }, context.now());
   const call: IdentityProbe = (address, members, isPatient) =>
@@ -117,7 +128,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
           fleet: probes.fleet,
           members: evidence.targets,
           now: context.now,
-          // There are no secondary checks, because they only recognise members of this cluster.
+          // There are no secondary checks, because they only recognise members of this ring.
           call: createIdentityProbe({ clock, round, secondaryChecks: [] }),
         });
   const missing = watchMissingMembers({
@@ -131,7 +142,8 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     mayPing(address) {
       if (evidence.isSpare(address)) return false;
       const hasNewOwner = context.admission().hasNewOwner(address);
-      // After a long partition the app sends nothing there any more, so no frame would have the owner asked again.
+      // After a long partition the app no longer sends to the address, so no frame would trigger another check of its
+      // owner.
       if (hasNewOwner) void owners.ask(address);
       return !hasNewOwner;
     },
@@ -141,7 +153,8 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     round,
     members: () =>
       gossip?.members(context.now()).flatMap((member) => {
-        // Frames are counted by their source address, which a member may share or may not advertise. Its pings name it.
+        // Frames are counted by source address, which a member may share or may not advertise. Its pings contain its
+        // name, so they count too.
         const lastHeardMs = Math.max(member.lastHeardMs ?? 0, gossip.pingedMs(member.name));
         return member.app ? [] : { ...member, lastHeardMs };
       }) ?? [],
@@ -167,15 +180,21 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
 }
 
 interface KnownMembers {
-  /** Resolves once the admission rules name `peer`, a member or fence vouches for it, or neither will. Never rejects. */
+  /**
+   * Resolves once the allowlist includes `peer`, a member or fence has confirmed it, or both lookups have failed. Never
+   * rejects.
+   */
   ask(peer: UnclearPeer): Promise<void>;
-  /** The members that gossip names at `address`. While it names none, those remembered from before the restart. */
+  /** Returns the members that gossip lists at `address`. If there are none, returns those stored before the restart. */
   at(address: string): readonly ProbeTarget[];
   start(): void;
   stop(): void;
 }
 
-/** Knows members that the admission rules do not name: those from before the restart, and those that another member or fence vouches for. */
+/**
+ * Tracks members that are not on the allowlist: those stored before the restart, and those that another member or fence
+ * confirms.
+ */
 function composeKnownMembers(
   fence: FenceParts,
   { before, admission, evidence, unusedPort, stage }: IdentityParts,
@@ -224,7 +243,7 @@ function composeKnownMembers(
   let forgetShared = () => {};
   return {
     async ask(peer) {
-      // DNS has nothing to add about a peer that the rules admit already.
+      // The peer is already allowed, so a DNS lookup would add nothing.
       if (peer.mayHaveLeft === true) return;
       const byListing = admission.ask(peer);
       const byOthers = temporary.ask(peer);

@@ -1,4 +1,7 @@
-/** Builds the parts of a fence that read gossip behind the label: the keys, inspection, which feeds the gossip view, and quarantine. */
+/**
+ * Assembles the parts of a fence that read the gossip payload: the keys, quarantine, and inspection, which feeds the
+ * gossip view.
+ */
 
 import { type Clock, every, wallTime } from '../../base/process/clock.ts';
 import { type AppDemands, asAppTreats, type FrameSource, isFromPeer, isOwnGossip } from '../../core/gossip/gossip.ts';
@@ -28,31 +31,39 @@ import type { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
 import type { Network } from '../../proxy/network.ts';
 import { appPortOf, createOwnAddresses } from './own-addresses.ts';
 
-/** How often quarantine rules are checked for changes, ms. The engine's thread learns of a change this much later at most. */
+/**
+ * How often the quarantine rules are checked for changes. This is the longest delay before the engine thread learns of
+ * a change.
+ */
 const LOOK_INTERVAL_MS = 1_000;
-/** Merge findings are looked for once in this many checks, because that walks every table: 17 ms for 10,000 members. */
+/**
+ * Merge findings are computed only once per this many checks, because that scans every table: 17 ms for 10,000 members.
+ */
 const LOOKS_PER_FINDING = 3;
 
 export interface FenceInspection {
-  /** What the data path calls (FenceContext). */
+  /** The interface that the data path calls, through FenceContext. */
   readonly payload: PayloadAccess;
-  /** Memory in which the engine's thread leaves frames to inspect; undefined while inspection is off. */
+  /** The shared memory in which the engine thread queues frames for inspection. Undefined while inspection is off. */
   readonly queues: InspectionQueues | undefined;
-  /** Called when frames wait in `queues`: they are inspected soon. */
+  /** Schedules the inspection of the frames in `queues`. */
   inspect(): void;
   rules(): PayloadRules;
-  /** Frames that were forwarded without being read; undefined while inspection is off. */
+  /** Counts of the frames that were forwarded without being read. Undefined while inspection is off. */
   skipped(): InspectionSkipped | undefined;
-  /** What gossip says of the ring; undefined while inspection is off. */
+  /** The view of the ring that is built from gossip. Undefined while inspection is off. */
   readonly gossip: GossipView | undefined;
   /** Which peers can decrypt each other's gossip. Undefined while inspection is off. */
   readonly seals: Seals | undefined;
   readonly keys: Pick<GossipKeys, 'count' | 'problem'>;
   /** Whether no key decrypts the ring's gossip. Undefined without keys, and while inspection is off. */
   keysMismatch(): boolean | undefined;
-  /** A peer whose gossip the keys decrypt, while they do not decrypt the app's. */
+  /** Returns a peer whose gossip the keys decrypt, if they do not decrypt the app's. */
   peerWithFittingKey(): string | undefined;
-  /** Keeps keys and quarantine rules current from now on. Calls `onChange` when the engine's thread must be told of a change, and `onFindings` every few seconds. */
+  /**
+   * Starts keeping the keys and the quarantine rules up to date. Calls `onChange` when the engine thread must be
+   * updated, and `onFindings` every few seconds.
+   */
   start(onChange: () => void, onFindings: () => void): void;
   stop(): void;
 }
@@ -62,28 +73,28 @@ interface InspectionOptions {
   readonly keys: GossipKeys;
   readonly scheduler: InspectionScheduler;
   readonly network: Network;
-  /** As in FenceEnv. */
+  /** Whether the app was gossiping before the fence started. */
   readonly foundRunning?: boolean | undefined;
   readonly clock: Clock;
-  /** Whether the address lately showed the own label. */
+  /** Whether the address recently sent our label. */
   proven(address: string, nowMs: number): boolean;
-  /** Whether foreign members are stripped; asked about once a second, because a reload changes it. */
+  /** Whether foreign members are stripped. It is called about once a second, because a reload can change it. */
   quarantine(): boolean;
-  /** Pods of other rings, which are stripped with or without that. */
+  /** The pods of other rings, which are stripped even if `quarantine` is false. */
   otherPods(): OtherPods;
-  /** Where they come from. */
+  /** The directory that `otherPods` is derived from. */
   readonly pods?: Pick<PodDirectory, 'watch'> | undefined;
-  /** How long something may look foreign before it is warned of, ms; a reload changes it too. */
+  /** How long a member or instance may look foreign before it causes a warning. A reload can change this too. */
   graceMs(): number;
-  /** Whether the stage lets frames be changed. */
+  /** Whether the stage permits modifying frames. */
   mayChange(): boolean;
-  /** The app's label while the fence replaces it by the ring's. */
+  /** The app's label, while the fence replaces it with the ring's. */
   replacedLabel(): Uint8Array | undefined;
   appDemands(): AppDemands;
   isAdmitted(address: string): boolean;
   /** Whether the app has not opened its gossip port yet. */
   hasNoListener(): boolean;
-  /** What an inspected frame held, escaped. */
+  /** Receives an escaped excerpt of each inspected frame. */
   onExcerpt(source: FrameSource, text: () => string): void;
   onFault(fault: Fault): void;
 }
@@ -119,7 +130,8 @@ export function composeInspection(options: InspectionOptions): FenceInspection {
         inspected?.fit.keysChanged();
         onChange();
       });
-      // A new pod may have the name of one of the app's members, which must go on passing.
+      // Update the rules as soon as the pods change, because a new pod may have the name of one of the app's members,
+      // and that member must not be stripped.
       stopWatching ??= options.pods?.watch(() => quarantine.look() && onChange());
       let looks = 0;
       stopLooking ??= every(clock, LOOK_INTERVAL_MS, () => {
@@ -158,7 +170,8 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
     proven,
     isLocal: (address, port) => port === own.port && own.has(address),
     isAppPort: appPortOf(mode, network, now),
-    // No setting brings to the fence what a listen fence's app dials, nor what stays in the namespace.
+    // No setting can route through the fence what an app dials in listen mode, or traffic that stays inside the
+    // namespace. So neither is reported.
     isUnfenced: (address, port) =>
       mode.kind === 'transparent' && port !== mode.port && !mode.peerPorts.includes(port) && !own.has(address),
     quarantining: () => isQuarantining(options) && mayChange(),
@@ -173,7 +186,7 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
     },
   });
   const fit = createKeyFit((mismatch) => onFault(mismatch ? KEYS_MISMATCH : KEYS_MATCH));
-  // In listen mode no thread writes to them, and they cost no memory but their first pages.
+  // In listen mode no thread writes to the queues, so only their first pages use memory.
   const queues = createInspectionQueues();
   const inspection = createInspection({
     bytesPerSecond: config.inspectBytesPerSecond,
@@ -188,7 +201,10 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
 const KEYS_MISMATCH: Fault = { code: 'gossip_keys_mismatch', message: KEYS_MISMATCH_TEXT };
 const KEYS_MATCH: Fault = { code: 'gossip_keys_match', message: "the gossip keys decrypt this ring's gossip now" };
 
-/** Decrypts frames with the present keys, and tells `keys` and `fit` how that went. Undefined without keys. */
+/**
+ * Returns a function that decrypts frames with the current keys, and reports each result to `keys` and `fit`. Undefined
+ * without keys.
+ */
 function openerOf(keys: GossipKeys, fit: KeyFit, options: InspectionOptions): OpenFrame | undefined {
   const first = keys.keyring();
   if (first === undefined) return undefined;
@@ -197,7 +213,7 @@ function openerOf(keys: GossipKeys, fit: KeyFit, options: InspectionOptions): Op
     const keyring = keys.keyring() ?? first;
     const opened = open(keyring, sealed, sealLabelOf(source, options));
     if (opened.ok && !isFromPeer(source)) {
-      // A new keyring does not know yet which key the ring uses, and pings would go under the first.
+      // A new keyring does not know yet which key the ring uses, so pings would be encrypted with the first key.
       noteSealOfMember(keys.confirm(opened.value.key));
     }
     if (opened.ok || opened.reason === 'no_key') fit.note(source, opened.ok);
@@ -205,16 +221,20 @@ function openerOf(keys: GossipKeys, fit: KeyFit, options: InspectionOptions): Op
   };
 }
 
-/** The label that the sender of a frame would have used as associated data. */
+/** Returns the label that the frame's sender would have used as associated data. */
 function sealLabelOf(source: FrameSource, { config, replacedLabel }: InspectionOptions): Uint8Array {
   const appLabel = replacedLabel();
-  // An answer is described by the label of its request, which the fence has replaced.
+  // For a response, `source.label` is the label of the request, which the fence has replaced.
   if (source.answer && appLabel !== undefined) return isFromPeer(source) ? config.label : appLabel;
-  // A native member encrypts with its label even where no header shows it: in answers, and behind a fence that strips the header.
+  // A member that sets the label natively uses it for encryption even when the frame has no label header: in responses,
+  // and behind a fence that strips the header.
   return source.label.length > 0 ? source.label : config.label;
 }
 
-/** Keeps the quarantine set in step with the gossip view's rules. There is none without a view, or while nothing is to be stripped. */
+/**
+ * Keeps the quarantine set in sync with the gossip view's rules. The set is undefined without a view, and while there
+ * is nothing to strip.
+ */
 function keepQuarantineCurrent(gossip: GossipView | undefined, options: InspectionOptions) {
   let rules: QuarantineRules | undefined;
   let set: QuarantineSet | undefined;
@@ -229,10 +249,16 @@ function keepQuarantineCurrent(gossip: GossipView | undefined, options: Inspecti
   return { set: () => set, rules: () => rules, look };
 }
 
-/** Bytes of one encrypted stream that are buffered, because it can only be decrypted whole. There are up to 192 streams at once, and a larger one is not read. */
+/**
+ * The maximum bytes buffered for one encrypted stream, which can only be decrypted as a whole. A larger stream is not
+ * inspected. Up to 192 streams are buffered at once.
+ */
 const SEALED_HELD_BYTES = 4 * 1024 * 1024;
 
-/** Tells `gossip` what frames say, and `seals` which peers can decrypt them. `onExcerpt` gets a function that returns what the frame held, escaped. */
+/**
+ * Creates the inspector, which feeds frame contents to `gossip`, and encryption details to `seals`. `onExcerpt`
+ * receives a function that returns an escaped excerpt of the frame.
+ */
 function createInspector(
   gossip: GossipView,
   seals: Seals,
@@ -242,7 +268,8 @@ function createInspector(
   const treated = (source: FrameSource, isEncrypted: boolean) =>
     asAppTreats(source, isEncrypted, appDemands(), isAdmitted);
   const budget = { ...STREAM_BUDGET, sealedBytes: SEALED_HELD_BYTES };
-  // Members send their tables to an idle pod when they join. No later gossip would correct those, so members that die would look alive and foreign.
+  // Joining members send their tables to an idle pod too. The fence ignores those tables, because no later gossip would
+  // update them, and members that die would look alive and foreign.
   const isUndelivered = (source: FrameSource) =>
     source.direction === 'inbound' && !source.answer && isOwnGossip(source) && hasNoListener();
   return {

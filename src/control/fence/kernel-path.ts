@@ -1,4 +1,7 @@
-/** Opens and closes the kernel path of one fence. While it is open the fence sees only a sample of the gossip, so it asks the app for its members. */
+/**
+ * Opens and closes the kernel path of one fence. While the path is open, the fence sees only a sample of the gossip, so
+ * it polls the app for its members.
+ */
 
 import { readStripped } from '../../core/policy/counters.ts';
 import { whyKernelPathIsClosed } from '../adoption/readiness/kernel-path.ts';
@@ -9,7 +12,10 @@ import { isAdvancing } from './pace.ts';
 import type { FenceParts } from './parts.ts';
 import type { KernelPathState } from './state.ts';
 
-/** How old the last member table may get while the path is open, ms. The app may forget a member 30 s after it has left, and the fence must see that it has. */
+/**
+ * The maximum age of the member table while the path is open. The app may forget a member 30 s after that member has
+ * left, and the fence must see the leave before then.
+ */
 export const TABLE_EVERY_MS = 20_000;
 
 export interface KernelPathParts {
@@ -23,7 +29,7 @@ export class KernelPath {
   #why: string | undefined = 'the fence has just started';
   #rejectedMs = 0;
   #stripped = 0;
-  /** When the open path needs a new member table; 0 while it is closed. */
+  /** When the next member table is due, or 0 while the path is closed. */
   #tableDueMs = 0;
   /** Whether the path has been open since the last time that a table was read with the path closed. */
   #hasMissedGossip = false;
@@ -46,7 +52,10 @@ export class KernelPath {
     this.#rejectedMs = atMs;
   }
 
-  /** Call it every few seconds. While the fence rests, an open path is judged only when the next table is due. */
+  /**
+   * Call it every few seconds. While the fence is resting, an open path is re-evaluated only when the next table is
+   * due.
+   */
   look(isResting = false): void {
     const { config, rules } = this.#fence;
     if (config.mode.kind !== 'transparent' || !config.mode.kernelPath) return;
@@ -60,7 +69,8 @@ export class KernelPath {
     const isOpen = this.#why === undefined;
     if (isOpen !== (rules.current.isKernelPathOpen ?? false)) void this.#fence.setRules({ isKernelPathOpen: isOpen });
     this.#tableDueMs = isOpen ? tableMs + Math.min(TABLE_EVERY_MS, windowMs / 2) : 0;
-    // Without a new table at the closing, a member whose join the sample has missed would look split off.
+    // Read one more table after the path closes. Otherwise a member whose join was not in the sample would appear to be
+    // split off.
     const isDue = isOpen ? nowMs > this.#tableDueMs : this.#hasMissedGossip;
     this.#hasMissedGossip ||= isOpen;
     if (isDue) void this.#readTable();

@@ -1,4 +1,9 @@
-/** The addresses that the kernel passes while a fence is away, beyond those that the sources list, and the listed addresses that it must not pass. */
+/**
+ * Computes the addresses for the kernel fallback, which filters gossip while a fence is down. It allows the addresses
+ * that DNS or the API server lists, plus `members`: the alive members from gossip that are on the allowlist or have
+ * sent the ring's label. It blocks `foreigners`: the listed addresses that the fence knows to belong to a foreign
+ * member.
+ */
 
 import type { PeerRecord } from '../../core/gossip/peers.ts';
 import type { Stage } from '../../core/policy/stage.ts';
@@ -16,7 +21,7 @@ export function knownAddresses(evidence: readonly Evidence[], records: readonly 
   const members = addressesOf(evidence.filter(isMember));
   const showedForeignLabel = records.filter(({ lastOwnMs, lastForeignMs }) => lastForeignMs > lastOwnMs);
   const listed = new Set(evidence.filter(({ admitted }) => admitted).map(({ address }) => address));
-  // What is known against a living member's address may be about a former owner.
+  // Never block an alive member's address, because the evidence against it may concern a previous owner.
   for (const address of members) listed.delete(address);
   const foreigners = addressesOf([...evidence.filter(isKeptOut), ...showedForeignLabel]);
   return { members, foreigners: foreigners.filter((address) => listed.has(address)) };

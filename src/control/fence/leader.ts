@@ -1,4 +1,4 @@
-/** What the elected gateway tells the fences of a ring (leader/). Sidecars have no leader. */
+/** The information that the leader (modes/leader) provides to the fences of a ring. Sidecars have no leader. */
 import type { Stage } from '../../core/policy/stage.ts';
 import type { FleetStep } from '../adoption/manual-step.ts';
 import type { AdminAnswer } from '../probe/fleet.ts';
@@ -9,25 +9,31 @@ export interface GatewayAddress {
 }
 
 export interface RingLeader {
-  /** Whether the leader takes a fence's steps, for the whole ring at once. `ownStage` is as in FenceConfig. */
+  /**
+   * Whether the leader changes this fence's stage, together with the whole ring. `ownStage` is the stage configured for
+   * this fence alone.
+   */
   decides(ownStage?: Stage): boolean;
-  /** The stage that the ring was last known to have, also while it has no pods or no gateway leads. */
+  /** The ring's last known stage. It is also available while the ring has no pods or there is no leader. */
   reached(): Stage | undefined;
-  /** The ring's last `--fleet` command, as its GossipRing has it. */
+  /** The ring's last `--fleet` command, as recorded in its GossipRing. */
   fleetStep(): FleetStep | undefined;
-  /** The stages at which the ring has fences. Empty where the leader has not said so. */
+  /** The stages of the ring's fences. Empty if the leader has not reported them. */
   stages(): readonly Stage[];
-  /** The stage that the leader takes the ring to. Undefined where it has none. */
+  /** The ring's target stage, if it has one. */
   goal(): Stage | undefined;
-  /** Whether no leader has ever seen a fence of the ring, as at the install. */
+  /** Whether no leader has ever seen a fence of the ring, as is the case right after installation. */
   isNew(): boolean;
-  /** The fences at the address, if their gateway has lately reported them. */
+  /** The fences at the address, if their gateway has reported them recently. */
   fencesAt(address: string): AdminAnswer | undefined;
   /** When the leader collected what `fencesAt` returns. */
   gatheredMs(): number;
-  /** The labels that the apps at the address were found to have, and those of the joins that their fences have refused from the ring's pods. */
+  /**
+   * The labels that the apps at the address were found to use, and the labels of joins from the ring's pods that their
+   * fences rejected.
+   */
   appLabelsAt(address: string): readonly Uint8Array[];
-  /** The gateways of the nodes that have pods of the ring. They stay known while the leader is away. */
+  /** The gateways on the nodes that have pods of the ring. The list is kept while the leader is down. */
   gateways(): readonly GatewayAddress[];
 }
 

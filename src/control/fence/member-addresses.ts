@@ -1,6 +1,11 @@
 /**
- * A member can have several addresses: the one that it advertises, the one that it sends from, and the one under which
- * a source lists it. Reports use this to recognise one member under all of them. Admission and quarantine do not.
+ * A member can have several addresses: the one that it advertises, the one that it sends from, and the one that DNS or
+ * the API server lists. Reports use this file to recognise one member under all of them. The allowlist, quarantine and
+ * the safety checks do not.
+ *
+ * Two kinds of evidence link a listed address to a member. The ring's fence at that address can confirm the exact name,
+ * address and port that its app advertises. Or a recent ping or member table from that address can identify its sender,
+ * which rules out a split but does not prove that the member is ours.
  */
 import { instanceIds, type Tuple, tupleKey } from '../../core/gossip/gossip.ts';
 import type { KvInstance } from '../../core/gossip/instances.ts';
@@ -14,13 +19,19 @@ import { standingOf } from '../adoption/readiness/standing.ts';
 import { type MissingMember, missingAmong } from '../identity/missing-members.ts';
 import type { FenceState } from './state.ts';
 
-/** How long gossip from a listed address shows which member runs there, in ms. */
+/** How long gossip from a listed address counts as evidence of which member runs there. */
 const SENDER_VALID_MS = 600_000;
 
-/** A live member that advertises another address than the listed one: through a host port, NAT or a second interface. */
+/**
+ * An alive member whose advertised address differs from its listed one, because of a host port, NAT or a second
+ * interface.
+ */
 export interface MemberBehindNat extends Tuple {
   readonly listedAddress: string;
-  /** Whether the ring's fence at the listed address confirms it. Otherwise only its gossip from there shows it. */
+  /**
+   * Whether the ring's fence at the listed address confirms this. Otherwise the only evidence is the member's gossip
+   * from that address.
+   */
   readonly isConfirmed: boolean;
 }
 
@@ -58,8 +69,9 @@ export class MemberAddresses {
   }
 
   /**
-   * Whether a member or an instance with this name is known to have the address, and to be this fence's app or to have
-   * an allowed address too. The address is then no sign of another cluster. Neither a name nor an address suffices alone.
+   * Whether the member or instance with this name is known to have the address, and either is this fence's app or also
+   * has an allowed address. If so, the address does not indicate another ring. Both the name and the address must
+   * match.
    */
   explains(name: string, address: string): boolean {
     if (this.isApp(name, address)) return true;
@@ -67,7 +79,7 @@ export class MemberAddresses {
     return this.#addressesByName.get(name)?.includes(address) ?? false;
   }
 
-  /** Whether the ID is that of a live member that has shown the ring's label or a fence of the ring. */
+  /** Whether the ID belongs to an alive member that has sent the ring's label or has a fence of the ring. */
   isProvenId(id: string): boolean {
     this.#provenIds ??= new Set(
       this.#fence.adoption.evidence
@@ -77,7 +89,7 @@ export class MemberAddresses {
     return this.#provenIds.has(id);
   }
 
-  /** The running instances that the other members cannot reach at their registered address. */
+  /** Returns the running instances that the other members cannot reach at their registered address. */
   wrongInstances(instances: readonly KvInstance[], members: readonly Member[]): ReadonlySet<KvInstance> {
     const { adoption, context } = this.#fence;
     const elsewhere = members.filter((member) => isLiving(member) && !adoption.own.has(member.address));
@@ -118,12 +130,13 @@ export function membersBehindNat(
     const { member: guarded, advertises } = fence?.outcome === 'unknown' ? fence : {};
     const sent = gossip.secondAddress(listedAddress);
     const sender = sent !== undefined && nowMs - sent.atMs <= SENDER_VALID_MS ? sent.member : undefined;
-    // The fence at the listed address knows best which member runs there now.
+    // The fence at the listed address is the most reliable source for which member runs there now.
     const name = guarded ?? sender?.name;
     const member = name === undefined ? undefined : gossip.member(name);
     if (member === undefined || !isLiving(member) || isHostLocal(member.address)) return [];
     const isConfirmed = formatEndpoint(member) === advertises;
-    // A member with its own listed address is only masqueraded to this one, where another member may be missing.
+    // If the sender has a listed address of its own, its traffic is only masqueraded to this address, and another
+    // member may still be missing here.
     const isSender = sender !== undefined && tupleKey(sender) === tupleKey(member) && !listed.has(member.address);
     if (!isConfirmed && !isSender) return [];
     return { name: member.name, address: member.address, port: member.port, listedAddress, isConfirmed };

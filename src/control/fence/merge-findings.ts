@@ -1,4 +1,4 @@
-/** The merge alarms and warnings that users see: those of the gossip view, without the ones that are known to be false. */
+/** The merge alarms and warnings that users see. They come from the gossip view, without the known false positives. */
 import { hostOf } from '../../core/gossip/gossip.ts';
 import type { MergeAlarm } from '../../core/gossip/merge/alarms.ts';
 import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
@@ -7,7 +7,10 @@ import { createIdentity } from '../../core/policy/admission.ts';
 import { MemberAddresses } from './member-addresses.ts';
 import type { FenceState } from './state.ts';
 
-/** After a merge, another ring's gossip can name the fence's own app before the app does. */
+/**
+ * Omits alarms about the fence's own app. After a merge, another ring's gossip can mention the app before the app has
+ * identified itself.
+ */
 export function mergeAlarmsOf({ inspection: { gossip } }: FenceState, nowMs: number): readonly MergeAlarm[] {
   const isApp = ({ name, address }: MergeAlarm) => name === gossip?.app() && address === gossip.appAddress();
   return gossip?.alarms(nowMs).filter((alarm) => !isApp(alarm)) ?? [];
@@ -24,7 +27,7 @@ export function mergeWarningsOf(fence: FenceState, nowMs: number): readonly Merg
   const isExplained = ({ kind, key, name, address, broughtBy, fromOtherRing }: MergeWarning): boolean => {
     const ip = hostOf(address) ?? '';
     if (addresses.isApp(name, ip)) return true;
-    // No address explains a name that breaks admit.names.
+    // A name that does not match admit.names is suspicious at any address.
     if (outsideName(name)) return false;
     const isUnusable = isHostLocal(ip) || fence.adoption.own.has(ip) || ip === gossip.appAddress();
     if (kind === 'member') {
@@ -33,7 +36,8 @@ export function mergeWarningsOf(fence: FenceState, nowMs: number): readonly Merg
       return addresses.explains(name, ip) && (broughtBy === undefined || isUnusable || confirmed.has(name));
     }
     if (addresses.explains(name, ip) || isHostLocal(ip) || wrongIds.has(JSON.stringify([key, name]))) return true;
-    // A member overwrites its own entry with every heartbeat, so an address that outlasts the grace period is its own.
+    // A member overwrites its own entry with every heartbeat. So if an instance has a proven member's ID and keeps its
+    // address beyond the grace period, the address is that member's.
     return fromOtherRing !== true && addresses.isProvenId(name);
   };
   return gossip.warnings(nowMs, undefined, isExplained);

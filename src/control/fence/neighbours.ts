@@ -1,4 +1,4 @@
-/** Gives the search for other rings' members (identity/neighbours.ts) its connections, and what one fence knows. */
+/** Connects the search for other rings' members (identity/neighbours.ts) to one fence's network and gossip view. */
 import { Neighbours } from '../identity/neighbours.ts';
 import { pingAs } from '../probe/ping.ts';
 import { pushPull } from '../probe/push-pull.ts';
@@ -6,12 +6,13 @@ import type { FenceAdoption } from './adoption.ts';
 import { bareConnection } from './app-connection.ts';
 import type { FenceParts } from './parts.ts';
 
-/** Undefined outside of a gateway, and while inspection is off. */
+/** Returns undefined outside of a gateway, and while inspection is off. */
 export function composeNeighbours(fence: FenceParts, { own }: FenceAdoption): Neighbours | undefined {
   const { pods, podHasAddress: hasAddress, clock } = fence.env;
   const [{ gossip }, { now, admission }, { port }] = [fence.inspection, fence.context, own];
   if (pods === undefined || hasAddress === undefined || gossip === undefined) return undefined;
-  // The other ring met the app while it had no fence, so its members are asked as the app itself would ask them.
+  // The other ring met the app while the app had no fence, so its members are probed the way the unfenced app would
+  // contact them.
   const bare = () => bareConnection(fence, fence.app.transport() ?? 'native');
   return new Neighbours({
     ring: fence.config.cluster,

@@ -1,4 +1,4 @@
-/** Which addresses are ours: those of this network namespace, and where the app and its fence listen. */
+/** Recognises our own addresses: those of this network namespace, and those on which the app and its fence listen. */
 
 import { networkInterfaces } from 'node:os';
 import type { IsLocal } from '../../core/gossip/members.ts';
@@ -7,13 +7,16 @@ import { createLocalAddresses, isWildcard } from '../../proxy/addresses.ts';
 import type { Network } from '../../proxy/network.ts';
 
 export interface OwnAddresses {
-  /** `address` as formatAddress writes it. */
+  /** `address` must be in the format of formatAddress. */
   has(address: string): boolean;
-  /** The gossip port that the app is known by. */
+  /** The gossip port at which other members reach the app. */
   readonly port: number;
 }
 
-/** `now`: a clock, ms. The addresses of the interfaces are read again now and then, and only when asked for. */
+/**
+ * `now` returns the time in milliseconds. The interface addresses are cached, and reloaded on demand when the cache has
+ * expired.
+ */
 export function createOwnAddresses(
   mode: ListenMode | TransparentMode,
   network: Network,
@@ -22,13 +25,15 @@ export function createOwnAddresses(
   const local = createLocalAddresses(now, () => network.inside(networkInterfaces));
   if (mode.kind === 'transparent') return { has: local.has, port: mode.port };
   const { address: listens, port } = mode.listen;
-  // Members know the app by the address that the fence listens on. If that is a wildcard, it is any address of this machine.
+  // Members reach the app at the address that the fence listens on. If that is a wildcard, any address of this machine
+  // matches.
   return { has: isWildcard(listens) ? local.has : (address) => address === listens, port };
 }
 
 /**
- * Recognises where the app of a listen fence listens itself; undefined where it cannot be reached past its fence. An app on this machine may listen on all
- * of its addresses, whichever the fence dials.
+ * In listen mode, returns a predicate that matches the app's own listening address and port. Undefined if the app
+ * cannot be reached except through its fence. An app on this machine may listen on all local addresses, whichever one
+ * the fence dials.
  */
 export function appPortOf(
   mode: ListenMode | TransparentMode,
@@ -42,7 +47,10 @@ export function appPortOf(
     port === app.port && (address === app.address || (local.has(app.address) && local.has(address)));
 }
 
-/** Where to reach a transparent fence's app, which may listen on one address alone: the namespace's addresses in the family of `peer`, without loopback and link-local ones. */
+/**
+ * Returns the addresses at which to try a transparent fence's app, which may listen on only one of them. They are the
+ * namespace's addresses in the family of `peer`, without loopback and link-local ones.
+ */
 export function appAddressesFor(peer: string, network: Network): readonly string[] {
   const family = peer.includes(':') ? 'IPv6' : 'IPv4';
   return Object.values(network.inside(networkInterfaces)).flatMap((rows = []) =>

@@ -1,23 +1,35 @@
-/** How many members a fence asks, and how often: usually a few, and all of them while a step waits for fresh answers. */
+/**
+ * Decides how many members a fence probes, and how often. Normally it probes a few per round, but it probes all of them
+ * while a step needs fresh responses.
+ */
 
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import { answerLifeMs } from '../adoption/readiness/situation.ts';
 import { impossible, type StageMachine, stageAbove } from '../adoption/stage-guard.ts';
 import type { FenceParts } from './parts.ts';
 
-/** The members that are asked within one `probeInterval`: usually, and at most. A larger ring takes longer instead of more CPU. */
+/**
+ * How many members are probed within one `probeInterval`: normally, and at most. In a larger ring a round takes longer,
+ * instead of using more CPU.
+ */
 export const MEMBERS_PER_INTERVAL = { usual: 2, max: 1_000 } as const;
 
-/** While the fence rests (rest.ts), a round begins only once in this many `probeInterval`s at most. */
+/** While the fence is resting (rest.ts), a round starts at most once per this many `probeInterval`s. */
 export const REST_FACTOR = 3;
 
-/** For how many rounds all members are asked after a request for a step, so that a second request finds their answers fresh. */
+/**
+ * For how many rounds all members are probed after a stage request, so that a retry of the request finds fresh
+ * responses.
+ */
 export const REQUEST_ROUNDS = 12;
 
-/** A step that the elected gateway wants may be blocked on another node for days. After the first `period`, all are asked only for the part `asking` of each, ms. */
+/**
+ * A step that the leader wants may be blocked on another node for days. So after the first `period`, all members are
+ * probed only during the first `asking` milliseconds of each period.
+ */
 export const WAITING_MS = { period: 20 * 60_000, asking: 2 * 60_000 } as const;
 
-/** Whether `auto` or the ring's spec wants a higher stage, which the fence can have. */
+/** Whether `auto` or the ring's spec asks for a higher stage that the fence is able to enter. */
 export function isAdvancing(
   { config, ring }: Pick<FenceParts, 'config' | 'ring'>,
   machine: Pick<StageMachine, 'stage' | 'auto' | 'isHeld'>,
@@ -35,50 +47,56 @@ export function isAdvancing(
 }
 
 export interface PaceSources {
-  /** As in the fence's settings. */
+  /** The settings limits.probeInterval and limits.settle. */
   readonly probeIntervalMs: number;
   readonly settleMs: number;
-  /** Ms since the epoch. */
+  /** The time in milliseconds since the epoch. */
   now(): number;
   stage(): Stage;
   members(): number;
   isResting(): boolean;
-  /** Whether the elected gateway wants the next step, and the last answers have nothing against it. */
+  /** Whether the leader wants the next step, and the cached responses show no objection to it. */
   isStepAwaited(): boolean;
 }
 
 export class Pace {
   readonly #sources: PaceSources;
   #request: { readonly from: Stage; readonly untilMs: number } | undefined;
-  /** For how long in all the step from this stage has been awaited, so that a ring with many restarts does not begin anew each time. */
+  /**
+   * The total time spent waiting for the step from this stage. It accumulates, so that frequent pod restarts do not
+   * restart the first `WAITING_MS.period` each time.
+   */
   #awaited: { readonly from: Stage; readonly totalMs: number; readonly lookedMs: number } | undefined;
 
   constructor(sources: PaceSources) {
     this.#sources = sources;
   }
 
-  /** How long a round takes, ms. */
+  /** How long a round takes. */
   readonly intervalMs = (): number =>
     this.#sources.probeIntervalMs * Math.max(1, this.#sources.members() / MEMBERS_PER_INTERVAL.max);
 
-  /** How long an answer counts, ms. At rest each member has had its next turn by then. A step needs younger ones. */
+  /**
+   * How long a response stays valid. This is long enough for every member to be probed again, even while the fence is
+   * resting. Taking a step requires more recent responses.
+   */
   readonly keptMs = (): number =>
     answerLifeMs(this.intervalMs()) + (REST_FACTOR + 2) * this.#sources.members() * this.#sources.probeIntervalMs;
 
-  /** How many members without news the round asks that begins now. */
+  /** How many unchanged members to probe in the round that starts now. */
   readonly quota = (): number =>
     this.#needsAll()
       ? Number.POSITIVE_INFINITY
       : Math.round((MEMBERS_PER_INTERVAL.usual * this.intervalMs()) / this.#sources.probeIntervalMs);
 
-  /** Whether the next round can wait, if the last one began `sinceMs` ago. */
+  /** Whether the next round can be postponed, given that the last one started `sinceMs` ago. */
   readonly canWait = (sinceMs: number): boolean =>
     sinceMs < REST_FACTOR * this.#sources.probeIntervalMs && this.#sources.isResting() && !this.#needsAll();
 
-  /** Notes that somebody has asked this fence for a step. */
+  /** Records that a stage change was requested at this fence. */
   noteRequest(): void {
     const { now, stage, settleMs } = this.#sources;
-    // After a refusal, auto waits up to one and a half times `settleMs` before it asks again.
+    // After a refusal, auto waits up to 1.5 times `settleMs` before it retries.
     this.#request = { from: stage(), untilMs: now() + Math.max(REQUEST_ROUNDS * this.intervalMs(), 2 * settleMs) };
   }
 
@@ -88,7 +106,7 @@ export class Pace {
     const totalMs = last?.from === from ? last.totalMs + (isAwaited ? nowMs - last.lookedMs : 0) : 0;
     this.#awaited = { from, totalMs, lookedMs: nowMs };
     if (this.#request?.from === from && nowMs < this.#request.untilMs) return true;
-    // The step needs fresh answers on all nodes at once, so they all go by the time of day.
+    // The step needs fresh responses on all nodes at once, so all nodes align their periods to the time of day.
     const isTime = nowMs % WAITING_MS.period < Math.max(WAITING_MS.asking, 3 * this.intervalMs());
     return isAwaited && (isTime || totalMs < WAITING_MS.period);
   }

@@ -1,4 +1,4 @@
-/** What a fence gets from its ring and its process, and what its parts get from the fence. */
+/** The interfaces between a fence, its ring, its process and its own components. */
 
 import type { Clock } from '../../base/process/clock.ts';
 import type { DirectoryPod, PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
@@ -28,27 +28,27 @@ import type { RingLeader } from './leader.ts';
 import type { Rest } from './rest.ts';
 import type { RulesChange } from './rules.ts';
 
-/** What the fences of one ring share. */
+/** The state that the fences of one ring share. */
 export interface FenceRing {
   readonly discovery: Discovery;
   readonly answers: SharedAnswers;
   readonly leader: RingLeader;
-  /** The order of the last `ringfence stage` command that this process knows for the ring. */
+  /** Returns the order of the last `ringfence stage` command for this ring that the process knows of. */
   lastOrder(): StepOrder;
 }
 
-/** Where a fence reports what happens, usually the log. Texts are one line, escaped. */
+/** Receives a fence's events, usually to log them. Each text is one escaped line. */
 export interface FenceSink {
   rejection(fence: string, rejection: Rejection): void;
   fault(fence: string, fault: Fault): void;
   absence(fence: string, absence: Absence): void;
-  /** Reports what a fence does by itself, such as a change of its stage. */
+  /** Reports an action of the fence itself, such as a stage change. */
   say(fence: string, level: 'info' | 'warn', message: string, fields?: object): void;
   /** Called every few seconds while inspection is on. */
   findings(fence: string, findings: MergeFindings, nowMs: number): void;
 }
 
-/** What a fence gets from its process. */
+/** The dependencies that the process provides to a fence. */
 export interface FenceEnv {
   readonly sink: FenceSink;
   readonly scheduler: InspectionScheduler;
@@ -57,62 +57,77 @@ export interface FenceEnv {
   readonly lastGoodFiles?: LastGoodFiles;
   /** Keeps stages across restarts. */
   readonly stateFile: StateFile | undefined;
-  /** The port of the admin API, here and at every other member. With 0 no other fence is asked. */
+  /** The port of the admin API, both here and at every other member. If it is 0, no other fence is queried. */
   readonly adminPort: number;
   /** The network namespace of the app. */
   readonly network: Network;
-  /** Whether the API server lists the address for a member of any ring. The fence there is asked for its label, even if it is not admitted. */
+  /**
+   * Whether the API server lists the address for a member of any ring. If so, the fence there is queried for its label
+   * even if the address is not allowed.
+   */
   readonly isPod?: (address: string) => boolean;
   readonly podAt?: GatewayState['podAt'];
   /** The pods of all rings, according to the API server. */
   readonly pods?: PodDirectory;
-  /** Whether the gateway of the pod's node finds the pod at the address now. */
+  /** Whether the gateway on the pod's node confirms that the pod has the address now. */
   readonly podHasAddress?: (pod: DirectoryPod, address: string) => Promise<boolean>;
-  /** Whether the app was gossiping before the fence started. By default the app is taken to be new. */
+  /** Whether the app was gossiping before the fence started. By default the app is assumed to be new. */
   readonly foundRunning?: boolean;
   /** At a gateway: the UID of the app's pod. */
   readonly podUid?: string;
-  /** What is known about the start of the app's fences, by ring. */
+  /** The startup facts for the app's fences, by ring. */
   readonly starts?: ReadonlyMap<string, FenceStart>;
 }
 
-/** The transport to speak to the app, and an address whose family is tried first. */
+/** The transport for contacting the app, and an address whose family is tried first. */
 export type AppContact = Omit<Contact, 'atMs'>;
 
 /** The app behind a fence (app.ts). */
 export interface App {
-  /** As configured, or else as gossip has shown. */
+  /** The configured transport, or else the one seen in gossip. */
   transport(): Contact['transport'] | undefined;
-  /** Asks for the member table. The answer is always fresh, and feeds nothing. Rejects if the network namespace has disappeared. */
+  /**
+   * Requests the app's member table. The result is never cached, and is not fed into the gossip view. Rejects if the
+   * network namespace has disappeared.
+   */
   table(contact: AppContact): Promise<PushPullAnswer>;
-  /** The same, in a push/pull that brings `rows` to the app. */
+  /** Like `table`, but the push/pull also sends `rows` to the app. */
   tell(contact: AppContact, rows: readonly PushPullNode[], readsInstances?: boolean): Promise<PushPullAnswer>;
-  /** Feeds the member table to the gossip view, one question at a time. Resolves to whether it did. Never rejects. */
+  /**
+   * Reads the app's member table into the gossip view. Concurrent calls share one request. Resolves to whether it
+   * succeeded. Never rejects.
+   */
   refreshView(): Promise<boolean>;
 }
 
-/** What a fence has learned of its app's label (app-modes.ts). */
+/** The label that a fence has learned from its app (app-modes.ts). */
 export interface LearnedModes {
-  /** Undefined until the app has shown its label, and where the fence learns nothing. */
+  /** Undefined until the app has revealed its label, and if the fence does not learn labels. */
   readonly learned: LearnedLabel | undefined;
-  /** The label modes under a configuration, as the same object until they change. */
+  /** Returns the label modes for a configuration. The result is the identical object until the modes change. */
   of(config: FenceConfig): AppModes;
-  /** Call it before the rules get a new stage. */
+  /** Must be called before a new stage is applied to the rules. */
   enter(stage: Stage): void;
-  /** Asks the app whether it has the label of an outbound frame. Resolves once the answer is in force. Never rejects. */
+  /**
+   * Checks with the app whether the label seen on an outbound frame is its own. Resolves once the result is in effect.
+   * Never rejects.
+   */
   ask(label: Uint8Array, contact: AppContact): Promise<void>;
 }
 
-/** The fence as its parts see it. `path` does not exist yet while they are created. */
+/** The interface of a fence for its components. `path` does not exist yet while they are being created. */
 export interface FenceParts {
   readonly ring: FenceRing;
   readonly env: FenceEnv;
-  /** The configuration in force. */
+  /** The configuration in effect. */
   readonly config: FenceConfig;
-  /** The configuration that `reconfigure` is putting in force, and otherwise `config`. A new stage is judged by its label modes and its ceiling. */
+  /**
+   * The configuration that `reconfigure` is currently applying, or else `config`. A new stage is checked against its
+   * label modes and its ceiling.
+   */
   readonly incoming: FenceConfig;
   readonly firstStage: FirstStage;
-  /** The label modes in force: the written ones, and those that were learned from the app. */
+  /** The label modes in effect: the configured ones, and those learned from the app. */
   readonly labelModes: AppModes;
   readonly appLabel: LearnedModes;
   readonly app: App;
@@ -125,8 +140,11 @@ export interface FenceParts {
   readonly rest: Pick<Rest, 'isResting' | 'noteNews'>;
   readonly path: DataPath;
   counterBuffers(): readonly ArrayBufferLike[];
-  /** Changes the rules from the next frame on. Resolves once the engine's thread uses them too. The caller judges whether the change is safe. */
+  /**
+   * Changes the rules, starting with the next frame. Resolves once the engine thread uses them too. The caller must
+   * check that the change is safe.
+   */
   setRules(change: RulesChange): Promise<void>;
-  /** Logs what the fence does by itself. `message` is one line, escaped. */
+  /** Logs an action of the fence itself. `message` is one escaped line. */
   say(level: 'info' | 'warn', message: string, fields?: object): void;
 }

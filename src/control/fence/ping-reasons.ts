@@ -1,25 +1,33 @@
-/** Why a member is pinged out of its turn. No I/O. */
+/** The reasons to ping a member before its regular turn. No I/O. */
 import type { Evidence } from '../adoption/readiness/evidence.ts';
 import type { Situation } from '../adoption/readiness/situation.ts';
 
-/** The facts whose change may change the member's answer to a ping. */
+/**
+ * Returns a fingerprint of the facts that affect the member's response to a ping. The member is pinged again when the
+ * fingerprint changes.
+ */
 export function reasonsToPing({ address, changedMs, fence }: Evidence, { stage, marks, evidence }: Situation): string {
-  // The hold needs the member's DSCP marks, and its answer has one, unless the network wipes those of most members.
+  // The kernel fallback needs the member's DSCP marks, and a ping response carries one. If most members lack marks, the
+  // network is clearing them, and a ping would not help.
   const lacksMarks = marks?.unmarked.has(address) === true && marks.unmarked.size < evidence.length / 2;
   return [stage, changedMs, fence?.outcome === 'fence' && fence.stage, lacksMarks].join();
 }
 
-/** The part of memory.window after which a proof by the label is renewed. */
+/** The fraction of memory.window after which a member is pinged to renew the proof that it sends the label. */
 const PROOF_RENEWED_AFTER = 0.5;
 
-/** Whether the member has not shown the label for long, and that matters, as it does where the label is its only proof or will soon have to admit it. */
+/**
+ * Whether the member has not sent the label for a long time, and needs to. It needs to if the label is the only proof
+ * that it is ours, or will soon be the only reason to allow it.
+ */
 export function isProofExpiring(
   { ownMs, probe, fence, leaving }: Evidence,
   { nowMs, windowMs, stage, labelModes }: Situation,
 ): boolean {
-  // The step to enforce, and the reports on a ring whose apps set the label, demand it of every member.
+  // The step to `enforce` needs this proof for every member, and so do the reports about a ring whose apps set the
+  // label.
   const isDemanded = stage === 'label' || labelModes.sends === 'own' || labelModes.wire === 'own';
   const matters = isDemanded || (ownMs > 0 && (leaving || fence?.outcome !== 'fence'));
-  // Only the answer to a datagram has a label.
+  // Only the response to a UDP ping carries a label.
   return matters && nowMs - Math.max(ownMs, probe?.packet?.askedMs ?? nowMs) > PROOF_RENEWED_AFTER * windowMs;
 }

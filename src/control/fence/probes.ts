@@ -1,4 +1,4 @@
-/** The periodic questions of one fence to the other members: labelled pings, and requests to their fences' admin APIs. */
+/** One fence's periodic probes of the other members: labelled pings, and requests to their fences' admin APIs. */
 
 import type { Stage } from '../../core/policy/stage.ts';
 import { parseAddress } from '../../core/protocol/address.ts';
@@ -10,18 +10,21 @@ import type { FenceEvidence } from './evidence.ts';
 import type { Pace } from './pace.ts';
 import type { FenceParts } from './parts.ts';
 
-/** How old a shared answer may be, as a part of the interval. It is less than the whole, so that the fence whose turn comes next asks again. */
+/**
+ * The maximum age of a shared response, as a fraction of the interval. It is below 1, so that the next fence to probe
+ * the member sends a new request.
+ */
 const SHARED_PART = 0.8;
 
 export interface Probes {
   /** Pings the members in rounds. */
   readonly prober: Prober;
-  /** Asks their fences in rounds. */
+  /** Queries the members' fences in rounds. */
   readonly fleet: Fleet;
-  /** These two are for single questions. */
+  /** `pinger` and `askAdmin` are for one-off probes. */
   readonly pinger: Pinger;
   askAdmin(address: string): Promise<AdminAnswer>;
-  /** Asks the members and their fences again, before a step. Ends within a bound and never rejects. */
+  /** Probes the members and their fences again, before a step. Has a timeout and never rejects. */
   refresh(): Promise<void>;
 }
 
@@ -33,7 +36,7 @@ interface ProbesOptions extends Pick<FenceEvidence, 'targets' | 'pingTargets' | 
   readonly transportBefore: RingMemory['transport'];
 }
 
-/** Starts nothing. */
+/** Creates the probes without starting them. */
 export function createProbes(
   fence: FenceParts,
   { pace, stage, stageSinceMs, targets, pingTargets, firstObjector, transportBefore }: ProbesOptions,
@@ -59,7 +62,8 @@ export function createProbes(
     transportBefore,
   });
   const askAdmin = createAdminAsker({ network, port: adminPort, clock });
-  // A fence with another transport, other keys or other certificates may get another answer from the same member.
+  // A fence with a different transport, keys or certificates may get a different response from the same member, so
+  // those are part of the cache key.
   const manner = JSON.stringify([fence.config.streams.transport, encryption, fence.config.tls]);
   const share = ring.answers.recent(manner, () => SHARED_PART * intervalMs());
   const prober = createProber({
@@ -92,7 +96,8 @@ export function createProbes(
     stageSinceMs,
     ask: askAdmin,
     leader: ring.leader,
-    // A running app is suspected while its frames wait for a port that a NetworkPolicy blocks, and at the install nobody could answer anyway.
+    // A running app is suspected by its ring while its frames wait for an admin port that a NetworkPolicy blocks. Right
+    // after installation no other fence could respond anyway, so do not wait long.
     isHurried: () => fence.env.foundRunning === true && ring.leader.isNew(),
     share,
     shareFresh: ring.answers.recent(manner, () => Math.min(RECHECK.freshMs, clock.now() - stageSinceMs())),

@@ -1,13 +1,19 @@
-/** Finds out since when the app listens and its traffic passes the fence. Only then does the app's silence show that it is a ring of one. */
+/**
+ * Tracks since when the app has been listening and its traffic has been passing through the fence. Only during that
+ * time does the app's silence show that it is a single-member ring.
+ */
 import type { FenceParts } from './parts.ts';
 
-/** An answer counts for this long, ms. A longer gap means that the process was frozen, and the absence may not have been reported yet. */
+/**
+ * How long the result of a check stays valid. A longer gap means that the process was frozen, and that downtime may not
+ * have been reported yet.
+ */
 export const ANSWER_LIFE_MS = 10_000;
 
 export interface ReadyWatch {
-  /** 0 while that is not known. */
+  /** Returns 0 while the time is unknown. */
   sinceMs(): number;
-  /** Checks again if `matters`, and else forgets the answer. Never rejects. */
+  /** Checks again if `matters` is true, and otherwise discards the last result. Never rejects. */
   look(matters: boolean): Promise<void>;
 }
 
@@ -22,7 +28,8 @@ export function createReadyWatch(fence: Pick<FenceParts, 'path'>, now: () => num
   return {
     sinceMs() {
       const sinceMs = stillReadyMs();
-      // While the fence was away, the kernel may have passed the gossip of a whole ring unseen.
+      // While the fence was down, the kernel fallback may have forwarded a whole ring's gossip without the fence seeing
+      // it.
       const away = fence.path.absences?.();
       return sinceMs !== 0 && away !== undefined && away.passed > 0 ? Math.max(sinceMs, away.endMs) : sinceMs;
     },

@@ -1,4 +1,7 @@
-/** What a new configuration asks of a running fence, and how several fences take theirs together. */
+/**
+ * Derives the changes that a new configuration requires of a running fence, and applies new configurations to several
+ * fences together.
+ */
 
 import { isDeepStrictEqual } from 'node:util';
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
@@ -18,21 +21,27 @@ export function admissionSettings({
   return { cidrs, sources, pods, names, graceMs, needsListing };
 }
 
-/** The change of stage that `next` needs, because it names another stage than `before`, or because its label modes rule the present stage out. */
+/**
+ * Returns the stage change that `next` requires, if any. Either it specifies a different stage than `before`, or its
+ * label modes rule out the current stage.
+ */
 function stageRequestFor(next: FenceConfig, before: FenceConfig, machine: StageMachine): StageRequest | undefined {
   const isNamed = next.stage !== before.stage && next.stage !== undefined;
-  // A fence that is still finding out its stage has none that could be ruled out.
+  // A fence that is still starting has no stage yet that could be ruled out.
   if (machine.starting() && !isNamed) return undefined;
   const stage = nearestPossible(isNamed ? next.stage : machine.stage(), next);
   if (!isNamed && stage === machine.stage()) return undefined;
   return { stage, force: false, origin: 'config', by: 'the configuration' };
 }
 
-/** A configured stage that is refused is requested again later. This keeps it from undoing a step down that was given meanwhile. */
+/**
+ * If a configured stage is refused, it is requested again later. This class prevents that retry from undoing a manual
+ * step down that was issued in between.
+ */
 export class PendingStage {
   #pending: { readonly stage: Stage; readonly manualStep: ManualStep | undefined } | undefined;
 
-  /** Like `stageRequestFor`. */
+  /** Returns the stage change that `next` requires, unless a later manual step down overrides it. */
   requestFor(next: FenceConfig, before: FenceConfig, machine: StageMachine): StageRequest | undefined {
     const { stage } = next;
     if (stage === undefined || stage === before.stage) this.#pending = undefined;
@@ -52,8 +61,8 @@ interface FenceChange {
 }
 
 /**
- * Puts new configurations in force in several fences, or returns why that has to wait. Admission rules change in any case. The other settings change only if
- * every fence can enter its new stage.
+ * Applies new configurations to several fences, or returns why that has to wait. The allowlists are always updated. The
+ * other settings change only if every fence can enter its new stage.
  */
 export async function reconfigureAll(changes: readonly FenceChange[]): Promise<string | undefined> {
   const refusals: string[] = [];

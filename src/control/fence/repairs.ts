@@ -1,7 +1,7 @@
 /**
- * Repairs what happened to an app in the seconds before its fence: a failed join (identity/late-joins.ts), and another ring's members in its table
- * (identity/foreign-removal.ts). On request it also joins the halves of a split ring (identity/rejoin.ts). This file gives them their
- * connections to the app and its peers, and what the fence knows of the ring.
+ * Repairs what happened to an app in the seconds before its fence started: a failed join (identity/late-joins.ts), or
+ * another ring's members in its table (identity/foreign-removal.ts). On request it also joins the halves of a split
+ * ring (identity/rejoin.ts). This file connects those modules to the app, its peers and the fence's view of the ring.
  */
 
 import type { Contact } from '../../core/gossip/open-joins.ts';
@@ -23,7 +23,9 @@ import { membersBehindNat } from './member-addresses.ts';
 import type { FenceParts } from './parts.ts';
 
 export interface Repairs extends LateJoins {
-  /** Never rejects. Text says why nothing was tried. */
+  /**
+   * Resolves to the result for each missing member, or to a string that explains why nothing was tried. Never rejects.
+   */
   rejoin(): Promise<readonly Rejoined[] | string>;
 }
 
@@ -39,7 +41,7 @@ const NO_REPAIRS: Repairs = {
   stop() {},
 };
 
-/** Does nothing in listen mode, where the app has no seconds without its fence, and while inspection is off. */
+/** Does nothing while inspection is off, or in listen mode, where the app never runs without its fence. */
 export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch: () => CutOffWatch): Repairs {
   const { context } = fence;
   const { clock } = fence.env;
@@ -66,7 +68,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   };
   const lateJoins = createLateJoins({
     port,
-    // At observe the fence changes nothing, apart from undoing the harm of a higher stage.
+    // At `observe` the fence changes nothing, except to repair damage from a higher stage.
     listed: () => [
       ...lostJoins().map(({ address }) => address),
       ...(machine.stage() === 'observe' ? [] : admission.listed()),
@@ -83,7 +85,8 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
         watch().noteJoined(address);
       },
       all(nowMs) {
-        // A member may be cut off for days. One that lost its fence was in the ring already, and never joins again by itself.
+        // Keep the join open for as long as the member is cut off, which may be days. A member that lost its fence was
+        // already in the ring, and will not join again automatically.
         for (const { address, isProven } of cutOffs())
           openJoins.renew(address, nowMs, isProven ? fence.app.transport() : undefined);
         return openJoins.all(nowMs);
@@ -106,7 +109,8 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   const removal = createForeignRemoval({
     clock,
     async toApp(contact, rows) {
-      // The app's own push/pulls would show its foreign instances too, but for minutes they may go only to dead and foreign members.
+      // The app's own push/pulls would reveal its foreign instances too, but for minutes they may go only to dead and
+      // foreign members.
       const answer = await toApp(contact, rows);
       if (answer.outcome === 'table') gossip.appInstances(answer.instances ?? [], context.now());
       return answer;
@@ -165,7 +169,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   };
 }
 
-/** What a rejoin must know of the ring, or why there can be none. */
+/** Returns the facts about the ring that a rejoin needs, or the reason why a rejoin is not possible. */
 function ringNow(
   fence: FenceParts,
   { admission, evidence, identity, machine, own, probes }: FenceAdoption,

@@ -1,22 +1,34 @@
-/** Decides when a fence may rest. A walk reads all of its tables, and costs more in a larger ring. So a fence in a healthy ring without news walks seldom. No I/O. */
+/**
+ * Decides when a fence may rest, which means scanning its tables less often. A scan (a "walk") reads all tables, and
+ * its cost grows with the ring. So a fence rests while its ring is healthy and nothing changes. No I/O.
+ *
+ * A change ends the rest by the next tick: a member or dskit instance that appears, moves or changes state, a rejected
+ * frame, a foreign or changed label, a different response from a member, or new settings or addresses. A fence does not
+ * rest while a step is wanted, while a member is suspect, missing, leaving or foreign, while it cannot read the gossip,
+ * or in a single-member ring.
+ */
 
 import { knowsMembers, type Situation, whyUnreadable } from '../adoption/readiness/situation.ts';
 import { isForeigner } from '../adoption/readiness/standing.ts';
 
-/** How long there must be no news before a fence rests, and the pause between two walks then, ms. */
+/**
+ * How long nothing must change before a fence rests. It is also the time between two scans while the fence is resting.
+ */
 export const REST_MS = 30_000;
 
 const WINDOW_MIN_MS = 10 * REST_MS;
 
 export interface RestSources {
   now(): number;
-  /** As in memory.window. Evidence expires without any news, so a fence with a short window never rests. */
+  /**
+   * The setting memory.window. Evidence expires without any visible change, so a fence with a short window never rests.
+   */
   readonly windowMs: number;
-  /** Values that are cheap to read. A change of any is news. */
+  /** Returns values that are cheap to read. A change in any of them ends the rest. */
   signs(): readonly unknown[];
-  /** Whether something is under way that needs attention without further news. Cheap to read. */
+  /** Whether something is in progress that needs attention even if nothing changes. Must be cheap to call. */
   isBusy(): boolean;
-  /** Asked once for each walk, so it may read all tables. */
+  /** Whether the ring is healthy. It is called once per scan, so it may read all tables. */
   isWell(): boolean;
 }
 
@@ -42,7 +54,7 @@ export class Rest {
     return this.#isResting;
   };
 
-  /** Call it every few seconds, and walk the tables if it returns true. */
+  /** Call it every few seconds, and scan the tables if it returns true. */
   beginWalk(): boolean {
     const { now, windowMs, isWell } = this.#sources;
     this.#readNews();
@@ -59,7 +71,10 @@ export class Rest {
   }
 }
 
-/** Whether the fence reads its ring's gossip, and every address in it has a living member of the ring or has been given up. */
+/**
+ * Whether the fence can read its ring's gossip, every listed address has an alive member, and no member is suspect,
+ * leaving, foreign or missing from the allowlist.
+ */
 export function isWhole(situation: Situation): boolean {
   const alive = situation.evidence.filter(({ state }) => state === 'alive');
   const taken = new Set(alive.map(({ address }) => address));

@@ -1,4 +1,4 @@
-/** The rules by which one fence judges frames. They are one value, which is replaced as a whole. */
+/** The rules that one fence applies to frames. They form one immutable value, which is replaced as a whole. */
 
 import {
   type Admission,
@@ -12,30 +12,30 @@ import type { Stage } from '../../core/policy/stage.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { FenceRules, KnownAddresses } from '../../proxy/contract.ts';
 
-/** A change of the rules while the fence runs. What it leaves out stays as it is. */
+/** A change to the rules of a running fence. Omitted fields keep their values. */
 export interface RulesChange {
   readonly stage?: Stage;
   readonly starting?: boolean;
   readonly admission?: AdmissionRules;
   readonly addresses?: KnownAddresses;
-  /** A change of the stage or the policy closes the path, until it is judged anew. */
+  /** A change of the stage or the policy closes the kernel path until it is evaluated again. */
   readonly isKernelPathOpen?: boolean;
   readonly policy?: Partial<Omit<PolicySettings, 'stage'>>;
 }
 
-/** The policy settings of a configuration, without the stage. */
+/** Returns the policy settings of a configuration, without the stage. */
 export function policyOf(
   { unterminatedTls, shield, streams, secondLabel, isLabelShared }: FenceConfig,
   modes: AppModes,
 ): Omit<PolicySettings, 'stage'> {
   const { pushPullNodes, userStateBytes, decompressedBytes } = streams.limits;
-  // A change of the rules keeps what it leaves out.
+  // A rule change keeps omitted fields, so the optional ones are reset explicitly.
   const labelModes = { learnsLabel: undefined, appLabel: undefined, takesAny: undefined, ...modes };
   const shieldLimits = { pushPullNodes, userStateBytes, decompressedBytes };
   return { ...labelModes, secondLabel, isLabelShared, unterminatedTls, shield, shieldLimits };
 }
 
-/** Holds the present rules, and the look-up tables that the main thread makes of them. */
+/** Holds the current rules, and the lookup tables that the main thread derives from them. */
 export class FenceRuleSet {
   #current: FenceRules;
   #snapshot: Snapshot;

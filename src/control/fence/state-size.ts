@@ -4,7 +4,10 @@ import { type LargeState, limitsUsedAbove } from '../../core/gossip/app-state-si
 import type { GossipView } from '../../core/gossip/view.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 
-/** The app's state, if it recently used more than `share` of a limit. Without the shield, the fence rejects no state for its size. */
+/**
+ * Returns the size of the app's state, if it recently used more than the fraction `share` of a limit. Undefined if the
+ * shield is off, because the fence then has no size limits.
+ */
 export function largeStateOf(
   share: number,
   gossip: Pick<GossipView, 'appStateSize'> | undefined,

@@ -1,4 +1,7 @@
-/** A fence as its ring, the metrics and the admin API read it: live values, and nothing that changes the fence but a request for a stage or a rejoin. */
+/**
+ * The view of a fence that its ring, the metrics and the admin API use. Its values are live. It is read-only, except
+ * for stage requests and `rejoin`.
+ */
 
 import type { Clock } from '../../base/process/clock.ts';
 import { advertisedPortText, type Bypass } from '../../core/gossip/advertised-port.ts';
@@ -35,7 +38,7 @@ import type { OwnAddresses } from './own-addresses.ts';
 import type { UnusedPort } from './unused-port.ts';
 
 export interface FenceState {
-  /** The configuration in force. A reload replaces it, so do not keep it. */
+  /** The configuration in effect. A reload replaces it, so do not cache it. */
   readonly config: FenceConfig;
   readonly env: {
     readonly clock: Clock;
@@ -43,9 +46,9 @@ export interface FenceState {
     readonly pods?: PodDirectory;
     readonly foundRunning?: boolean;
   };
-  /** The label modes in force: the written ones, and those that were learned from the app. */
+  /** The label modes in effect: the configured ones, and those learned from the app. */
   readonly labelModes: AppModes;
-  /** `learned` is undefined until the app has shown its label, and where the fence learns nothing. */
+  /** `learned` is undefined until the app has revealed its label, and if the fence does not learn labels. */
   readonly app: { readonly learned: LearnedLabel | undefined };
   readonly context: Pick<FenceContext, 'now' | 'admission'> & {
     readonly peers: Pick<PeerTable, 'records' | 'evictions'>;
@@ -54,20 +57,20 @@ export interface FenceState {
     DataPath,
     'engine' | 'counts' | 'appUp' | 'bypassDropped' | 'whyTaken' | 'absences' | 'floodGuard'
   >;
-  /** Why the path's engine carries this fence, in one line. */
+  /** Why this engine was chosen, in one line. */
   readonly engineReason: string;
   readonly rejections: Omit<RecentRejections, 'note' | 'excerpt'>;
   readonly inspection: {
-    /** What gossip says of the ring; undefined while inspection is off. */
+    /** The view of the ring that is built from gossip. Undefined while inspection is off. */
     readonly gossip: GossipView | undefined;
     /** Which peers can decrypt each other's gossip. Undefined while inspection is off. */
     readonly seals: Pick<Seals, 'peers' | 'evictions'> | undefined;
     readonly keys: Pick<GossipKeys, 'count' | 'problem'>;
     /** Whether no key decrypts the ring's gossip. Undefined without keys, and while inspection is off. */
     keysMismatch(): boolean | undefined;
-    /** A peer whose gossip the keys decrypt, while they do not decrypt the app's. */
+    /** Returns a peer whose gossip the keys decrypt, if they do not decrypt the app's. */
     peerWithFittingKey(): string | undefined;
-    /** Frames that were forwarded without being read; undefined while inspection is off. */
+    /** Counts of the frames that were forwarded without being read. Undefined while inspection is off. */
     skipped(): InspectionSkipped | undefined;
   };
   readonly tls: Pick<FenceTls, 'notAfterMs' | 'problem'>;
@@ -75,63 +78,69 @@ export interface FenceState {
     readonly machine: StageMachine;
     readonly admission: Pick<FenceAdmission, 'sources' | 'expected' | 'namedBy'>;
     readonly evidence: AdoptionEvidence;
-    /** The listed addresses that no living member has. Empty while the app's members are not known. */
+    /** The listed addresses that have no alive member. Empty while the app's members are unknown. */
     missing(): readonly MissingMember[];
     /** The running members that do not accept the app's connections. */
     unreachable(): readonly UnreachableMember[];
     readonly loneApp: Pick<LoneApp, 'isAlone' | 'unmet'>;
     readonly unusedPort: Pick<UnusedPort, 'isUnused' | 'isIdle' | 'ringStages'>;
     readonly own: OwnAddresses;
-    /** The members, or the app itself, that a fence keeps from the ring. */
+    /** The members that a fence is cutting off from the ring. This can include the app itself. */
     cutOffs(): readonly CutOff[];
-    /** Asks again where the last answer of a member's fence is not our own stage. Resolves with whether it has asked anybody. Never rejects. */
+    /**
+     * Queries again the members' fences whose last reported stage differs from ours. Resolves to whether it queried
+     * any. Never rejects.
+     */
     recheckFences(): Promise<boolean>;
-    /** When a member was last known to be cut off; 0: never. */
+    /** When a member was last known to be cut off, or 0 if never. */
     lastCutOffMs(): number;
-    /** Joins the halves of a split ring. Never rejects. Text says why nothing was tried. */
+    /** Joins the halves of a split ring. A string result explains why nothing was tried. Never rejects. */
     rejoin(): Promise<readonly Rejoined[] | string>;
-    /** Addresses of members whose failed join cannot be made up without the gossip keys. */
+    /** The addresses of members whose failed join cannot be retried without the gossip keys. */
     joinsWithoutKeys(): readonly string[];
-    /** Failed joins that the fence does not make up for, because that might merge two rings. */
+    /** The failed joins that the fence does not retry, because that might merge two rings. */
     vetoedJoins(): readonly VetoedJoin[];
-    /** `state` gives undefined unless `transparent.kernelPath` is set. */
+    /** `state` returns undefined unless `transparent.kernelPath` is set. */
     readonly kernelPath: { state(): KernelPathState | undefined };
   };
-  /** Every buffer that this fence counts in; readCounters sums them. */
+  /** All counter buffers of this fence. `readCounters` sums them. */
   counterBuffers(): readonly ArrayBufferLike[];
 }
 
 export interface KernelPathState {
-  /** Escaped, as words that follow "because". Undefined while the path is open. */
+  /** An escaped clause that follows "because". Undefined while the path is open. */
   readonly whyClosed: string | undefined;
 }
 
-/** What is known of the other members of the ring, and what that means for each stage. It is about a second old at most. */
+/**
+ * The facts about the ring's other members, and what they mean for each stage. The data is at most about a second old.
+ */
 export interface AdoptionEvidence {
   situation(): Situation;
   evidence(): readonly Evidence[];
-  /** What stands against going to `to` from the present stage. */
+  /** Evaluates a change from the current stage to `to`. */
   step(to: Stage): Step;
-  /** Peers that fell back from the own label to none, the latest first. */
+  /** The peers that stopped sending our label and now send unlabelled frames, most recent first. */
   fallbacks(): readonly Fallback[];
-  /** Addresses that left DNS while the app goes on sending to them, the latest first. */
+  /** The addresses that have left DNS but that the app still sends to, most recent first. */
   leftListing(): readonly LeftListing[];
   /** How many addresses are known to have several members behind them. */
   ambiguous(): number;
-  /** Whether the step looks safe only by answers that are too old to take it. */
+  /** Whether the step looks safe only because of responses that are too old to act on. */
   needsFreshAnswers(step: Step): boolean;
-  /** Whether the fence could be taken away. */
+  /** Whether the fence could be removed without affecting gossip. */
   removable(): Removable;
 }
 
-/** Whether what the app dials passes the fence. */
+/** Whether the app's outbound traffic passes through the fence. */
 export function guardsOutbound({ mode }: FenceConfig): boolean {
   return mode.kind === 'transparent' || mode.appInside === true;
 }
 
 /**
- * The label that a sidecar proposes for its ring, in hex: its app's, or the ring's name if the app sets none. Null until the app has shown that. Undefined
- * for a fence that proposes none. That includes one that admits by network, because only a list of the members keeps two rings with a copied label apart.
+ * Returns the label that a sidecar proposes for its ring, in hex: its app's label, or the ring's name if the app sets
+ * none. Null until the app has revealed its label. Undefined if the fence makes no proposal. That includes a fence with
+ * `admit.cidrs`, because only a list of members can keep two rings with a copied label apart.
  */
 export function wantedLabelOf({ config, app: { learned } }: FenceState): string | null | undefined {
   const { takesAppLabel, learnedModes, sources, cidrs, cluster } = config;
@@ -140,7 +149,10 @@ export function wantedLabelOf({ config, app: { learned } }: FenceState): string 
   return hexOf(learned.label.length > 0 ? learned.label : cluster);
 }
 
-/** The address and port that the app advertises, unless that is its own, listed address. Other fences recognise the member by it. */
+/**
+ * Returns the address and port that the app advertises, unless that is its own, listed address. Other fences use this
+ * to recognise the member.
+ */
 export function natEndpointOf({ inspection: { gossip }, adoption }: FenceState): { readonly advertises?: string } {
   const app = gossip?.member(gossip.app() ?? '');
   if (app === undefined) return {};
@@ -151,7 +163,10 @@ export function natEndpointOf({ inspection: { gossip }, adoption }: FenceState):
 
 type PortFacts = Pick<FenceState, 'config' | 'context' | 'inspection'>;
 
-/** What a listen fence's app advertises, if that leads past the fence, and in words what it should advertise instead. */
+/**
+ * In listen mode, detects that the app advertises an endpoint that bypasses the fence. Returns that endpoint, and a
+ * description of what it should advertise instead.
+ */
 export function bypassOf({ config: { mode }, context, inspection }: PortFacts): Bypass | undefined {
   const advertised = inspection.gossip?.advertisedPort?.pastFence(context.now());
   if (advertised === undefined || mode.kind !== 'listen') return undefined;
@@ -159,7 +174,10 @@ export function bypassOf({ config: { mode }, context, inspection }: PortFacts): 
   return { advertised, fence: isWildcard(listen.address) ? `port ${listen.port}` : formatEndpoint(listen) };
 }
 
-/** Names the ports on which gossip goes past the fence, and what mends it: the app's own port, or members and Services that it dials. Empty when there are none. */
+/**
+ * Returns notes about the ports on which gossip bypasses the fence, and how to fix each. They cover the app's own port,
+ * and the members and Services that it dials. Empty if there are none.
+ */
 export function otherPortsNote(fence: PortFacts): string[] {
   const {
     config: { mode },
@@ -173,25 +191,27 @@ export function otherPortsNote(fence: PortFacts): string[] {
   return members.length > 0 ? [otherPortsText(members, mode.peerPorts), ...services] : services;
 }
 
-/** Whether the fence's mode can carry out `stage`. */
+/** Whether the fence's mode supports `stage`. */
 export function canEnter({ config }: FenceState, stage: Stage): boolean {
   return STAGE_INDEX[stage] <= STAGE_INDEX[config.ceiling?.stage ?? 'enforce'];
 }
 
-/** The stage above the present one. Undefined if the fence cannot go higher. */
+/** Returns the stage above the current one. Undefined if the fence cannot go higher. */
 export function nextStage(fence: FenceState): Stage | undefined {
   const next = stageAbove(fence.adoption.machine.stage());
   return next !== undefined && canEnter(fence, next) ? next : undefined;
 }
 
-/** Whether `to` is above the present stage, and safe to enter. */
+/** Whether `to` is above the current stage, and safe to enter. */
 export function readyToAdvance(fence: FenceState, to = nextStage(fence)): boolean {
   const { machine, evidence } = fence.adoption;
   if (to === undefined || STAGE_INDEX[to] <= STAGE_INDEX[machine.stage()] || !canEnter(fence, to)) return false;
   return evidence.step(to).readiness === 'safe';
 }
 
-/** What is remembered of each peer. `ambiguous` is also set where only gossip says that several members share the address. */
+/**
+ * Returns the record of each peer. `ambiguous` is also set if only gossip shows that several members share the address.
+ */
 export function peerRecords({ context }: Pick<FenceState, 'context'>, nowMs: number, only?: 'addresses'): PeerRecord[] {
   const admission = context.admission();
   return context.peers
@@ -199,7 +219,7 @@ export function peerRecords({ context }: Pick<FenceState, 'context'>, nowMs: num
     .map((record) => (admission.shared(record.address) ? { ...record, ambiguous: true } : record));
 }
 
-/** Addresses that showed the ring's label within `withinMs` before `nowMs`. */
+/** Returns the addresses that sent the ring's label within `withinMs` before `nowMs`. */
 export function labelledSenders(
   { context }: Pick<FenceState, 'context'>,
   withinMs: number,
@@ -210,7 +230,10 @@ export function labelledSenders(
     .flatMap(({ address, lastOwnMs }) => (nowMs - lastOwnMs <= withinMs ? address : []));
 }
 
-/** Addresses that showed a foreign label within the memory window: on rejected frames, or in `records`, which are kept at every stage. */
+/**
+ * Returns the addresses that sent a foreign label within memory.window. It uses both the rejected frames and `records`,
+ * which are kept at every stage.
+ */
 export function foreignAddresses(
   { config, rejections }: Pick<FenceState, 'config' | 'rejections'>,
   nowMs: number,

@@ -1,6 +1,7 @@
 /**
- * Detects that the app has never opened its gossip port, and keeps the fence at the stage of its ring meanwhile. Without gossip the fence has no evidence
- * to take steps by, and it must be at the right stage if the app starts to gossip later.
+ * Detects that the app has never opened its gossip port, and keeps the fence at its ring's stage during that time.
+ * Without gossip the fence has no evidence for checking steps, but it must be at the right stage if the app starts to
+ * gossip later.
  */
 import type { Clock } from '../../base/process/clock.ts';
 import { lowestOf, type Stage } from '../../core/policy/stage.ts';
@@ -14,10 +15,12 @@ import { NO_RING, type RingMemory } from '../adoption/state-file.ts';
 import type { Fleet } from '../probe/fleet.ts';
 import type { FenceParts } from './parts.ts';
 
-/** How long an app may take to open its gossip port before the port counts as unused, ms, unless memory.window is shorter. */
+/**
+ * How long an app may take to open its gossip port before the port counts as unused, unless memory.window is shorter.
+ */
 export const START_WITHIN_MS = 30_000;
 
-/** These steps move a whole ring, but its other fences may report them a little later. */
+/** Stage changes from these origins apply to the whole ring, but the other fences may report them a little later. */
 const RING_WIDE_ORIGINS: readonly StageOrigin[] = ['api', 'ring', 'config'];
 
 export interface UnusedPortFence extends Pick<FenceParts, 'say'> {
@@ -37,7 +40,10 @@ export class UnusedPort {
   #hasListened: boolean;
   #wasUnused = false;
 
-  /** `before` is what the state file remembers. Earlier releases stored only the label that the app's gossip had. */
+  /**
+   * `before` is the ring data from the state file. Earlier releases did not store `appPort`, so a stored app label also
+   * counts as evidence that the port was used.
+   */
   constructor(fence: UnusedPortFence, machine: Machine, fleet: Pick<Fleet, 'gossipingStages'>, before: RingMemory) {
     this.#fence = fence;
     this.#machine = machine;
@@ -49,7 +55,10 @@ export class UnusedPort {
     this.#notBeforeMs = fence.env.clock.now() + graceMs;
   }
 
-  /** The port stays `used` once the app has listened or gossiped: if such an app stops, it is a member that is down. */
+  /**
+   * The port stays `used` once the app has listened or gossiped. If such an app stops, it is a member that is down, not
+   * an idle pod.
+   */
   state(): RingMemory['appPort'] {
     const { path, inspection, env } = this.#fence;
     this.#hasListened ||= path.appUp() === true || inspection.gossip?.appLabel() !== undefined;
@@ -61,7 +70,10 @@ export class UnusedPort {
     return this.state() === 'unused';
   }
 
-  /** Whether the app has never listened, and does not now. A frame that a peer has just sent has then reached nobody. */
+  /**
+   * Whether the app has never listened, and is not listening now. If so, a frame that a peer has just sent was not
+   * delivered.
+   */
   hasNoListener(): boolean {
     return this.state() !== 'used' && (this.#fence.path.isPortClosedNow?.() ?? this.isUnused());
   }
@@ -93,7 +105,7 @@ export class UnusedPort {
     if (stages.length === 0 || config.stage !== undefined) return undefined;
     const isRecent = env.clock.now() - this.#machine.sinceMs() < answerLifeMs(config.adoption.probeIntervalMs);
     if (isRecent && RING_WIDE_ORIGINS.includes(this.#machine.origin())) return undefined;
-    // While the ring is at two stages, either will do. To prefer one would undo the steps of the leader.
+    // While the ring's fences are at two stages, either is fine. Preferring one would undo the leader's steps.
     if (!this.#machine.starting() && stages.includes(this.#machine.stage())) return undefined;
     return nearestPossible(lowestOf([...stages, config.ownStage]) as Stage, config);
   }

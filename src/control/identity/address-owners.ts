@@ -1,6 +1,6 @@
 /**
- * Finds out whether a member's address has a new owner. It checks before the app's gossip leaves for the address, and when gossip shows signs of another
- * cluster.
+ * Detects that a member's address has a new owner. The check runs before the app's gossip is sent to the address, and
+ * when gossip shows signs of another ring.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -11,35 +11,44 @@ import type { IdentityProbe, Outcome } from '../probe/identity-probe.ts';
 import type { ProbeTarget } from '../probe/prober.ts';
 import { shareAnswers } from '../probe/shared-answers.ts';
 
-/** The most addresses with a silent member that are kept. A ring of thousands has hundreds after a rolling restart. */
+/**
+ * The maximum number of addresses with an unresponsive member that are tracked. A ring of thousands has hundreds of
+ * them after a rolling restart.
+ */
 const CHANGED_MAX = 4_096;
-/** How old an answer of DNS may be, because a cache on the way kept it, ms (CoreDNS: 30 s). */
+/** How stale a DNS response can be because of caching (CoreDNS: 30 s). */
 const DNS_ANSWER_MS = 30_000;
 
 export interface AddressOwnersOptions {
   readonly clock: Clock;
-  /** The members that gossip names at the address, living or gone. */
+  /** Returns the members that gossip lists at the address, whether alive or gone. */
   at(address: string): readonly ProbeTarget[];
-  /** Whether an idle pod had the address recently. Gossip names nobody there, so only the pod's fence can show that it still has it. */
+  /**
+   * Whether an idle pod had the address recently. Gossip lists no member there, so only the pod's fence can prove that
+   * the pod still has it.
+   */
   wasIdle(address: string): boolean;
   readonly call: IdentityProbe;
-  /** When the address last showed the own label; 0: never. */
+  /** When the address last sent our label, or 0 if never. */
   ownLabelMs(address: string): number;
-  /** Whether the admission rules name the address without any grace, and DNS has answered since `sinceMs`. */
+  /**
+   * Whether the allowlist includes the address without relying on the grace period, and DNS has responded since
+   * `sinceMs`.
+   */
   isNamed(address: string, sinceMs: number): boolean;
-  /** Gets all addresses whose owner may have changed. */
+  /** Called with all addresses whose owner may have changed. */
   onChange(changed: readonly string[]): void;
 }
 
 interface AddressOwners {
-  /** Asks who has `address`, and resolves after `onChange` has been told the result. Never rejects. */
+  /** Checks who has `address`, and resolves after `onChange` has received the result. Never rejects. */
   ask(address: string): Promise<void>;
 }
 
 export function createAddressOwners(options: AddressOwnersOptions): AddressOwners {
   const { clock } = options;
   const share = shareAnswers<void>();
-  /** For each address, since when no member has answered there. */
+  /** For each address, since when no member has responded there. */
   const silent = new Map<string, number>();
   const changed = new Set<string>();
 
@@ -58,12 +67,13 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
     if (isNew) options.onChange([...changed]);
   };
 
-  /** `isKnown` says whether a member or an idle pod is known at the address. */
+  /** `isKnown` is whether a member or an idle pod is known at the address. */
   const judge = (address: string, found: Outcome, isKnown: boolean, askedMs: number): void => {
-    // Without an answer in time the address counts as changed. A broadcast that a member misses comes with the next push/pull, but a merge stays. If the
-    // fence cannot ask at all, nothing changes, and an address that was silent before stays silent.
+    // If no response arrives in time, the address counts as having a new owner. That is the safer error: a member gets
+    // a missed broadcast with the next push/pull, but a merge is permanent. If the fence cannot probe at all, the state
+    // of the address stays as it was.
     if (found === 'unable' && !silent.has(address)) return;
-    // While nobody takes connections there, the address may still go to somebody else, so the time starts anew.
+    // While nothing accepts connections at the address, it may still be reassigned, so the timer restarts.
     const sinceMs = found === 'nobody' ? clock.now() : (silent.get(address) ?? askedMs);
     const answered = found === 'answered';
     const showedLabel = options.ownLabelMs(address) >= sinceMs;
@@ -84,21 +94,25 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
   return { ask: (address) => share(address, () => look(address)) };
 }
 
-/** How many suspected foreigners are asked at a time. The others follow in later rounds. */
+/** How many suspected foreign members are pinged per round. The others follow in later rounds. */
 const ASKED_MAX = 16;
 
 interface ForeignerWatchOptions {
   readonly gossip: Pick<GossipView, 'foreigners'>;
   readonly fleet: Pick<Fleet, 'meet' | 'guarded'>;
   members(): Parameters<Fleet['meet']>[0];
-  /** Asks only the members, without secondary checks, because a fence of ours at the address would vouch for our own member. */
+  /**
+   * Pings only the members. It must have no secondary checks, because one of our fences at the address would confirm
+   * our own member instead of the suspect.
+   */
   readonly call: IdentityProbe;
   now(): number;
 }
 
 /**
- * Asks the members that gossip makes look foreign (gossip/merge/foreigners.ts) by name, and asks the fences of new members which member they guard. The
- * answers raise the merge alarm. The returned function runs one round, never two at a time, and never rejects.
+ * Pings by name the members that look foreign in gossip (gossip/merge/foreigners.ts), and queries the fences of new
+ * members for the member that they guard. The responses can raise a merge alarm. The returned function runs one round,
+ * never two concurrently, and never rejects.
  */
 export function createForeignerWatch({
   gossip,
@@ -108,7 +122,7 @@ export function createForeignerWatch({
   now,
 }: ForeignerWatchOptions): () => Promise<void> {
   const { foreigners } = gossip;
-  /** The next round starts at this index, so that suspects that did not answer are asked again only after the others. */
+  /** The index at which the next round starts, so that unresponsive suspects are retried only after the others. */
   let from = 0;
   const askByName = async (): Promise<void> => {
     const suspects = foreigners.suspects(now());

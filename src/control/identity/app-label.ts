@@ -1,6 +1,7 @@
 /**
- * Learns which label the app has. A frame from the app's namespace only suggests a label, because another process there may have sent it. The label counts
- * once the app answers a ping that carries it. So no peer can talk the fence into a label.
+ * Learns the app's label. A frame from the app's network namespace only suggests a label, because another process there
+ * may have sent it. The label is accepted once the app responds to a ping that carries it. So a peer cannot trick the
+ * fence into adopting a label.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -8,23 +9,29 @@ import { BoundedTable } from '../../core/gossip/bounded.ts';
 import type { Contact } from '../../core/gossip/open-joins.ts';
 import { hexOf } from '../../core/protocol/codec/text.ts';
 
-/** How long the app is not asked again about a label that it did not answer to, ms. Each such ping costs a line in its log. */
+/**
+ * How long to wait before retrying a label that the app did not respond to. Each such ping adds a line to the app's
+ * log.
+ */
 export const REFUSED_MS = 5_000;
 const REFUSED_MAX = 16;
-/** Trials that run or wait at a time. Another process in the app's namespace may suggest any number of labels. */
+/**
+ * The maximum number of running or queued trials. Another process in the app's namespace could suggest any number of
+ * labels.
+ */
 export const TRIALS_MAX = 8;
 
 export interface AppLabelOptions {
   readonly clock: Pick<Clock, 'now'>;
-  /** Whether the app answers a ping with the label. */
+  /** Whether the app responds to a ping with the label. */
   answersTo(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<boolean>;
-  /** Resolves once the label is in force. */
+  /** Resolves once the label is in effect. */
   onLearned(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void>;
 }
 
 /**
- * Tries the labels in their order, and learns the first that the app answers to. Trials run one after the other, and calls with the same labels share one.
- * Beyond TRIALS_MAX nothing is tried. Never rejects.
+ * Tries the labels in order, and learns the first that the app responds to. Trials run sequentially, and calls with the
+ * same labels share one trial. Calls beyond TRIALS_MAX are ignored. Never rejects.
  */
 export type TryLabels = (labels: readonly Uint8Array[], contact: Omit<Contact, 'atMs'>) => Promise<void>;
 

@@ -1,6 +1,7 @@
 /**
- * Does a fence stand between the app and a member of its own ring? That takes three things: somebody runs at the address, that somebody is ours, and the two
- * would talk without fences. Pure. cut-off.ts says when the question is asked.
+ * Decides whether a fence is blocking the app from a member of its own ring. Three things must be true: an app runs at
+ * the address, it belongs to our ring, and the two apps could gossip without fences. cut-off.ts decides when to run
+ * this check. No I/O.
  */
 
 import { instanceIds } from '../../core/gossip/gossip.ts';
@@ -9,27 +10,36 @@ import { LIMITED_REASONS, type RejectReason } from '../../core/policy/reason.ts'
 import type { Stage } from '../../core/policy/stage.ts';
 
 export type Cause =
-  /** The member has no fence, and cannot speak the label that fences put on the wire above the stage `endsAt`. */
+  /** The member has no fence, and does not support the label that fences put on the wire above the stage `endsAt`. */
   | { readonly code: 'unfenced'; readonly endsAt: Stage }
   | { readonly code: 'stages_apart'; readonly lower: Stage; readonly higher: Stage }
-  /** A fence rejects frames from or to `address`. `isTold`: it is the other member's fence, which has said so. */
+  /**
+   * A fence rejects frames from or to `address`. `isTold` is set if that is the other member's fence, which has
+   * reported the rejection.
+   */
   | { readonly code: 'refused'; readonly reason: RejectReason; readonly address: string; readonly isTold?: true }
-  /** A member's fence has gone, and its kernel rules drop the gossip. `address` is that member's, if our own app is the one that is cut off. */
+  /**
+   * A member's fence is down, and its kernel fallback drops the gossip. `address` is that member's address, and is set
+   * only if our own app is the one that is cut off.
+   */
   | { readonly code: 'fence_away'; readonly address?: string }
-  /** Nothing stands between them any more, but the join that a fence has cost was not repeated. */
+  /** Nothing blocks the two members any more, but a fence blocked their join, and the join has not been retried. */
   | { readonly code: 'join_lost'; readonly hasFence: boolean; readonly isVetoed: boolean };
 
 export interface Diagnosis {
   readonly cause: Cause;
-  /** Whether it is our own app that is kept from the ring. Otherwise it is the member at the address. */
+  /** True if our own app is cut off from the ring. False if the member at the address is. */
   readonly isApp: boolean;
-  /** The member at the address, not escaped. */
+  /** The name of the member at the address, not escaped. */
   readonly name: string | undefined;
-  /** `proven`: by a fence, the label or its name. `likely`: the list or the app leads there, and nothing speaks against it. */
+  /**
+   * How certain it is that the member is ours. `proven`: by a fence, the label or its name. `likely`: the address is
+   * listed or the app dials it, and there is no evidence to the contrary.
+   */
   readonly ours: 'proven' | 'likely';
 }
 
-/** What this fence has rejected between its app and one address. */
+/** This fence's rejections of traffic between its app and one address. */
 export interface Refusal {
   readonly reason: RejectReason;
   readonly direction: Direction;
@@ -37,54 +47,66 @@ export interface Refusal {
   readonly lastMs: number;
 }
 
-/** What the fence knows of an address without asking. */
+/** What the fence knows about an address before probing it. */
 export interface Suspicion {
   readonly address: string;
   /** The stage of our own fence. */
   readonly stage: Stage;
   readonly isListed: boolean;
   readonly isAdmitted: boolean;
-  /** Whether the app has a living member there. */
+  /** Whether the app has an alive member at the address. */
   readonly isLiving: boolean;
   readonly isAppAlone: boolean;
   readonly refusal: Refusal | undefined;
-  /** Whether a fence is known to have cost a join with it. */
+  /** Whether a fence is known to have blocked a join with the address. */
   readonly hasLostJoin: boolean;
-  /** Whether the fence does not repeat that join, because it might merge two rings. */
+  /** Whether the fence refuses to retry that join, because it might merge two rings. */
   readonly isVetoed: boolean;
   /** The member that a fence of this ring was last seen to guard there. */
   readonly guarded: string | undefined;
-  /** The name of the pod that is listed there, with what our own app puts around the name of its pod. */
+  /**
+   * The member name expected for the pod that is listed there: the pod's name, with the prefix and suffix that our own
+   * app adds to its pod's name.
+   */
   readonly podName: string | undefined;
-  /** Whether the ring's members have the names of their pods, as our own app has. */
+  /** Whether the ring's members are named after their pods, judging by our own app. */
   readonly areNamedAsPods: boolean;
 }
 
-/** `hangs`: the connection was neither refused nor ended. `rebuffs`: it was taken, and ended without an answer. */
+/**
+ * The result of a ping. `hangs`: the connection was neither refused nor closed. `rebuffs`: it was accepted, and closed
+ * without a response.
+ */
 export type Reply = 'answers' | 'rebuffs' | 'hangs' | 'absent';
 
-/** What the address has answered. */
+/** The results of probing the address. */
 export interface Answers {
-  /** `none`: the host is there, and refuses connections to the admin port. */
+  /** `none` means that the host is up, and refuses connections to the admin port. */
   readonly fence: 'ours' | 'foreign' | 'none' | 'unknown';
   /** The member that our fence there guards. */
   readonly member?: string | undefined;
-  /** What that fence's answer shows by itself. */
+  /** The diagnosis that follows from that fence's response alone. */
   readonly told?: Pick<Diagnosis, 'cause' | 'isApp'> | undefined;
-  /** To a ping that looks like the app's gossip after it has left the fence. Undefined where none was sent. */
+  /** The result of a ping that looks like the app's gossip after it has left the fence. Undefined if none was sent. */
   readonly reply?: Reply;
-  /** Whether it answers under a label that only this ring has. */
+  /** Whether the member responds to a ping with a label that only this ring uses. */
   readonly takesLabel?: boolean;
-  /** Its member table, if it answers what the app would send without a fence. `hasStrangers`: a living member in it is not known as ours. */
+  /**
+   * A summary of its member table, if it responds to what the app would send without a fence. `hasStrangers` means that
+   * the table has an alive member that is not known to be ours.
+   */
   readonly bare?: { readonly writer: string | undefined; readonly hasStrangers: boolean; readonly endsAt: Stage };
 }
 
-/** An app that exits when its join fails is seldom found running. Refusals over this span stand for it, ms: Kubernetes starts it three times in 30 s. */
+/**
+ * An app that exits when its join fails is rarely running when it is probed. Rejections that span this long count as
+ * evidence that it keeps restarting. Kubernetes starts such an app three times in 30 s.
+ */
 const REPEATED_MS = 25_000;
-/** A little more than the longest pause between two such starts, ms. */
+/** Slightly more than the longest backoff between two such restarts. */
 const RESTART_PAUSE_MAX_MS = 330_000;
 
-/** Undefined unless a fence is to blame. */
+/** Returns the diagnosis, or undefined if no fence is the cause. */
 export function diagnose(suspicion: Suspicion, answers: Answers, nowMs: number): Diagnosis | undefined {
   const ours = whose(suspicion, answers);
   const found = ours && causeOf(suspicion, answers, nowMs);
@@ -96,7 +118,8 @@ function whose(
   { fence, bare, takesLabel, reply }: Answers,
 ): Diagnosis['ours'] | undefined {
   if (fence === 'ours') return 'proven';
-  // An unlisted address that a lone app dials, and at which our ring answers, is a load balancer or the like.
+  // If an isolated app dials an unlisted address and our ring responds there, the address is a load balancer or
+  // similar.
   const isWayIn = isAppAlone && refusal?.direction === 'outbound';
   if (fence === 'foreign' || !(isListed || isWayIn || guarded !== undefined)) return undefined;
   if (bare === undefined) {
@@ -107,7 +130,7 @@ function whose(
   const { writer, hasStrangers } = bare;
   if (writer !== undefined && (writer === guarded || instanceIds(writer).some((id) => id === podName)))
     return hasStrangers ? 'likely' : 'proven';
-  // Another name at a former member's address is a new owner, unless it has tried to take part.
+  // A different name at a previous member's address is a new owner, unless it has tried to join the ring.
   const isNewOwner = guarded !== undefined && refusal?.direction !== 'inbound' && !isLiving && !hasLostJoin;
   const fits = isListed ? writer !== undefined && !areNamedAsPods && !isNewOwner : isWayIn;
   return fits && !hasStrangers ? 'likely' : undefined;
@@ -121,7 +144,7 @@ function causeOf(suspicion: Suspicion, answers: Answers, nowMs: number): Answers
     return { cause: { code: 'unfenced', endsAt: bare.endsAt }, isApp: false };
   if (isLiving) return undefined;
   if (fence === 'none' && reply === 'hangs' && shouldHaveFence(suspicion)) {
-    // The hold knows only the members from before its fence went away, so it drops a new one.
+    // The kernel fallback knows only the members from before its fence went down, so it drops a new member's gossip.
     const isNewcomer = isAppAlone && guarded === undefined;
     return { cause: { code: 'fence_away', ...(isNewcomer && { address }) }, isApp: isNewcomer };
   }
@@ -138,12 +161,15 @@ function causeOf(suspicion: Suspicion, answers: Answers, nowMs: number): Answers
   return runs ? { cause: { code: 'refused', reason: refusal.reason, address }, isApp } : undefined;
 }
 
-/** Whether a fence of the ring is known or likely to have left its rules at the address. A fence that has just started has seen no other fence yet. */
+/**
+ * Whether a fence of the ring is known or likely to have left its rules at the address. "Likely" is needed because a
+ * fence that has just started has not seen any other fence yet.
+ */
 export function shouldHaveFence({ guarded, isListed, stage }: Suspicion): boolean {
   return guarded !== undefined || (isListed && stage !== 'observe');
 }
 
-/** Whether the same frames would pass now. */
+/** Whether the same frames would be allowed now. */
 function isMended(
   { reason, direction }: Refusal,
   { isAdmitted, stage }: Suspicion,

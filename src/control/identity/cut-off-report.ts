@@ -1,6 +1,6 @@
 /**
- * A cut-off is the result of the last examination, which is several seconds old. This brings it up to date for reports with what the fence knows
- * now, without asking anybody. Repairs go by the examination alone. Pure.
+ * A cut-off is the result of the last examination, which is several seconds old. This file updates it for reports with
+ * the fence's current facts, without sending probes. Repairs use only the examination's result. No I/O.
  */
 
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
@@ -18,7 +18,10 @@ export interface CurrentFacts {
   readonly isAddressShared: boolean;
 }
 
-/** Undefined if the member is back. If only the cause has ended, what remains is the join that it blocked. */
+/**
+ * Returns the updated cut-off, or undefined if the member is back. If only the cause has ended, the result is a lost
+ * join.
+ */
 export function currentCutOff(cutOff: CutOff, facts: CurrentFacts): CutOff | undefined {
   const cause: Cause = hasEnded(cutOff.cause, facts)
     ? { code: 'join_lost', hasFence: facts.hasFence, isVetoed: false }
@@ -40,7 +43,10 @@ function hasEnded(cause: Cause, { stage, isAddressShared }: CurrentFacts): boole
   }
 }
 
-/** These let gossip pass in one direction, so the member keeps refuting its death. */
+/**
+ * Whether the cause lets gossip pass in one direction. The member then keeps refuting its death, so it can look alive
+ * while it is cut off.
+ */
 function affectsAliveMembers(cause: Cause): boolean {
   return cause.code === 'unfenced' || cause.code === 'stages_apart' || 'isTold' in cause;
 }

@@ -1,6 +1,7 @@
 /**
- * Watches the promise that no fence keeps a member from its own ring. An address is in trouble while its member is missing or failing, or the fence rejects
- * its gossip. If that lasts, the address is examined again and again (cut-off-cause.ts). In a healthy ring nobody is asked anything.
+ * Detects that a fence is cutting a member off from its own ring, which must never happen. An address is tracked (as a
+ * `Trouble`) while its member is missing or failing, or while the fence rejects its gossip. If that persists, the
+ * address is examined repeatedly (cut-off-cause.ts). In a healthy ring, this sends no probes.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -9,28 +10,43 @@ import type { Rejection } from '../../proxy/contract.ts';
 import { type Answers, type Diagnosis, diagnose, type Refusal, type Suspicion } from './cut-off-cause.ts';
 
 export const CUT_OFF_MS = {
-  /** How long trouble lasts before the first examination. By then a new pod has its fence, and its join is made up for. */
+  /**
+   * How long a problem must last before the first examination. By then a new pod has its fence, and its join has been
+   * retried.
+   */
   trouble: 10_000,
-  /** How long a fence must then be found to blame. */
+  /** How long examinations must keep identifying a fence as the cause before the cut-off is reported. */
   blamed: 15_000,
-  /** The same where the member is not proven to be ours, and before a proof counts. By then a list that was out of date has usually caught up. */
+  /**
+   * Replaces `blamed` if the member is not proven to be ours. A proof must also last this long to count. By then a
+   * stale address list has usually been updated.
+   */
   lasting: 29_000,
-  /** Trouble is over when it has not shown for this long. A member that refutes its death is alive for some seconds each time. */
+  /**
+   * A problem is over once it has not been seen for this long. A member that refutes its death looks alive for some
+   * seconds each time.
+   */
   calm: 20_000,
-  /** How long a member table is used again. A member writes its whole state for each. */
+  /** How long a peer's member table is cached. Each request makes the member serialise its whole state. */
   table: 25_000,
-  /** The pause between two examinations. */
+  /** The initial delay between two examinations. */
   pause: 4_000,
-  /** It doubles up to this while nothing is found at a listed address, and up to `strangerPause` at any other. */
+  /**
+   * While examinations find nothing, the delay doubles up to this for a listed address, and up to `strangerPause` for
+   * any other.
+   */
   listedPause: 16_000,
   strangerPause: 120_000,
 } as const;
 
 const EXAMINED_AT_ONCE = 4;
-/** Addresses in trouble that no source lists. Anybody can add one by knocking. */
+/** The maximum number of tracked addresses that no source lists. Any rejected peer can add one. */
 const UNLISTED_MAX = 256;
 
-/** These say that the peer is gone, broke off or is no member at all, or they are about a third address. */
+/**
+ * Reasons that do not indicate a cut-off. They mean that the peer is gone, disconnected or is not a member, or they
+ * concern a third address.
+ */
 const BLAMELESS: ReadonlySet<RejectReason> = new Set([
   'peer_changed',
   'label_truncated',
@@ -48,27 +64,30 @@ export interface CutOff extends Omit<Diagnosis, 'ours'> {
   readonly isProven: boolean;
 }
 
-/** The ring as the fence sees it at one moment. */
+/** A snapshot of the fence's view of the ring. */
 export interface RingSight {
   /** The addresses whose members are missing or failing. */
   readonly failing: readonly string[];
   readonly rejections: readonly (Omit<Refusal, 'firstMs'> &
     Pick<Rejection, 'peer' | 'kind'> & { wouldRejectAt: unknown })[];
-  /** Undefined for an address that is the app's own, or known as another ring's. */
+  /** Returns the facts about an address. Undefined if it is the app's own, or is known to belong to another ring. */
   about(address: string, refusal: Refusal | undefined): Known | undefined;
 }
 
 export interface CutOffOptions {
   readonly clock: Pick<Clock, 'now'>;
   sight(): RingSight;
-  /** `lastRead` stands in for the address's member table while it is recent. */
+  /** `lastRead` is the cached member table of the address, if it is still recent. */
   examine(suspicion: Suspicion, lastRead: Answers['bare']): Promise<Answers>;
-  /** Renews what the fence knows of the ring. It is called when a fence is first blamed, and when a proof has lasted. */
+  /**
+   * Refreshes the fence's view of the ring. It is called when a fence is first identified as the cause, and when a
+   * proof has lasted long enough.
+   */
   refresh(): void;
 }
 
 type Table = NonNullable<Answers['bare']>;
-/** Whether a join was lost is for the watch to remember. */
+/** `hasLostJoin` is omitted because the watch tracks it itself. */
 type Known = Omit<Suspicion, 'hasLostJoin'>;
 
 interface Trouble {
@@ -79,7 +98,7 @@ interface Trouble {
   table?: { readonly bare: Table; readonly atMs: number };
   blamedSinceMs?: number | undefined;
   proof?: { readonly name: string | undefined; readonly sinceMs: number } | undefined;
-  /** The last examination found nothing. One such answer may be a lost ping. */
+  /** Whether the last examination found nothing. A single such result may be due to a lost ping. */
   wasCleared?: boolean;
   cutOff?: CutOff | undefined;
 }
@@ -99,7 +118,7 @@ export class CutOffWatch {
     return [...this.#troubles.values()].flatMap(({ cutOff }) => cutOff ?? []);
   }
 
-  /** When a member was last known to be cut off; 0: never. */
+  /** When a member was last known to be cut off, or 0 if never. */
   lastCutOffMs(): number {
     return this.#lastCutOffMs;
   }
@@ -108,7 +127,10 @@ export class CutOffWatch {
     return this.#troubles.size > 0;
   }
 
-  /** The app and the member at the address list each other. That ends a lost join also where the fence cannot read their gossip. */
+  /**
+   * Records that the app and the member at the address list each other. This clears a lost join even if the fence
+   * cannot read their gossip.
+   */
   noteJoined(address: string): void {
     if (this.#troubles.get(address)?.cutOff?.cause.code === 'join_lost') this.#troubles.delete(address);
   }
@@ -118,9 +140,9 @@ export class CutOffWatch {
     const [nowMs, sight] = [this.#options.clock.now(), this.#options.sight()];
     for (const address of sight.failing) this.#note(address, nowMs);
     for (const { peer, reason, direction, kind, wouldRejectAt, lastMs } of sight.rejections.toReversed()) {
-      // Anybody can forge the sender of a datagram.
+      // The source address of a datagram can be forged.
       const isReal = wouldRejectAt === undefined && (kind === 'stream' || direction === 'outbound');
-      // The engine's thread reports a rejection a moment after its time.
+      // The engine thread reports a rejection slightly after its timestamp, hence the margin.
       if (!isReal || BLAMELESS.has(reason) || lastMs < this.#lookedMs - CUT_OFF_MS.pause) continue;
       const trouble = this.#note(peer.address, nowMs);
       trouble.refusal = { reason, direction, firstMs: trouble.refusal?.firstMs ?? lastMs, lastMs };
@@ -133,13 +155,14 @@ export class CutOffWatch {
     for (const [address, trouble] of this.#troubles) {
       const suspicion = sight.about(address, trouble.refusal);
       if (suspicion?.isLiving) trouble.refusal = undefined;
-      // Many apps join only once, so one refusal may be all that ever shows.
+      // Many apps join only once, so a single rejection may be the only symptom. Keep the problem active.
       else if (trouble.blamedSinceMs !== undefined || (trouble.refusal && suspicion?.isListed)) trouble.lastMs = nowMs;
       const isOver = suspicion === undefined || nowMs - trouble.lastMs > CUT_OFF_MS.calm;
       if (isOver || (!suspicion.isListed && ++unlisted > UNLISTED_MAX)) this.#troubles.delete(address);
       else if (trouble.dueMs <= nowMs) due.push([trouble, suspicion]);
     }
-    // Neither strangers nor the pods of a lost zone may take the turns of a member that is cut off.
+    // Prioritise, so that unknown peers or the pods of a failed zone cannot delay the examination of a member that is
+    // cut off.
     const urgency = ([{ blamedSinceMs, refusal }, { isListed }]: (typeof due)[number]) =>
       blamedSinceMs !== undefined ? 3 : Number(isListed) + Number(isListed && refusal !== undefined);
     due.sort((a, b) => urgency(b) - urgency(a) || a[0].dueMs - b[0].dueMs);
@@ -187,12 +210,15 @@ export class CutOffWatch {
     trouble.blamedSinceMs = blamedSinceMs;
     trouble.proof = ours === 'proven' ? { name: found.name, sinceMs } : undefined;
     const hasLasted = trouble.lastMs - blamedSinceMs >= CUT_OFF_MS[ours === 'likely' ? 'lasting' : 'blamed'];
-    // The other member's fence has waited already.
+    // If the other member's fence reported the cause, it has already waited.
     if (hasLasted || 'isTold' in found.cause || cutOff !== undefined) trouble.cutOff = { ...found, address, isProven };
   }
 }
 
-/** A new owner of the address inherits nothing of what was done to the former one. */
+/**
+ * Caches the member table. If a different member sent it, the address has a new owner, and the previous owner's cut-off
+ * and rejections are discarded.
+ */
 function noteTable(trouble: Trouble, bare: Table, atMs: number): void {
   const { table, refusal } = trouble;
   trouble.table = { bare, atMs };

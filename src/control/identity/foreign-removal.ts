@@ -1,6 +1,6 @@
 /**
- * Tells the app that other rings' pods have left, if it accepted them before it had its fence. The fence cuts them off, but dskit would go on listing them
- * for up to two minutes.
+ * If the app accepted other rings' pods before it had a fence, this marks them as left in the app's member table. The
+ * fence already cuts them off, but dskit would keep listing them for up to two minutes.
  */
 
 import { type Clock, untilMultiple } from '../../base/process/clock.ts';
@@ -11,18 +11,22 @@ import type { PushPullAnswer } from '../probe/push-pull.ts';
 
 const LOOK_EVERY_MS = 1_000;
 /**
- * A member must count as foreign in two of the app's tables that are this far apart, ms. A pod of ours that got the address of another ring's pod of the
- * same name looks foreign until the API server lists it anew.
+ * A member must count as foreign in two of the app's tables that are this far apart. The reason is that one of our pods
+ * can get the address of another ring's pod with the same name, and then looks foreign until the API server lists its
+ * new address.
  */
 export const CERTAIN_AFTER_MS = 10_000;
 
 export interface ForeignRemovalOptions {
   readonly clock: Clock;
-  /** The app's last frame that named another ring's pod as a living member. */
+  /** The app's last frame that listed another ring's pod as an alive member. */
   sighting(): Contact | undefined;
   isOtherPod(member: Tuple): boolean;
   toApp(contact: Contact, rows: readonly PushPullNode[]): Promise<PushPullAnswer>;
-  /** Gets the foreigners in each of the app's member tables, at least CERTAIN_AFTER_MS before the app is told that they left. */
+  /**
+   * Called with the foreign members in each of the app's tables, at least CERTAIN_AFTER_MS before they are marked as
+   * left.
+   */
   onFound(members: readonly Tuple[]): void;
   onRemoved(members: readonly Tuple[]): void;
 }
@@ -34,7 +38,7 @@ export interface ForeignRemoval {
 
 export function createForeignRemoval(options: ForeignRemovalOptions): ForeignRemoval {
   const { clock } = options;
-  /** The keys of the foreigners in the app's last table. */
+  /** The keys of the foreign members in the app's last table. */
   let seen: ReadonlySet<string> = new Set();
   let handled: Contact | undefined;
   let isStopped = false;
@@ -50,7 +54,7 @@ export function createForeignRemoval(options: ForeignRemovalOptions): ForeignRem
     seen = new Set(foreigners.map(keyOf));
     options.onFound(foreigners.map((row) => tupleOf(row.Name, row)));
     if (certain.length === 0 || isStopped) return;
-    // The incarnation stays the member's own, so that it could refute this.
+    // The incarnation number is left unchanged, so that the member could refute this.
     const left = certain.map((row) => ({ ...row, State: NODE_STATE.left }));
     const answer = await options.toApp(contact, left);
     if (answer.outcome === 'table') options.onRemoved(certain.map((row) => tupleOf(row.Name, row)));

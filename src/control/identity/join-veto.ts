@@ -1,6 +1,7 @@
 /**
- * May two halves of a ring meet? A join spreads everything that either half knows to the other, so one foreigner in either would make it a merge. Both the
- * late join and `ringfence rejoin` obey `vetoOf`. The command demands proof besides (rejoin-decision.ts). Pure.
+ * Decides whether two halves of a ring may be joined. A join spreads everything that either half knows to the other, so
+ * a single foreign member in either would cause a merge. Both the automatic join retry and `ringfence rejoin` use
+ * `vetoOf`. The command also requires positive proof (rejoin-decision.ts). No I/O.
  */
 
 import { hostOf, instanceIds, type Tuple, tupleOf } from '../../core/gossip/gossip.ts';
@@ -11,18 +12,18 @@ import type { PushPullAnswer } from '../probe/push-pull.ts';
 
 export type Table = Extract<PushPullAnswer, { outcome: 'table' }>;
 
-/** What a member's answer to a push/pull says of its half. */
+/** One half of a ring, according to a member's response to a push/pull. */
 export interface Half {
-  /** Those that are alive or suspect. Dead and left ones are not taken over in a join. */
+  /** The members that are alive or suspect. A join does not import members that are dead or have left. */
   readonly members: readonly Tuple[];
-  /** The instances in dskit's rings that have not left. Undefined if some could not be read. */
+  /** The hash ring instances that have not left. Undefined if some could not be read. */
   readonly instances: readonly HalfInstance[] | undefined;
 }
 
 export interface HalfInstance {
   readonly key: string;
   readonly id: string;
-  /** Undefined where the instance has a host name. */
+  /** Undefined if the instance has a host name. */
   readonly ip: string | undefined;
 }
 
@@ -45,13 +46,16 @@ export interface JoinFacts {
   isAdmitted(address: string): boolean;
 }
 
-/** The member or instance that stands against a join. Its texts are not escaped. */
+/** The member or instance that blocks a join. Its strings are not escaped. */
 export interface Veto {
-  /** `foreign`: it is proven to be another ring's. `misnamed`: it breaks admit.names. `not_admitted`: it is alive at an address that no rule names. */
+  /**
+   * `foreign`: it is proven to belong to another ring. `misnamed`: it does not match admit.names. `not_admitted`: it is
+   * alive at an address that is not on the allowlist.
+   */
   readonly code: 'foreign' | 'misnamed' | 'not_admitted';
   readonly name: string;
   readonly address: string | undefined;
-  /** The KV key of an instance's ring; undefined for a member. */
+  /** The KV key of an instance's hash ring. Undefined for a member. */
   readonly key?: string;
 }
 
@@ -61,14 +65,17 @@ export function vetoOf(standing: Standing): 'foreign' | 'misnamed' | undefined {
 }
 
 /**
- * The veto against a late join. Nobody is there to overrule it, and it keeps a member of ours out. So it passes over whatever may be a stale entry of our own,
- * and over what the ring has already. `here` is the app's half. `otherLabel` is as in OpenJoin.
+ * Returns the veto against an automatic join retry, if any. No user is present to override it, and it keeps one of our
+ * members out. So it ignores entries that may be stale entries of our own, and entries that the ring already has.
+ * Foreign entries on the app's side do not block the join if that side is the larger one. `here` is the app's half, and
+ * `otherLabel` is `OpenJoin.otherLabel`.
  */
 export function vetoOfLateJoin(here: Half, there: Half, facts: JoinFacts, otherLabel?: string): Veto | undefined {
   const codeOf = (name: string, address: string | undefined, hasOwnName = false) => {
     const standing = facts.standingOf(name, address);
     if (standing.is !== 'foreign' || standing.by !== 'label' || standing.isMisnamed) return vetoOf(standing);
-    // Our own pods are named under another label too: during an update that changes it, and by a ring that they met before they had fences.
+    // Our own pods can appear under another label too: during an update that changes the label, and in the gossip of a
+    // ring that they met before they had fences.
     const mayBeOurs = hasOwnName || facts.isListed(address as string) || hexOf(standing.label) === otherLabel;
     return mayBeOurs ? undefined : vetoOf(standing);
   };
@@ -76,7 +83,8 @@ export function vetoOfLateJoin(here: Half, there: Half, facts: JoinFacts, otherL
   const ours = [here, there].flatMap(oursIn);
   const ids = new Set(ours.flatMap(({ name }) => instanceIds(name)));
   const addresses = new Set<string | undefined>(ours.map(({ address }) => address));
-  // admit.names is written for members. Where their own instances do not match it, it says nothing of the others.
+  // admit.names is meant for member names. If our own members' instances do not match it, it cannot be used to classify
+  // other instances.
   const namesFitInstances = ![here, there].some(({ instances }) =>
     instances?.some(({ id, ip }) => (ids.has(id) || addresses.has(ip)) && codeOf(id, ip) === 'misnamed'),
   );
@@ -94,7 +102,8 @@ export function vetoOfLateJoin(here: Half, there: Half, facts: JoinFacts, otherL
   ];
   const [ofApp, ofPeer] = [vetoesIn(here), vetoesIn(there)];
   const isAppInRing = oursIn(here).length > oursIn(there).length;
-  // An instance stays until somebody forgets it, so the ring's would keep a lone app out for good.
+  // An instance stays in a hash ring until someone forgets it, so a foreign instance in the ring would block a lone
+  // app's join permanently.
   const isAppJoining = here.members.length === 1 && oursIn(there).length > 1;
   const brought = isAppJoining ? ofPeer.filter(({ key }) => key === undefined) : ofPeer;
   return firstNew(brought, ofApp) ?? (isAppInRing ? undefined : firstNew(ofApp, ofPeer));

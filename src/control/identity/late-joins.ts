@@ -1,7 +1,8 @@
 /**
- * Makes up for a join that failed because one of the two members had no fence yet (gossip/open-joins.ts). Once the peer proves to be of this ring, the fence
- * introduces the app and the peer to each other by push/pulls. Each gets the other's own row and nothing else of its table or state, so nothing foreign
- * can come with it. They learn the rest by their own gossip, which passes their fences.
+ * Retries a join that failed because one of the two members had no fence yet (gossip/open-joins.ts). Once the peer is
+ * proven to belong to this ring, the fence introduces the app and the peer to each other with push/pulls. Each receives
+ * only the other's own row, not its table or state, so nothing foreign can be transferred. They learn the rest through
+ * their own gossip, which passes through their fences.
  */
 
 import { Backoff } from '../../base/process/backoff.ts';
@@ -13,14 +14,17 @@ import { NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
 import { halfOf, type JoinFacts, type Table, type Veto, vetoOfLateJoin } from './join-veto.ts';
 
-/** How often unanswered joins are checked, ms. An ordinary join has its answer by then. */
+/** How often unanswered joins are checked. A normal join has received its response by then. */
 const LOOK_EVERY_MS = 1_000;
-/** The pause after a try doubles up to this, ms. */
+/** The maximum of the exponential backoff between attempts. */
 const PAUSE_MAX_MS = 8_000;
-/** Each try that reaches a member makes both apps write their whole state. After so many of them, the pause is a minute. */
+/**
+ * Each attempt that reaches a member makes both apps serialise their whole state. So after this many attempts, the
+ * delay rises to SLOW_PAUSE_MS.
+ */
 const QUICK_TRIES = 10;
 const SLOW_PAUSE_MS = 60_000;
-/** Joins that are tried at a time. */
+/** The maximum number of concurrent attempts. */
 const TRIED_AT_ONCE = 4;
 
 type Rows = readonly PushPullNode[];
@@ -30,15 +34,24 @@ export interface LateJoinsOptions {
   readonly joins: Pick<OpenJoins, 'all' | 'close' | 'renew'>;
   /** The gossip port. */
   readonly port: number;
-  /** The addresses that are worth a try, because DNS or the API server lists them for the ring. That does not prove who has them. */
+  /**
+   * The addresses to try, which are those that DNS or the API server lists for the ring. Being listed does not prove
+   * who has an address.
+   */
   listed(): readonly string[];
-  /** Whether the present owner of the address shows this ring's label, or has a fence that does. Never rejects. */
+  /**
+   * Whether the current owner of the address responds with this ring's label, or has a fence of this ring. Never
+   * rejects.
+   */
   isProven(address: string): Promise<boolean>;
-  /** The member that was found cut off at the address. It needs no other proof, for as long as it is the one that answers there. */
+  /**
+   * Returns the name of the member that was found to be cut off at the address. That member needs no other proof, as
+   * long as it is still the one that responds there.
+   */
   cutOffAt?(address: string): string | undefined;
-  /** As of now. */
+  /** Returns the current facts. */
   facts(): JoinFacts;
-  /** What the fence strips from gossip; undefined while it strips nothing. */
+  /** The entries that the fence strips from gossip. Undefined while it strips nothing. */
   quarantine(): QuarantineSet | undefined;
   isLocal(address: string): boolean;
   toPeer(join: OpenJoin, rows: Rows): Promise<PushPullAnswer>;
@@ -46,7 +59,7 @@ export interface LateJoinsOptions {
   onJoined(name: string, address: string): void;
 }
 
-/** A late join that waits, because it would spread `veto` to the other side. */
+/** A join retry that is on hold, because it would spread the entry in `veto` to the other side. */
 export interface VetoedJoin {
   /** The peer's address. */
   readonly address: string;
@@ -55,18 +68,23 @@ export interface VetoedJoin {
 
 export interface LateJoins {
   vetoed(): readonly VetoedJoin[];
-  /** Addresses of members whose join cannot be made up, because gossip is encrypted and the fence lacks the keys. */
+  /**
+   * The addresses of members whose join cannot be retried, because gossip is encrypted and the fence lacks the keys.
+   */
   withoutKeys(): readonly string[];
   start(): void;
   stop(): void;
 }
 
-/** `unproven`: the peer has not shown that it is of this ring. `told`: both were sent the other's row; the next try shows whether they took it. */
+/**
+ * `unproven`: the peer has not proven that it belongs to this ring. `told`: each side was sent the other's row, and the
+ * next attempt checks whether they accepted it.
+ */
 type Outcome = 'joined' | 'told' | 'unproven' | 'later' | 'encrypted' | Veto;
 
 interface Attempt {
   isRunning: boolean;
-  /** Tries that reached a member. */
+  /** The number of attempts that reached a member. */
   tries: number;
   readonly backoff: Backoff;
   dueMs: number;
@@ -96,7 +114,7 @@ export function createLateJoins(options: LateJoinsOptions): LateJoins {
     if (attempt.outcome !== 'unproven') attempt.tries++;
     attempt.dueMs = clock.now() + (attempt.tries < QUICK_TRIES ? attempt.backoff.next() : SLOW_PAUSE_MS);
     if (attempt.outcome === 'joined') joins.close(join.address);
-    // A veto may last until a person acts.
+    // A veto may last until a user acts, so keep the join from expiring.
     if (typeof attempt.outcome !== 'string') joins.renew(join.address, clock.now());
   };
   const look = () => {
@@ -111,7 +129,7 @@ export function createLateJoins(options: LateJoinsOptions): LateJoins {
       const backoff = new Backoff(LOOK_EVERY_MS, PAUSE_MAX_MS);
       attempts.set(address, { isRunning: false, tries: 0, backoff, dueMs: nowMs + 1, outcome: 'later' });
     }
-    // The longest wait comes first, so that peers which never answer cannot take every turn.
+    // The most overdue attempt comes first, so that unresponsive peers cannot starve the others.
     const due = [...attempts].filter(([, { isRunning, dueMs }]) => !isRunning && dueMs <= nowMs);
     for (const [address, attempt] of due.sort(([, a], [, b]) => a.dueMs - b.dueMs).slice(0, TRIED_AT_ONCE - running)) {
       void run(wanted.get(address) as OpenJoin, attempt);
@@ -134,7 +152,7 @@ export function createLateJoins(options: LateJoinsOptions): LateJoins {
   };
 }
 
-/** `wasTold` says that the last try sent each side the other's row. */
+/** Runs one attempt. `wasTold` is whether the previous attempt sent each side the other's row. */
 async function introduce(options: LateJoinsOptions, join: OpenJoin, wasTold: boolean): Promise<Outcome> {
   const [isProven, cutOff] = [await options.isProven(join.address), options.cutOffAt?.(join.address)];
   if (!isProven && cutOff === undefined) return 'unproven';
@@ -159,7 +177,8 @@ async function introduce(options: LateJoinsOptions, join: OpenJoin, wasTold: boo
 
 function vetoAgainst(options: LateJoinsOptions, join: OpenJoin, ofApp: Table, ofPeer: Table): Veto | undefined {
   const [facts, quarantine] = [options.facts(), options.quarantine()];
-  // A member that ran without a fence may have met another ring. Its fence cuts those members off, and they are declared dead within a minute.
+  // A member that ran without a fence may have met another ring. Its fence cuts those members off, so they are declared
+  // dead within a minute. The join waits until then.
   const outsider = [...ofPeer.rows, ...ofApp.rows].find(
     (row) => isAlive(row) && !facts.isAdmitted(addressText(row.Addr)),
   );
@@ -172,7 +191,10 @@ function vetoAgainst(options: LateJoinsOptions, join: OpenJoin, ofApp: Table, of
   return vetoOfLateJoin(passing(ofApp), passing(ofPeer), facts, join.otherLabel);
 }
 
-/** The row of the member that wrote the table. Undefined also while a former owner of its address still counts as alive there. */
+/**
+ * Returns the row of the member that sent the table. Undefined if there is none, or while a previous owner of its
+ * address is still listed as alive there.
+ */
 export function writerOf(rows: Rows, port: number, isAt: (address: string) => boolean): PushPullNode | undefined {
   const there = rows.filter((row) => isAlive(row) && row.Port === port && isAt(addressText(row.Addr)));
   return there.length === 1 ? there[0] : undefined;
@@ -182,7 +204,10 @@ function knows(rows: Rows, { Name, Addr }: PushPullNode): boolean {
   return rows.some((row) => isAlive(row) && row.Name === Name && addressText(row.Addr) === addressText(Addr));
 }
 
-/** A member that restarted under its old name must hear that it was declared dead, because it is only accepted again once it refutes that. */
+/**
+ * Returns the rows that list the member as not alive. A member that restarted under its old name must receive them,
+ * because it is only accepted again once it has refuted them.
+ */
 export function accusations(rows: Rows, { Name }: PushPullNode): Rows {
   return rows.filter((row) => row.Name === Name && !isAlive(row));
 }

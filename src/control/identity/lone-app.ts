@@ -1,22 +1,28 @@
 /**
- * Finds out that members have never found each other. Such apps exchange nothing that a fence could read, and their fences cannot ping them, because only
- * gossip shows which transport an app speaks. So each fence says when its own app is alone, and two that say so are the proof.
+ * Detects that members have never found each other. Such apps exchange nothing that a fence could read. Their fences
+ * cannot ping them either, because only gossip reveals which transport an app uses. So each fence reports when its own
+ * app is isolated, and two such reports prove the problem.
  */
 
-/** How long the app must have listened without hearing any member, ms. Alertmanager's push/pulls are a minute apart. */
+/**
+ * How long the app must have listened without receiving gossip from any member. Alertmanager's push/pulls are a minute
+ * apart.
+ */
 export const ALONE_AFTER_MS = 70_000;
-/** An app with peers hears one of them more often than this, ms. */
+/** An app with peers receives gossip more often than this. */
 const QUIET_MS = 20_000;
 
 export interface LoneAppSources {
   now(): number;
-  /** When gossip last came from a peer. Undefined where the fence may not see that. */
+  /** When gossip last arrived from a peer. Undefined if the fence might not see all gossip. */
   heardMs(): number | undefined;
   /** The other addresses that should each have a member. */
   expected(): readonly string[];
-  /** Whether the app listens, and its traffic passes the fence. It is known only while `isQuiet` holds. */
+  /**
+   * Whether the app is listening, and its traffic passes through the fence. This is known only while `isQuiet` is true.
+   */
   isReady(): boolean;
-  /** Whether the fence at the address says that its app is alone. */
+  /** Whether the fence at the address reports that its app is isolated. */
   isAloneAt(address: string): boolean;
 }
 
@@ -28,7 +34,7 @@ export class LoneApp {
     this.#sources = sources;
   }
 
-  /** Whether the app hears nobody, although others are listed. */
+  /** Whether the app receives no gossip, although other members are listed. */
   isQuiet(): boolean {
     const { now, heardMs, expected } = this.#sources;
     return now() - (heardMs() ?? now()) > QUIET_MS && expected().length > 0;
@@ -43,7 +49,7 @@ export class LoneApp {
     return this.#sinceMs !== undefined && this.#sources.now() - this.#sinceMs >= ALONE_AFTER_MS;
   }
 
-  /** The listed addresses whose apps are alone too. Empty unless ours is. */
+  /** Returns the listed addresses whose apps are isolated too. Empty unless our app is isolated. */
   unmet(): readonly string[] {
     return this.isAlone() ? this.#sources.expected().filter(this.#sources.isAloneAt) : [];
   }

@@ -1,6 +1,7 @@
 /**
- * Watches the addresses that a source lists and that no living member has. An app that keeps answering pings there runs apart from ours: the ring is split.
- * Only a ping shows that, because a fence also answers while its app is down.
+ * Monitors the addresses that DNS or the API server lists, but that have no alive member. If an app keeps responding to
+ * pings at such an address, it is running separately from ours, and the ring is split. Only a ping can show this,
+ * because a fence's admin API also responds while its app is down.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -10,21 +11,27 @@ import type { Evidence } from '../adoption/readiness/evidence.ts';
 import { isAtForeignAddress } from '../adoption/readiness/standing.ts';
 import type { PingRound } from '../probe/prober.ts';
 
-/** How long an app must answer from outside of the ring, ms. A starting app listens before it joins, and gossip takes some seconds to tell everybody. */
+/**
+ * How long an app must respond from outside of the ring to count as split off. A starting app listens before it joins,
+ * and gossip needs some seconds to reach every member.
+ */
 export const APART_AFTER_MS = 15_000;
-/** The same for a member that announced its leave, ms. It answers until its process ends, for which Kubernetes allows 30 s by default. */
+/**
+ * Replaces APART_AFTER_MS for a member that has announced its leave. It responds until its process exits, for which
+ * Kubernetes allows 30 s by default.
+ */
 export const LEFT_APART_AFTER_MS = 60_000;
-/** The shortest pause between two pings of an address, ms. It is three times as long after silence. */
+/** The minimum delay between two pings of an address. It is tripled after an unanswered ping. */
 const PAUSE_MS = 2_500;
-/** Every fence pings every missing member, so the pause grows in rings that are larger than this. */
+/** Every fence pings every missing member, so in rings above this size the delay grows in proportion. */
 const SMALL_RING = 100;
 const PINGED_AT_ONCE = 32;
 
 export interface MissingMember {
-  /** Undefined where neither gossip nor its fence has named it. */
+  /** Undefined if neither gossip nor its fence has provided a name. */
   readonly name: string | undefined;
   readonly address: string;
-  /** Whether it runs, and has stayed outside of the ring for longer than a start or a leave takes. */
+  /** Whether it is running, and has been outside of the ring for longer than a start or a leave takes. */
   readonly isApart: boolean;
 }
 
@@ -35,20 +42,20 @@ export interface MissingMembersOptions {
   mayPing(address: string): boolean;
   /** Whether the pings carry the ring's label. */
   isLabelled(): boolean;
-  /** Opens a round of pings in the label mode of the app's own frames. Undefined while nobody can be pinged. */
+  /** Opens a round of pings in the label mode of the app's own frames. Undefined while pinging is not possible. */
   round(): PingRound | undefined;
 }
 
 export interface MissingMembers {
   all(): readonly MissingMember[];
-  /** Pings those that are due. Call it every few seconds. Never rejects. */
+  /** Pings the addresses that are due. Call it every few seconds. Never rejects. */
   look(): Promise<void>;
 }
 
 interface Watched {
   readonly missingSinceMs: number;
   dueMs: number;
-  /** The first and the last of the pings that it has answered in a row. */
+  /** The times of the first and the last ping in the current run of answered pings. */
   answers: { readonly firstMs: number; readonly lastMs: number } | undefined;
 }
 
@@ -59,10 +66,11 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
 
   const ping = async (pings: PingRound, row: Evidence, entry: Watched, pauseMs: number) => {
     const nowMs = clock.now();
-    // The address of a member that is gone may have a new owner while DNS still lists it. That one does not answer to the member's name.
+    // A departed member's address may have a new owner while DNS still lists it. So ping by name during that time,
+    // which a new owner ignores.
     const mayBeRecycled = nowMs - entry.missingSinceMs < DNS_AGE_MS && guardedMember(row) === undefined;
     const { address, port } = row;
-    // Any owner would answer a ping without a name and a label.
+    // Any owner of the address would respond to a ping that has neither a name nor a label.
     if (mayBeRecycled && row.name === undefined && row.fence?.outcome !== 'fence' && !isLabelled()) return;
     const { outcome } = await pings.stream({ name: mayBeRecycled ? row.name : undefined, address, port });
     entry.dueMs = nowMs + (outcome === 'answered' ? pauseMs : 3 * pauseMs);
@@ -97,17 +105,20 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
   };
 }
 
-/** One row for each listed address without a living member, unless another cluster is known to have it. */
+/**
+ * Returns one row for each listed address without an alive member, unless the address is known to belong to another
+ * ring.
+ */
 export function missingAmong(evidence: readonly Evidence[]): Evidence[] {
   const taken = new Set(evidence.filter(isLiving).map(({ address }) => address));
   const rows = evidence
     .filter((row) => row.listed && !taken.has(row.address) && !isAtForeignAddress(row))
     .sort((a, b) => a.namedMs - b.namedMs);
-  // Of several former members at one address, the latest counts.
+  // If an address has several previous members, the most recent one is used.
   return [...new Map(rows.map((row) => [row.address, row])).values()];
 }
 
-/** The member that a fence of this ring guards at the address. */
+/** Returns the name of the member that a fence of this ring guards at the address. */
 function guardedMember({ name, fence }: Evidence): string | undefined {
   if (fence?.outcome === 'fence') return name;
   return fence?.outcome === 'unknown' ? fence.member : undefined;

@@ -1,6 +1,8 @@
 /**
- * Finds the members and dskit instances of other rings' pods that are not named as their pods. Two proofs are needed: the member answers to its name at an
- * address, and the gateway of that node knows the address as the other pod's. The API server alone names old addresses after a power cut.
+ * Identifies members and dskit instances that belong to other rings' pods, but are not named after those pods. It
+ * requires two proofs: the member responds to its name at an address, and the gateway on that node confirms that the
+ * other ring's pod has the address, according to the results of the network plugin. The API server alone is not enough,
+ * because it lists old addresses after a power cut.
  */
 
 import { Backoff } from '../../base/process/backoff.ts';
@@ -15,18 +17,27 @@ import { merged } from '../../inputs/discovery/resolver.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
 import { writerOf } from './late-joins.ts';
 
-/** The pods that are asked in one round, and how many of them for their whole state, which may have megabytes. */
+/**
+ * How many pods are probed in one round, and from how many of them the whole state is requested. A state can be several
+ * megabytes.
+ */
 const ASKED_MAX = { pods: 16, tables: 2 } as const;
-/** As many as a ring may have members. */
+/** The maximum number of tracked pods. It equals the largest supported ring. */
 const KEPT_MAX = 10_000;
-/** Names of one pod. Its app may take a new one at each start. */
+/** The maximum number of names for one pod. Its app may choose a new name at each start. */
 const NAMES_MAX = 64;
-/** The pause after a pod was asked, ms. It doubles up to the maximum until the pod proves a new name. */
+/**
+ * The initial delay before a pod is probed again. It doubles up to PAUSE_MAX_MS, and is reset when the pod proves a new
+ * name.
+ */
 const PAUSE_FIRST_MS = 2_000;
 const PAUSE_MAX_MS = 5 * 60_000;
-/** An instance without a heartbeat for this long no longer runs at its address, ms. dskit sends one every 5 to 15 s. */
+/**
+ * An instance without a heartbeat for this long is considered stopped at its address. dskit sends a heartbeat every 5
+ * to 15 s.
+ */
 export const STOPPED_MS = 30_000;
-/** How far the clocks of two nodes may differ, ms. */
+/** The tolerated clock skew between two nodes. */
 const SKEW_MS = 5_000;
 
 type Member = Pick<MemberView, 'name' | 'address' | 'port' | 'state' | 'addressSinceMs'>;
@@ -38,23 +49,23 @@ export interface NeighboursOptions {
   readonly port: number;
   readonly pods: PodDirectory;
   readonly clock: Clock;
-  /** What the ring's gossip names. */
+  /** The members that the ring's gossip lists. */
   members(): readonly Member[];
   instances(): readonly Instance[];
-  /** Whether the address is admitted, or has shown the ring's label since `sinceMs`. */
+  /** Whether the address is allowed, or has sent the ring's label since `sinceMs`. */
   mayBeOurs(address: string, sinceMs?: number): boolean;
   answers(member: Tuple): Promise<boolean>;
-  /** Reads the state of the member at the address, and tells it nothing. */
+  /** Reads the state of the member at the address, without sending it any rows. */
   tableAt(address: string): Promise<PushPullAnswer>;
-  /** Asks the gateway of the pod's node. */
+  /** Whether the gateway on the pod's node confirms that the pod has the address. */
   hasAddress(pod: DirectoryPod, address: string): Promise<boolean>;
-  /** Gets a proven foreigner that the ring's gossip names. */
+  /** Called with a proven foreign member that appears in the ring's gossip. */
   onMet(foreigner: Pick<Tuple, 'name' | 'address'>): void;
-  /** Whether the ring's gossip has ever named a proven foreigner. */
+  /** Whether a proven foreign member has ever appeared in the ring's gossip. */
   hasMet(): boolean;
 }
 
-/** Another ring's pod at its present address. */
+/** Another ring's pod at its current address. */
 interface Neighbour extends PodAddress {
   readonly pod: DirectoryPod;
   /** The names of its member and the ids of its instances. */
@@ -78,7 +89,10 @@ export class Neighbours {
     this.#options = options;
   }
 
-  /** The proven members and instances, each by `placeOf`. Returns the same array until they change. */
+  /**
+   * Returns the `placeOf` keys of the proven foreign members and instances. The result is the identical array until
+   * they change.
+   */
   places(): readonly string[] {
     return this.#places;
   }
@@ -101,7 +115,7 @@ export class Neighbours {
     if (asked.length > 0) this.#publish(this.#unexplained());
   }
 
-  /** The members at addresses that are not ours, and the instances that no member of ours accounts for. */
+  /** Returns the members at addresses that are not ours, and the instances that match none of our members. */
   #unexplained(): Unexplained {
     const { members, instances, mayBeOurs, clock } = this.#options;
     const all = members();
@@ -116,7 +130,7 @@ export class Neighbours {
   #dueFor({ members, instances }: Unexplained): readonly Neighbour[] {
     const { pods, clock } = this.#options;
     const places = new Set(this.#places);
-    // A member that is named as a pod needs no question, because the pod directory knows that pod's ring.
+    // A member that is named after a pod needs no probe, because the pod directory knows that pod's ring.
     const needsProof = (name: string, address = ''): boolean =>
       !places.has(placeOf(name, address)) && instanceIds(name).every((id) => pods.named(id).length === 0);
     const ofMembers = new Set(members.flatMap(({ name, address }) => (needsProof(name, address) ? address : [])));
@@ -159,7 +173,8 @@ export class Neighbours {
       const table = await tableAt(address);
       const { rows = [], instances = [] } = table.outcome === 'table' ? table : {};
       const name = writerOf(rows, port, (at) => at === address)?.Name;
-      // A former owner of the address, who may be ours, has had no heartbeat since the pod got it.
+      // Count only instances with a heartbeat since the pod got the address. Older ones may belong to a previous owner,
+      // which may have been ours.
       const ownedFromMs = wallTime(clock, sinceMs) + SKEW_MS;
       const beating = instances.filter(
         (one) => one.state !== 'LEFT' && hostOf(one.address) === address && one.timestamp * 1_000 > ownedFromMs,
@@ -194,7 +209,8 @@ export class Neighbours {
     const named = [...members, ...instances.map(({ id, ip = '' }) => ({ name: id, address: ip }))];
     const met = named.find(({ name, address }) => present.has(placeOf(name, address)));
     if (met !== undefined && !this.#places.includes(placeOf(met.name, met.address))) this.#options.onMet(met);
-    // After a reboot the other ring still has instances at its pods' previous addresses. Those may be ours by now, so such a place counts only until the app has dropped the instance.
+    // After a reboot, the other ring still has instances at its pods' previous addresses. Those addresses may be ours
+    // by now, so such an entry counts only until the app has dropped the instance.
     const previous = placesAt(({ pod }) => (this.#options.hasMet() ? pod.addresses.map(({ address }) => address) : []));
     const stopped = instances
       .filter((one) => hasStopped(one, clock.wallNow()))
@@ -207,7 +223,10 @@ function hasStopped({ latestTimestamp }: Instance, wallMs: number): boolean {
   return wallMs - latestTimestamp * 1_000 > STOPPED_MS;
 }
 
-/** The names that our gossip had at the address by then. Two releases may use the same, and the dead member of ours is not the new owner's. */
+/**
+ * Returns the names that our gossip had at the address before `byMs`. Two releases can use the same names, and our own
+ * dead member must not be attributed to the address's new owner.
+ */
 function namedBefore({ members, instances }: Unexplained, address: string, byMs: number): readonly string[] {
   return [
     ...members.flatMap((one) => (one.address === address && one.addressSinceMs < byMs ? instanceIds(one.name) : [])),

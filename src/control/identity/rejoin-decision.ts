@@ -1,5 +1,6 @@
 /**
- * Decides whether `ringfence rejoin` may join two halves of a ring. Beyond the veto (join-veto.ts), whatever is not known to be ours counts against it. Pure.
+ * Decides whether `ringfence rejoin` may join two halves of a ring. In addition to the veto (join-veto.ts), any member
+ * or instance that is not known to be ours blocks the join. Of dskit's state, only the hash rings are checked. No I/O.
  */
 
 import { instanceIds, type Tuple } from '../../core/gossip/gossip.ts';
@@ -7,11 +8,14 @@ import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Half, type HalfInstance, type JoinFacts, vetoOf } from './join-veto.ts';
 
 export interface RejoinFacts extends JoinFacts {
-  /** Whether this very member has shown the ring's label, or has a fence of the ring. */
+  /** Whether this specific member has sent the ring's label, or has a fence of the ring. */
   isProven(member: Tuple): boolean;
 }
 
-/** Why `here` and `there` must not be joined, escaped; undefined if they may be. `others` are further halves, whose members may explain an instance. */
+/**
+ * Returns the escaped reason why `here` and `there` must not be joined, or undefined if they may be. `others` are
+ * further parts of the split ring, whose members may own an instance.
+ */
 export function refusalOfRejoin(
   here: Half,
   there: Half,
@@ -21,7 +25,8 @@ export function refusalOfRejoin(
   const ours = [here, there, ...others].flatMap(({ members }) => members).filter((one) => !doubtOf(one, facts));
   const ids = new Set(ours.flatMap(({ name }) => instanceIds(name)));
   const addresses = new Set(ours.map(({ address }) => address));
-  // A member that restarted has left its instance at its old address, and a member that is down has its instance at a listed one.
+  // A restarted member's instance may still have its old address, so match by ID too. A member that is down has its
+  // instance at a listed address.
   const isOurs = ({ id, ip }: HalfInstance) =>
     ids.has(id) || (ip !== undefined && (addresses.has(ip) || facts.isListed(ip)));
   for (const [which, { members, instances }] of [

@@ -1,7 +1,8 @@
 /**
- * `ringfence rejoin`: joins the halves of a split ring, by the push/pulls that make up for a failed join (late-joins.ts). It reads the table of each half,
- * has its members prove that they are ours, and gives each half the other's members if rejoin-decision.ts allows it. No app state is passed on: the members
- * exchange that themselves, through their fences.
+ * Implements `ringfence rejoin`, which joins the halves of a split ring with the same push/pulls that retry a failed
+ * join (late-joins.ts). It reads the table of each half and verifies that its members are ours. If rejoin-decision.ts
+ * allows the join, it sends each half the other's members. It transfers no app state: the members exchange that
+ * themselves, through their fences.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -13,15 +14,18 @@ import { type Half, halfOf, type JoinFacts, type Table, vetoOf } from './join-ve
 import { accusations, isAlive, writerOf } from './late-joins.ts';
 import { refusalOfRejoin } from './rejoin-decision.ts';
 
-/** Push/pulls at a time. Each makes a member write its whole state. */
+/** The maximum number of concurrent push/pulls. Each makes a member serialise its whole state. */
 const READ_AT_ONCE = 4;
 const PROVEN_AT_ONCE = 16;
-/** How long members have to prove themselves, ms. One of dskit shows the label only when its fence pings us (missing-members.ts). */
+/**
+ * How long members have to prove that they are ours. A dskit member reveals the label only when its fence pings us
+ * (missing-members.ts).
+ */
 export const PROOF_WAIT_MS = 12_000;
-/** How often the halves are given each other's members, and the pause in which they take them, ms. */
+/** How many times the halves are sent each other's members. PAUSE_MS is the time that they get to process them. */
 const TRIES = 10;
 const PAUSE_MS = 500;
-/** No further half is read or joined after this time, ms. */
+/** After this time, no further half is read or joined. */
 export const REJOIN_MS = 40_000;
 
 type Rows = readonly PushPullNode[];
@@ -32,11 +36,17 @@ export interface RejoinOptions {
   readonly port: number;
   /** The listed addresses of the other members. */
   readonly addresses: readonly string[];
-  /** As of now. */
+  /** Returns the current facts. */
   facts(): JoinFacts;
-  /** Whether the member's address has shown this ring's label or a fence of the ring since `sinceMs`. Never rejects. */
+  /**
+   * Whether this ring's label or one of its fences has been seen at the member's address since `sinceMs`. Never
+   * rejects.
+   */
   proves(member: Tuple, sinceMs: number): Promise<boolean>;
-  /** Why the stage of the fence at the address does not fit this one's. Never rejects. */
+  /**
+   * Resolves to the reason why the stage of the fence at the address is incompatible with ours, if it is. Never
+   * rejects.
+   */
   stageConflict(address: string): Promise<string | undefined>;
   isLocal(address: string): boolean;
   toPeer(address: string, rows: Rows): Promise<PushPullAnswer>;
@@ -44,12 +54,12 @@ export interface RejoinOptions {
 }
 
 export interface Rejoined {
-  /** As gossip has it. Undefined where nobody answered. */
+  /** The name from gossip, not escaped. Undefined if nothing responded at the address. */
   readonly name: string | undefined;
   readonly address: string;
-  /** `refused`: the join might have been a merge. */
+  /** `refused` means that the join might have caused a merge. */
   readonly outcome: 'joined' | 'refused' | 'failed';
-  /** Escaped. Undefined if it was joined. */
+  /** The escaped reason. Undefined if the member was joined. */
   readonly why: string | undefined;
 }
 
@@ -62,7 +72,7 @@ const UNANSWERED = {
   encrypted: 'encrypts with a key that is not in encryption.keyFiles',
 } as const;
 
-/** Resolves with a row for each listed member that the app lacked, or with the reason why nothing was tried. */
+/** Resolves to a row for each listed member that the app was missing, or to the reason why nothing was tried. */
 export async function rejoin(options: RejoinOptions): Promise<readonly Rejoined[] | string> {
   const { clock } = options;
   const endMs = clock.now() + REJOIN_MS;
@@ -85,7 +95,10 @@ export async function rejoin(options: RejoinOptions): Promise<readonly Rejoined[
   return lacking.map((address) => ({ name: names.get(address), address, ...(results.get(address) ?? NO_TIME) }));
 }
 
-/** Reads one table of each half, by the address that wrote it. A request without rows tells a member nothing. */
+/**
+ * Reads one table from each half, keyed by the address that sent it. The requests contain no rows, so they change
+ * nothing.
+ */
 async function readHalves({ clock, toPeer }: RejoinOptions, addresses: readonly string[], endMs: number) {
   const halves = new Map<string, Table>();
   const unanswered = new Map<string, Result>();
@@ -103,8 +116,9 @@ async function readHalves({ clock, toPeer }: RejoinOptions, addresses: readonly 
 }
 
 /**
- * The keys of the members that prove to be ours. A proof counts only from after the tables were read, and the tables are read again before a join, so that
- * it cannot be a former owner's of the address.
+ * Returns the keys of the members that are proven to be ours. A proof counts only if it is newer than the tables, and
+ * the tables are read again before a join. This ensures that the proof did not come from a previous owner of the
+ * address.
  */
 async function prove(options: RejoinOptions, here: Table, halves: readonly Table[]): Promise<ReadonlySet<string>> {
   const { clock, port } = options;
@@ -115,7 +129,7 @@ async function prove(options: RejoinOptions, here: Table, halves: readonly Table
     .flatMap((table) => halfOf(table).members)
     .filter((one) => standingOf(one.name, one.address, one.port).is === 'own');
   const proven = new Set([...known, ...(app ? [tupleOf(app.Name, app)] : [])].map(tupleKey));
-  // What an address shows says nothing of a member on another port there.
+  // A proof for an address does not cover a member on another port at that address.
   let open = (halves.length === 0 ? [] : [here, ...halves])
     .flatMap((table) => halfOf(table).members)
     .filter((one) => one.port === port && isAdmitted(one.address) && !vetoOf(standingOf(one.name, one.address)));
@@ -131,7 +145,10 @@ async function prove(options: RejoinOptions, here: Table, halves: readonly Table
   return proven;
 }
 
-/** Joins the half of the member at `contact`. Every try reads and judges both tables anew, and sends only rows of those. */
+/**
+ * Joins the half that contains the member at `contact`. Every attempt reads and checks both tables again, and sends
+ * only rows from those tables.
+ */
 async function join(
   options: RejoinOptions,
   contact: string,
@@ -161,7 +178,8 @@ async function join(
     if (tries === TRIES || clock.now() >= endMs) {
       return failed('the join was started, but the halves have not accepted all members yet; run the command again');
     }
-    // A member hears only of its own death. Its half could declare it dead before it refutes that.
+    // Send each accusation only to the accused member. If its whole half received it, they could declare the member
+    // dead before it refutes the accusation.
     const accused = [
       ...forApp.map((row) => ({ row, charges: accusations(here.rows, row) })),
       ...forPeer.map((row) => ({ row, charges: accusations(there.rows, row) })),
@@ -175,7 +193,7 @@ async function join(
   }
 }
 
-/** The living members of `other` that `table` does not have. */
+/** Returns the alive members of `other` that are missing from `table`. */
 function lackedBy(table: Table, other: Table): Rows {
   const had = new Set(halfOf(table).members.map(tupleKey));
   return other.rows.filter((row) => isAlive(row) && !had.has(tupleKey(tupleOf(row.Name, row))));

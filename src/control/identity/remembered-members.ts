@@ -1,42 +1,45 @@
-/** Keeps the members' addresses in the state file, and reads them at the start. */
+/** Stores the members' addresses in the state file, and restores them at startup. */
 
 import { type Clock, every } from '../../base/process/clock.ts';
 import type { IndirectJoins } from '../../core/gossip/indirect-joins.ts';
 import { type Remembered, type RingNow, remember, sameMembers } from '../adoption/readiness/remembered.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
 
-/** How often it is checked whether members came or went, ms. If so, the file is written at once. */
+/** How often to check whether members have joined or left. If they have, the file is written immediately. */
 export const LOOK_EVERY_MS = 10_000;
 
-/** Without such a change it is written after this share of the window, so that its times do not get too old. */
+/** Even without a change, the file is written after this fraction of the window, to keep its timestamps recent. */
 const WRITE_AFTER = 0.1;
 
 export interface RememberedMembersOptions {
   readonly clock: Clock;
   readonly windowMs: number;
-  /** What the state file had at the start. */
+  /** The content of the state file at startup. */
   readonly before: RingMemory;
   now(): Pick<RingNow, 'evidence' | 'isShared' | 'ownMs'>;
-  /** Whether DNS has answered since the start. Until then members are admitted from memory, which is no new evidence. */
+  /**
+   * Whether DNS has responded since startup. Until then, members are allowed based on the stored data, which is not new
+   * evidence.
+   */
   answered(): boolean;
-  /** Whether no member can have come or gone since the last look. */
+  /** Whether the fence is resting, in which case no member has joined or left since the last check. */
   isResting?(): boolean;
   transport(): RingMemory['transport'];
   app(): RingMemory['app'];
   appPort(): RingMemory['appPort'];
-  /** It is given the joins of `before`. Undefined while inspection is off. */
+  /** The joins in `before` are restored into this. Undefined while inspection is off. */
   readonly joins?: Pick<IndirectJoins, 'all' | 'add'> | undefined;
   save(ring: RingMemory): void;
 }
 
 export interface RememberedMembers {
-  /** What is remembered of `address` within the window. */
+  /** Returns the entry for `address`, unless it is older than the window. */
   of(address: string): Remembered | undefined;
   all(): readonly Remembered[];
-  /** Notes that a remembered member at `address` answered to its name. */
+  /** Records that a stored member at `address` responded to a ping by name. */
   confirm(address: string): void;
   start(): void;
-  /** Writes the file once more. */
+  /** Stops, and writes the file one last time. */
   stop(): void;
 }
 
@@ -44,7 +47,8 @@ export function createRememberedMembers(options: RememberedMembersOptions): Reme
   const { clock, windowMs, before } = options;
   const startedMs = clock.now();
   const isValid = ({ atMs }: Remembered) => clock.now() - atMs <= windowMs;
-  // If the wall clock was put back, times lie in the future. They count as now, or not at all beyond the window.
+  // If the wall clock was set back, stored times can be in the future. They are treated as now, or dropped if they are
+  // more than one window ahead.
   const sane = before.addresses.filter(({ atMs }) => atMs - startedMs <= windowMs);
   let known = new Map(sane.map((row) => [row.address, { ...row, atMs: Math.min(row.atMs, startedMs) }]));
   let written: ReadonlyMap<string, Remembered> = known;
@@ -96,7 +100,7 @@ export function createRememberedMembers(options: RememberedMembersOptions): Reme
       if (row !== undefined) known.set(address, { ...row, atMs: clock.now() });
     },
     start() {
-      // All fences of a process look at the same moment, so that they share a write of the file.
+      // All fences of a process check at the same moment, so that they share one write of the file.
       cancel = every(clock, LOOK_EVERY_MS, look);
     },
     stop() {

@@ -1,6 +1,7 @@
 /**
- * Temporarily admits addresses that the admission rules do not name while DNS is silent or late. It does so if a member that was there before the restart
- * answers to its name, or if a fence of our cluster vouches for the address. A new owner of the address does not answer to the member's name.
+ * Temporarily allows addresses that are not on the allowlist while DNS is unavailable or stale. An address qualifies if
+ * a member that had it before the restart responds to a ping by name, or if a fence of our ring confirms it. A new
+ * owner of the address ignores a ping with the member's name.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -12,32 +13,40 @@ import type { PingRound } from '../probe/prober.ts';
 import { shareAnswers } from '../probe/shared-answers.ts';
 import type { RememberedMembers } from './remembered-members.ts';
 
-/** How long a remembered member is admitted if the fence could not ask it, ms. A moment later the fence may be able to. */
+/**
+ * How long a stored member is allowed if the fence could not ping it, or was too starved of CPU to receive the
+ * response. A ping may succeed shortly afterwards.
+ */
 const UNASKED_MS = 5_000;
-/** How often expired admissions are removed, ms. */
+/** How often expired entries are removed. */
 const LOOK_EVERY_MS = 1_000;
-/** The most addresses that are admitted at once. Beyond that the oldest is dropped. */
+/** The maximum number of temporarily allowed addresses. The oldest is dropped first. */
 const LET_IN_MAX = 10_000;
 
 interface TemporaryAdmissionOptions {
   readonly clock: Clock;
   readonly windowMs: number;
   readonly remembering: Pick<RememberedMembers, 'of' | 'confirm'>;
-  /** Whether the rules name the address, or nothing is rejected. */
+  /** Whether the address is on the allowlist, or the stage rejects nothing. */
   isNamed(address: string): boolean;
-  /** Whether the API server lists a pod of the ring at the address. The list then takes over, so that no admission outlasts the pod. */
+  /**
+   * Whether the API server lists a pod of the ring at the address. If so, the temporary entry is removed, so that it
+   * cannot outlast the pod.
+   */
   isListedPod(address: string): boolean;
-  /** Whether DNS decides who is admitted. */
+  /** Whether the allowlist depends on DNS or the API server. */
   byListing(): boolean;
-  /** When every source had answered for the first time. Undefined until then. */
+  /** The time by which every source had responded at least once. Undefined until then. */
   answeredMs(): number | undefined;
   readonly call: IdentityProbe;
-  /** Gets all addresses that are admitted now. */
+  /** Called with all addresses that are temporarily allowed now. */
   onChange(addresses: readonly string[]): void;
 }
 
 interface TemporaryAdmission {
-  /** Whether `peer` is admitted temporarily. Resolves after `onChange` has been called. Never rejects. */
+  /**
+   * Checks `peer`, and resolves to whether it is temporarily allowed, after `onChange` has been called. Never rejects.
+   */
   ask(peer: UnclearPeer): Promise<boolean>;
   stop(): void;
 }
@@ -45,7 +54,10 @@ interface TemporaryAdmission {
 interface LetIn {
   readonly sinceMs: number;
   readonly untilMs: number;
-  /** No member's name was known to ask for, so the address may have a new owner. That risk is taken only while DNS has never answered. */
+  /**
+   * Whether the address was allowed without a ping, because no member name was known. It may have a new owner, so this
+   * risk is taken only until DNS first responds.
+   */
   readonly isUnnamed: boolean;
 }
 
@@ -55,7 +67,7 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
   const share = shareAnswers<boolean>();
   let cancel: (() => void) | undefined;
 
-  /** DNS alone decides once its answer can no longer come from a stale cache. */
+  /** DNS alone decides once its response can no longer come from a stale cache. */
   const hasDns = (sinceMs: number): boolean => {
     const answeredMs = options.answeredMs();
     return answeredMs !== undefined && clock.now() - Math.max(sinceMs, answeredMs) >= DNS_AGE_MS;
@@ -81,7 +93,7 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
     cancel ??= clock.after(LOOK_EVERY_MS, look);
   };
 
-  /** Asks the remembered members by name, and the fence at the address. */
+  /** Pings the stored members by name, and queries the fence at the address. */
   const askFor = async (address: string, members: Remembered['members']): Promise<boolean> => {
     const outcome = await options.call(
       address,
@@ -89,7 +101,7 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
     );
     if (outcome === 'answered') {
       remembering.confirm(address);
-      // The member is asked again before the memory of it gets too old.
+      // Half a window, so that the member is pinged again before its stored entry expires.
       admit(address, windowMs / 2);
     } else if (members.length > 0 && (outcome === 'unable' || outcome === 'late')) admit(address, UNASKED_MS);
     else return false;
@@ -102,7 +114,7 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
       admit(address, known.atMs + windowMs - clock.now(), true);
       return true;
     }
-    // One forged datagram must not make the fence connect to an address.
+    // A single forged datagram must not make the fence connect to an address.
     return reached || members.length > 0 ? askFor(address, members) : false;
   };
   return {
@@ -116,18 +128,19 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
 }
 
 interface LabelCheckOptions {
-  /** Opens a round of labelled pings; undefined while nobody can be pinged, and where our own frames carry no label. */
+  /** Opens a round of labelled pings. Undefined while pinging is not possible, or if our own frames carry no label. */
   round(): PingRound | undefined;
-  /** The gossip port of peers that no gossip names. */
+  /** The gossip port to use for peers that gossip does not list. */
   readonly port: number;
-  /** When the address last showed the own label; 0: never. */
+  /** When the address last sent our label, or 0 if never. */
   ownLabelMs(address: string): number;
   now(): number;
 }
 
 /**
- * Tells whether a fence at the address adds our label to the answer of a ping. A restarted fence without DNS knows nobody. That a datagram shows the label
- * proves nothing, because its source may be forged; an answer does.
+ * Returns a function that checks whether a ping to the address is answered with our label, as a fence of our ring would
+ * add it. A restarted fence without DNS has no other way to recognise members. An unsolicited labelled datagram proves
+ * nothing, because its source can be forged, but a response to our ping does.
  */
 export function createLabelCheck(options: LabelCheckOptions): (address: string) => Promise<boolean> {
   return async (address) => {

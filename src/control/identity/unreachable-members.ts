@@ -9,16 +9,22 @@ import { isLiving, type MemberView } from '../../core/gossip/members.ts';
 import type { Endpoint, FailedDial } from '../../proxy/contract.ts';
 import type { PingRound } from '../probe/prober.ts';
 
-/** How long connections must have failed, and for how much of that time the member must have been running, in ms. */
+/** How long connections must have failed, and for how much of that time the member must have been running. */
 export const UNREACHABLE_AFTER = { failingMs: 30_000, runningMs: 15_000 } as const;
-/** The pause between two pings of one member, in ms. */
+/** The delay between two pings of one member. */
 const PING_EVERY_MS = 10_000;
-/** A member that was declared dead is watched for this long after its last sign of life, in ms. It may refute that. */
+/**
+ * How long a member that was declared dead is still tracked after its last sign of life, because it may refute its
+ * death.
+ */
 const DEAD_KEPT_MS = 60_000;
-/** A record ends this long after its last failure, in ms. In a ring of 100, a member is heard about every 100 s. */
+/**
+ * A record expires this long after its last failure. In a ring of 100, traffic from a given member arrives about every
+ * 100 s.
+ */
 const FAILURE_KEPT_MS = 180_000;
 const PINGED_AT_ONCE = 8;
-/** The most members that are watched. Further failures are only logged. */
+/** The maximum number of tracked members. Further failures are only logged. */
 const WATCHED_MAX = 1_024;
 
 export interface UnreachableMember extends Endpoint {
@@ -33,7 +39,7 @@ export interface UnreachableMembersOptions {
   readonly clock: Pick<Clock, 'now'>;
   /** The other members. It is called only while a connection has failed recently. */
   members(): readonly WatchedMember[];
-  /** Undefined while nobody can be pinged. */
+  /** Opens a round of pings. Undefined while pinging is not possible. */
   round(): PingRound | undefined;
 }
 
@@ -50,7 +56,7 @@ interface Failures {
 
 export class UnreachableMembers {
   readonly #options: UnreachableMembersOptions;
-  /** By `endpointKey`. */
+  /** Keyed by `endpointKey`. */
   readonly #watched = new Map<string, Failures>();
   #isPinging = false;
 

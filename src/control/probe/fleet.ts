@@ -1,4 +1,9 @@
-/** Asks the admin APIs at the members' addresses what their fences guard, and at which stage they are. */
+/**
+ * Queries the admin APIs at the members' addresses, to learn which member each fence guards and which stage it is at.
+ *
+ * The queries need no token. They go to members, and to peers that only lack a DNS entry so far. A response is not
+ * trusted if it has another cluster label, or another member name than gossip has for that address.
+ */
 
 import { type IncomingMessage, request } from 'node:http';
 import { isDeepStrictEqual } from 'node:util';
@@ -15,21 +20,30 @@ import { createRounds, ROUND_TARGETS_MAX, visitNow } from './rounds.ts';
 import { askAlone, type Share, shareAnswers } from './shared-answers.ts';
 import { Turns } from './turns.ts';
 
-/** Addresses that are asked at the same time. */
+/** The maximum number of concurrent queries. */
 export const FLEET_IN_FLIGHT_MAX = 16;
 
-/** Addresses that a starting fence asks at once. */
+/** How many addresses a starting fence queries at once. */
 export const FIRST_ASKED_MAX = 8;
-/** How long a starting fence waits for them, ms. */
+/** How long a starting fence waits for those responses. */
 export const FIRST_WAIT_MS = 2_000;
 
-/** The same where the leader has told the ring's stages, ms. The fences' own answers are newer, but a NetworkPolicy may block them. */
+/**
+ * Replaces FIRST_WAIT_MS if the leader has reported the ring's stages. The fences' own responses are more recent, but a
+ * NetworkPolicy may block them.
+ */
 export const FIRST_WAIT_LED_MS = 200;
 
-/** The fences of a ring take a step within this time of each other, ms. An earlier answer may have come just before the other fence's step. */
+/**
+ * The fences of a ring take a step within this time of each other. So a response from within this time after our own
+ * step may predate the other fence's step.
+ */
 export const STEP_SPREAD_MS = 2_000;
 
-/** Limits of `recheck`: how many addresses it asks, how long it waits for them, and how recent an answer it accepts instead, ms. */
+/**
+ * The limits of `recheck`: how many addresses it queries, how long it waits, and the maximum age of a cached response
+ * that it accepts instead.
+ */
 export const RECHECK = { addresses: 64, waitMs: 500, freshMs: 200 } as const;
 
 type OwnRing = Pick<FenceConfig, 'cluster' | 'label' | 'isLabelShared' | 'takesAppLabel'>;
@@ -38,106 +52,140 @@ type Member = Pick<Evidence, 'address'> & Partial<Pick<Evidence, 'name' | 'state
 
 interface FleetOptions {
   readonly clock: Clock;
-  /** How long a round takes, how many addresses without news it asks, and how long an answer counts (fence/pace.ts). */
+  /**
+   * `intervalMs` is how long a round takes, `quota` is how many unchanged addresses it queries, and `keptMs` is how
+   * long a response stays valid (fence/pace.ts).
+   */
   intervalMs(): number;
   quota(): number;
   keptMs(): number;
   canWait?(sinceMs: number): boolean;
-  /** Called when an answer differs from the one before. */
+  /** Called when a response differs from the previous one. */
   onNews?(): void;
   /** The stage of our own fence. */
   stage(): Stage;
   /** When our own fence entered that stage. */
   stageSinceMs(): number;
-  /** An address that is asked in every round. */
+  /** Returns an address that is queried in every round, because it blocks the next step. */
   firstObjector?(): string | undefined;
-  /** Asks the admin API at an address. Ends within a bound and never rejects. */
+  /** Queries the admin API at an address. Has a timeout and never rejects. */
   ask(address: string): Promise<AdminAnswer>;
-  /** What the elected gateway has gathered. It spares the periodic questions, and stands in for a fence that cannot be reached. */
+  /**
+   * The data that the leader has collected. It replaces the periodic queries, and is the fallback for an unreachable
+   * fence.
+   */
   readonly leader?: {
     stages(): readonly Stage[];
     fencesAt(address: string): AdminAnswer | undefined;
     gatheredMs(): number;
   };
-  /** Whether a starting fence must not wait long for answers, although the leader has told no stage. */
+  /** Whether a starting fence must use the short timeout even though the leader has reported no stage. */
   isHurried?(): boolean;
-  /** Without it every member's fence is asked for this one alone. */
+  /**
+   * Shares responses with the ring's other fences in this process. Without it, this fence sends all of its own queries.
+   */
   readonly share?: Share;
-  /** The same for `recheck`. It shares only answers that are younger than RECHECK.freshMs, and than our own stage. */
+  /**
+   * Like `share`, for `recheck`. It shares only responses that are younger than RECHECK.freshMs and newer than our last
+   * stage change.
+   */
   readonly shareFresh?: Share;
   ring(): OwnRing;
-  /** The other members; asked for at the start of a round, once a second while there are none. */
+  /** Returns the other members. It is called at the start of each round, and once a second while there are none. */
   targets(): readonly Member[];
-  /** Whether the address is admitted now. Nobody else is asked. */
+  /** Whether the address is allowed now. No other address is queried. */
   admits(address: string): boolean;
 }
 
 export interface Fleet {
-  /** What the fence of `name` at `address` last said. Undefined where it was not asked, not lately (`keptMs`), or is no target any more. */
+  /**
+   * Returns the last response from the fence of member `name` at `address`. Undefined if it has not been queried within
+   * `keptMs`, or is no longer a target.
+   */
   report(address: string, name: string | undefined): FenceReport | undefined;
-  /** Whether `address` was asked and the question has ended, however long ago. False once it is no target any more. */
+  /** Whether a query to `address` has completed, however long ago. False once the address is no longer a target. */
   asked(address: string): boolean;
   /**
-   * For a fence that starts: the stages of our cluster's fences at `addresses`, without those that are starting themselves, within FIRST_WAIT_MS. It
-   * asks the first FIRST_ASKED_MAX that are admitted, and does not check the members' names. `onAnswer` gets each address's stages
-   * at once, for a caller that cannot wait for the slowest.
+   * For a starting fence: resolves within FIRST_WAIT_MS to the stages of our ring's fences at `addresses`, excluding
+   * those that are starting themselves. It queries the first FIRST_ASKED_MAX allowed addresses, and does not check
+   * member names. `onAnswer` receives each address's stages as they arrive, for callers that cannot wait for the
+   * slowest.
    */
   first(addresses: readonly string[], onAnswer?: (stages: readonly Stage[]) => void): Promise<readonly Stage[]>;
-  /** Asks the addresses that were not asked yet, or not since a member came to life there, at most FLEET_IN_FLIGHT_MAX. Resolves when they have answered. Never rejects. */
+  /**
+   * Queries up to FLEET_IN_FLIGHT_MAX addresses that have not been queried yet, or not since a member became alive
+   * there. Resolves once they have responded. Never rejects.
+   */
   meet(members: readonly Member[]): Promise<void>;
-  /** Whether a fence of the ring at `address` last said that its app is alone. */
+  /** Whether a fence of the ring at `address` last reported that its app is isolated. */
   isAloneAt(address: string): boolean;
-  /** The stages of the ring's fences that have our label, know their stage, and whose gossip port is in use. Each stage is listed once. */
+  /**
+   * The stages of the ring's fences that have our label, know their stage, and whose gossip port is in use. Each stage
+   * is listed once.
+   */
   gossipingStages(): readonly Stage[];
-  /** The members that the fences guard, by their last answers. */
+  /** The members that the fences guard, according to their last responses. */
   guarded(): readonly Guarded[];
-  /** Asks all addresses again where a fence answered, or the answer is older than two rounds. Resolves when that is done, or after REFRESH_WAIT_MS. Never rejects. */
+  /**
+   * Queries again every address at which a fence responded, or whose result is older than two rounds. Resolves when
+   * done, or after REFRESH_WAIT_MS. Never rejects.
+   */
   refresh(): Promise<void>;
   /**
-   * For someone who is about to read the status: asks again where the last answer was another stage than ours, or that there is no fence. It asks nobody
-   * in a ring whose fences are all at one stage. Resolves within RECHECK.waitMs, with whether it has asked anybody. Never rejects.
+   * Refreshes the data before the status is shown. It queries the addresses that last reported a different stage than
+   * ours, or no fence. So it sends nothing if all of the ring's fences are at one stage. Resolves within RECHECK.waitMs
+   * to whether it queried any address. Never rejects.
    */
   recheck(): Promise<boolean>;
   start(): void;
   stop(): void;
 }
 
-/** A member behind a fence, as its fence says. */
+/** A member behind a fence, as reported by that fence. */
 export interface Guarded {
   readonly member: string;
   readonly address: string;
-  /** The label of its cluster; undefined for our own. */
+  /** The label of the member's ring. Undefined for our own ring. */
   readonly label: Uint8Array | undefined;
   readonly atMs: number;
 }
 
 interface DatedAnswer {
   readonly answer: AdminAnswer;
-  /** When its question was sent. That is well before `atMs` for the leader's roster, and for an answer that another fence has shared. */
+  /**
+   * When the query was sent. For the leader's roster, and for a response shared by another fence, this is well before
+   * `atMs`.
+   */
   readonly askedMs: number;
 }
 
 interface Answered extends DatedAnswer {
-  /** When this fence got the answer. */
+  /** When this fence received the response. */
   readonly atMs: number;
-  /** The next question got no answer in time. */
+  /** Whether the query after this response timed out. */
   readonly missed: boolean;
 }
 
-/** Keeps at most ROUND_TARGETS_MAX answers. */
+/** Keeps at most ROUND_TARGETS_MAX responses. */
 export function createFleet(options: FleetOptions): Fleet {
   const { clock, intervalMs, ask, leader, share = askAlone, shareFresh = askAlone, ring, targets, admits } = options;
   const answers = new Map<string, Answered>();
   const turns = new Turns();
-  /** The stage of the ring's fence in an answer, once that fence knows its stage, and its member or that it has none. */
+  /**
+   * Returns the stage of the ring's fence in a response. Undefined until that fence knows its stage, and has either
+   * identified its member or found its port unused.
+   */
   const stageIn = (answer: AdminAnswer | undefined): Stage | undefined =>
     fencesOfRing(answer, ring()).find((one) => !one.starting && (one.member !== null || one.isUnused))?.stage;
 
-  /** Whether the answer names another stage than ours, and may be from before a step that both fences took. */
+  /** Whether the response has a different stage than ours, and may predate a step that both fences took. */
   const isOutdated = ({ askedMs }: DatedAnswer, stage: Stage): boolean =>
     stage !== options.stage() && askedMs < options.stageSinceMs() + STEP_SPREAD_MS;
 
-  /** What the leader's roster says, or the fence's own answer if that is newer. Undefined where the roster lacks the address. */
+  /**
+   * Returns the entry from the leader's roster, or the fence's own response if that is newer. Undefined if the roster
+   * lacks the address.
+   */
   const fromRoster = (address: string): DatedAnswer | undefined => {
     const answer = leader?.fencesAt(address);
     if (leader === undefined || answer === undefined) return undefined;
@@ -153,7 +201,7 @@ export function createFleet(options: FleetOptions): Fleet {
     });
 
   const visit = async (address: string, through: Share = askAlone): Promise<void> => {
-    // The rules may have changed since the round began.
+    // The allowlist may have changed since the round began.
     if (!admits(address)) return;
     const asked = await askFence(address, through);
     store(address, asked.answer.outcome === 'fences' ? asked : (fromRoster(address) ?? asked));
@@ -162,23 +210,27 @@ export function createFleet(options: FleetOptions): Fleet {
   const store = (address: string, { answer, askedMs }: DatedAnswer): void => {
     const before = answers.get(address);
     if (!isDeepStrictEqual(answer, before?.answer)) options.onNews?.();
-    // Fences take their steps together, so the others may have left our stage too.
+    // Fences take their steps together. If this one has left our stage, the others may have too, so query them all.
     if (stageIn(before?.answer) === options.stage() && (stageIn(answer) ?? options.stage()) !== options.stage())
       turns.reset();
     const late = answer.outcome === 'unknown' && answer.problem === 'timeout';
-    // A busy machine may be late once. Until a second loss in a row, the last answer stays, with its age.
+    // A busy machine may time out once. The last response is kept, with its original age, until a second consecutive
+    // timeout.
     const keeps = late && before?.answer.outcome === 'fences' && !before.missed;
     answers.set(address, keeps ? { ...before, missed: true } : { answer, askedMs, atMs: clock.now(), missed: false });
   };
 
-  /** Copies what the roster says of the address. Returns whether the roster has it. */
+  /** Copies the roster's entry for the address. Returns whether there was one. */
   const copyRoster = (address: string): boolean => {
     const told = fromRoster(address);
     if (told !== undefined) answers.set(address, { atMs: clock.now(), missed: false, ...told });
     return told !== undefined;
   };
 
-  /** An address whose last answer was an error is left out, because nothing is concluded from it, and it may hang. */
+  /**
+   * An address whose last result was an error is skipped, because nothing is concluded from that result, and the query
+   * may hang.
+   */
   const needsRecheck = ({ answer, askedMs }: Answered): boolean => {
     const isFresh = askedMs > options.stageSinceMs() && clock.now() - askedMs < RECHECK.freshMs;
     return answer.outcome !== 'unknown' && stageIn(answer) !== options.stage() && !isFresh;
@@ -236,7 +288,7 @@ export function createFleet(options: FleetOptions): Fleet {
   return {
     report(address, name) {
       const answered = answers.get(address);
-      // Where many addresses hang, a round takes minutes, and an old answer proves nothing of now.
+      // If many addresses hang, a round takes minutes, so a response can expire before it is renewed.
       if (answered === undefined || clock.now() - answered.atMs > options.keptMs()) return undefined;
       const { answer, atMs } = answered;
       if (answer.outcome !== 'fences') return { atMs, ...answer };
@@ -271,7 +323,8 @@ export function createFleet(options: FleetOptions): Fleet {
       const isNew = ({ address, state, changedMs = 0 }: Member): boolean =>
         (answers.get(address)?.atMs ?? -1) < (state === 'alive' ? changedMs : 0);
       const fresh = [...new Set(members.filter(isNew).map(({ address }) => address))].filter(admits);
-      // A foreigner must not wait behind a hundred members that come back from a partition.
+      // Query new addresses first, so that a foreign member is not queued behind a hundred members that return from a
+      // partition.
       fresh.sort((a, b) => Number(answers.has(a)) - Number(answers.has(b)));
       await Promise.all(fresh.slice(0, FLEET_IN_FLIGHT_MAX).map((address) => visit(address)));
     },
@@ -295,7 +348,7 @@ export function createFleet(options: FleetOptions): Fleet {
     refresh() {
       const due = [...answers]
         .filter(([, { answer, atMs }]) => answer.outcome === 'fences' || clock.now() - atMs > 2 * intervalMs())
-        // Addresses that may hang come last. One that is not reached in time keeps its last answer.
+        // Addresses that may hang come last. An address that is not reached in time keeps its last result.
         .sort(
           ([, a], [, b]) =>
             Number(a.answer.outcome === 'unknown') - Number(b.answer.outcome === 'unknown') || a.atMs - b.atMs,
@@ -309,19 +362,22 @@ export function createFleet(options: FleetOptions): Fleet {
   };
 }
 
-/** The question to an admin API. The answer: `{version, fences: [{cluster, label (hex), member (string or null), stage, starting, …}]}`. */
+/**
+ * The request path. The response is `{version, fences: [{cluster, label (hex), member (string or null), stage,
+ * starting, …}]}`.
+ */
 export const ADOPTION_PATH = '/api/v1/adoption?brief=true';
 
-/** Bytes of an answer: twice what 64 fences with the longest names need. */
+/** The maximum size of a response. It is twice what 64 fences with the longest names need. */
 export const ADMIN_ANSWER_MAX_BYTES = 256 * 1024;
 
-/** Fences of one answer; a configuration holds fewer. */
+/** The maximum number of fences in one response. It is higher than a configuration allows. */
 const FENCES_MAX = 1_024;
 
-/** memberlist has no limit for names; a longer one is refused to save memory. */
+/** memberlist does not limit the length of names. Longer names are rejected here to save memory. */
 const MEMBER_MAX_CHARS = 1_024;
 
-/** What a fence says about itself. */
+/** What a fence reports about itself. */
 export interface AnsweredFence {
   /** The name of its ring, escaped. */
   readonly cluster?: string | undefined;
@@ -329,36 +385,36 @@ export interface AnsweredFence {
   readonly label: string;
   /** The label that it proposes for its ring (`wantedLabelOf` in fence/state.ts). */
   readonly wantedLabel?: string | null | undefined;
-  /** As in FenceConfig. */
+  /** Whether all peers of that sidecar have at some point had its label. */
   readonly isLabelConfirmed?: boolean | undefined;
-  /** As in FenceConfig. */
+  /** Identifies its installation of the gateways, to tell it from a ring of the same name in another cluster. */
   readonly installation?: string | undefined;
-  /** The name of its app in gossip; null while it does not know it. */
+  /** The name of its app in gossip, or null while that is unknown. */
   readonly member: string | null;
   /** The address and port that its app advertises, unless that is its own, listed address. */
   readonly advertises?: string | undefined;
   readonly stage: Stage;
   /** Whether its stage is not known yet. */
   readonly starting: boolean;
-  /** Whether its app hears none of the listed members (identity/lone-app.ts). */
+  /** Whether its app receives no gossip from any listed member (identity/lone-app.ts). */
   readonly isAppAlone?: boolean | undefined;
   /** Whether its app has never opened the gossip port (fence/unused-port.ts). */
   readonly isUnused?: boolean | undefined;
-  /** The rejections by which it cuts off its own app (`isApp`), or the member at `address`. */
+  /** The rejections with which it is cutting off its own app (`isApp`), or the member at `address`. */
   readonly refusals?: readonly { readonly address: string; readonly reason: RejectReason; readonly isApp: boolean }[];
 }
 
-/** Entries of `refusals` in one answer. */
+/** The maximum number of `refusals` in one response. */
 export const REFUSALS_MAX = 8;
 
-/** What came of asking one address. */
+/** The result of querying one address. */
 export type AdminAnswer =
   | { readonly outcome: 'fences'; readonly fences: readonly AnsweredFence[] }
   /** The connection was refused. */
   | { readonly outcome: 'none' }
   | { readonly outcome: 'unknown'; readonly problem: FenceProblem };
 
-/** Reads the body of a 200. It is checked field by field, because any owner of the address may have written it. */
+/** Parses the body of a 200 response. Every field is validated, because any owner of the address may have sent it. */
 export function readAdminAnswer(body: string): AdminAnswer {
   let value: unknown;
   try {
@@ -426,14 +482,18 @@ function isHexLabel(value: unknown): value is string {
   return typeof value === 'string' && /^(?:[0-9a-f]{2}){1,255}$/.test(value);
 }
 
-/** The ring's name says so also while its label changes. The label says so for a member whose fence has another name for the ring, unless it is shared. */
+/**
+ * Whether the fence belongs to `ring`. A matching ring name is enough, which also works while the label changes. A
+ * matching label covers a fence that has another name for the ring, but only if no other ring shares the label.
+ */
 export function isOfRing({ cluster, label }: AnsweredFence, ring: OwnRing): boolean {
-  // No leader tells a sidecar that its label was copied.
+  // A sidecar has no leader to warn it that another ring has copied its label, so it cannot rely on a label taken from
+  // its app.
   const goesByLabel = !ring.isLabelShared && !ring.takesAppLabel;
   return cluster === ringIdOf(ring) || (goesByLabel && label === Buffer.from(ring.label).toString('hex'));
 }
 
-/** The ring's fences in an answer. Empty if no fence has answered. */
+/** Returns the ring's fences in a response. Empty if no fence responded. */
 export function fencesOfRing(answer: AdminAnswer | undefined, ring: OwnRing): readonly AnsweredFence[] {
   return answer?.outcome === 'fences' ? answer.fences.filter((fence) => isOfRing(fence, ring)) : [];
 }
@@ -445,7 +505,7 @@ interface NoFenceOfMember {
   readonly unused?: UnusedFence;
 }
 
-/** The fence of the member `name` among those of one answer, or why none is known to be its. */
+/** Finds the fence of member `name` in one response, or returns why it cannot be identified. */
 function fenceOf(
   fences: readonly AnsweredFence[],
   ring: OwnRing,
@@ -464,12 +524,15 @@ function fenceOf(
     if (ours.length > 1 || !member) return { problem };
     return { problem, member, ...(advertises !== undefined && { advertises }) };
   }
-  // Two fences of one app that disagree are made up, or broken.
+  // If two fences of one app disagree, the response is forged or broken.
   const agree = more.every(({ stage, starting }) => stage === fence.stage && starting === fence.starting);
   return agree ? { fence } : { problem: 'not_a_fence' };
 }
 
-/** The members that one answer names, each with its cluster's label; undefined for ours, which counts if two fences name the same member. */
+/**
+ * Returns the members in one response, each with its ring's label, or undefined for our ring. If one of our fences and
+ * a foreign fence report the same member, it counts as ours.
+ */
 function guardedBy(
   fences: readonly AnsweredFence[],
   ring: OwnRing,
@@ -480,29 +543,30 @@ function guardedBy(
     const isOurs = isOfRing(fence, ring);
     if (member === null || (!isOurs && ours.has(member))) return [];
     const label = Buffer.from(fence.label, 'hex');
-    // People tell a ring with our label from ours by its name.
+    // If the other ring has the same label as ours, show its name instead, so that users can tell the two apart.
     const shown = cluster !== undefined && label.equals(ring.label) ? Buffer.from(cluster) : label;
     return [{ member, label: isOurs ? undefined : shown }];
   });
 }
 
-/** From dialling to the last byte of the answer, ms. */
+/** The timeout from dialling to the last byte of the response. */
 const ASK_TIMEOUT_MS = 2_000;
 
 const HEADERS_MAX_BYTES = 8 * 1024;
 
 interface AskOptions {
   readonly network: Network;
-  /** The admin port of the peers, which is our own. */
+  /** The peers' admin port, which is the same as our own. */
   readonly port: number;
   readonly clock: Clock;
-  /** Shorter in tests. */
+  /** Tests use a shorter timeout. */
   readonly timeoutMs?: number;
 }
 
 /**
- * Makes a function that asks the admin API at one address (text, without a zone), and never rejects. Any owner of the address may answer, so time, bytes and
- * headers are limited, no redirect is followed, and nothing secret is sent.
+ * Returns a function that queries the admin API at one address (a string without a zone), and never rejects. Any owner
+ * of the address may respond, so time, bytes and headers are limited, redirects are not followed, and no secret is
+ * sent.
  */
 export function createAdminAsker({
   network,
@@ -522,7 +586,7 @@ export function createAdminAsker({
       const cancelTimeout = clock.after(timeoutMs, () => unknown('timeout'));
       const fail = (error: NodeJS.ErrnoException) => settle(answerOfError(error));
       socket.on('error', fail);
-      // Most members have no fence yet, and to make a request costs more than to find nobody.
+      // Most members have no fence yet, and building a request costs more than a refused connection. So connect first.
       socket.once('connect', () => {
         const asked = request({
           host: address,
@@ -534,7 +598,7 @@ export function createAdminAsker({
         });
         asked.on('error', fail);
         asked.on('response', (response) => readResponse(response, settle, unknown));
-        // After a switch of protocols we would hold the bare connection.
+        // A protocol upgrade would leave us holding the raw connection.
         asked.on('upgrade', () => unknown('http_error'));
         asked.end();
       });
@@ -559,7 +623,7 @@ function readResponse(
     else chunks.push(chunk);
   });
   response.on('end', () => settle(readAdminAnswer(Buffer.concat(chunks).toString('utf8'))));
-  // The answer was cut off.
+  // The response was truncated.
   response.on('error', () => unknown('http_error'));
 }
 
@@ -572,6 +636,6 @@ function answerOfError(error: NodeJS.ErrnoException): AdminAnswer {
 function problemOf(code: string): FenceProblem {
   if (code === 'ETIMEDOUT') return 'timeout';
   if (code === 'HPE_HEADER_OVERFLOW') return 'too_large';
-  // Something was reached that speaks another protocol, or hung up.
+  // These codes mean that the peer was reached, but uses another protocol or closed the connection.
   return code === 'ECONNRESET' || code === 'EPIPE' || code.startsWith('HPE_') ? 'http_error' : 'unreachable';
 }

@@ -1,6 +1,6 @@
 /**
- * The identity probe: asks whether a member of ours is at an address, by pings that name it. A member answers only to its own name, so a new owner of its
- * address stays silent.
+ * The identity probe checks whether one of our members is at an address, by pinging it by name. A member responds only
+ * to its own name, so a new owner of the address does not respond.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -9,42 +9,55 @@ import { answerTimeout } from './ping.ts';
 import type { PingResult, PingRound, ProbeTarget } from './prober.ts';
 import { askAlone, type Share, shareAnswers } from './shared-answers.ts';
 
-/** How long the secondary checks may take, ms: a little less than frames wait for them by default. */
+/** The timeout for the secondary checks. It is slightly less than the default time for which frames are buffered. */
 export const ANSWER_WAIT_MS = DEFAULT_LOOKUP_TIMES.unableMs;
-/** How long a member may take to answer, ms. By then it is also known whether anybody takes connections there. */
+/**
+ * The timeout for a member's response. By then it is also known whether anything accepts connections at the address.
+ */
 export const MEMBER_WAIT_MS = 1_700;
 /**
- * How much longer a member may take once it has accepted the connection, ms. With MEMBER_WAIT_MS it is less than push/pulls and broadcasts wait for the
- * answer.
+ * The extra time for a member that has accepted the connection. Together with MEMBER_WAIT_MS, it is less than the time
+ * for which push/pulls and broadcasts are buffered.
  */
 export const SLOW_WAIT_MS = 7_000;
 /**
- * When the secondary checks start while a slow member is waited for, ms. It is often slow because the machine is busy,
- * and then more questions make it slower.
+ * The delay before the secondary checks start while waiting for a slow member. A member is often slow because its
+ * machine is busy, and more probes would slow it further.
  */
 const PATIENT_STEP_MS = 1_500;
-/** Members of one address that are asked. */
+/** The maximum number of members that are pinged at one address. */
 const NAMES_MAX = 4;
 
 /**
- * `silent`: somebody is there, and no member answered. `nobody`: nobody takes connections there. `unable`: we cannot ask. `late`: this process had no time
- * to hear an answer.
+ * The result of a probe, other than `answered`:
+ * - `silent`: something accepts connections at the address, but no member responded.
+ * - `nobody`: nothing accepts connections there.
+ * - `unable`: the probe could not be sent.
+ * - `late`: this process was too busy to receive a response in time.
  */
 export type Outcome = PingResult['outcome'] | 'nobody' | 'late';
 
 export interface IdentityProbeOptions {
   readonly clock: Clock;
-  /** Opens a round of pings in the label mode of the app's own frames. Undefined while nobody can be pinged. */
+  /** Opens a round of pings in the label mode of the app's own frames. Undefined while pinging is not possible. */
   round(): PingRound | undefined;
-  /** Other ways to find out that a member of ours is there, the cheapest first. They never reject. */
+  /** Other ways to confirm that one of our members has the address, the cheapest first. They never reject. */
   readonly secondaryChecks: readonly ((address: string) => Promise<boolean>)[];
-  /** For patient calls, which come often: shares them with the other fences of the ring in this process. */
+  /**
+   * Shares probes with the ring's other fences in this process. It is used only for probes with `isPatient`, which are
+   * frequent.
+   */
   readonly share?: Share | undefined;
-  /** For calls that are not patient. Frames wait for a patient call however short `limits.strangerWait` is. */
+  /**
+   * The timings for probes without `isPatient`. Frames wait for a patient probe however short `limits.strangerWait` is.
+   */
   readonly times?: LookupTimes;
 }
 
-/** Whether one of `members` answers at `address`, or a secondary check vouches for it. Never rejects. With `isPatient` it waits for a slow member. */
+/**
+ * Checks whether one of `members` responds at `address`, or a secondary check confirms the address. With `isPatient`,
+ * it waits longer for a slow member. Never rejects.
+ */
 export type IdentityProbe = (address: string, members: readonly ProbeTarget[], isPatient?: boolean) => Promise<Outcome>;
 
 export function createIdentityProbe({
@@ -56,7 +69,7 @@ export function createIdentityProbe({
 }: IdentityProbeOptions): IdentityProbe {
   const callNow = (address: string, named: readonly ProbeTarget[], isPatient: boolean): Promise<Outcome> => {
     const callAll = async (): Promise<Outcome> => {
-      // It uses only connections, because memberlist puts broadcasts into its answer to a datagram, and counts them as sent.
+      // Use only TCP, because memberlist piggybacks broadcasts on its response to a UDP ping, and counts them as sent.
       const round = open();
       if (round === undefined) return 'unable';
       const slowMs = isPatient ? SLOW_WAIT_MS : 0;
@@ -79,15 +92,17 @@ export function createIdentityProbe({
     return once(key, async () => {
       let own: Promise<Outcome> | undefined;
       const ask = () => (own ??= callNow(address, named, true));
-      // Another fence's silence proves nothing, because its pod may have lost its network.
+      // Only a successful probe by another fence is reused. A failure proves nothing, because that fence's pod may have
+      // lost its network.
       return (await share(key, ask, (outcome) => outcome === 'answered')) === 'answered' ? 'answered' : ask();
     });
   };
 }
 
 /**
- * Asks the members and then `others`, each once the one before has no answer or took `nextCheckMs`. The first answer counts. The members' pings have their own
- * timeout and are always awaited: giving up on them a moment early would turn "nobody is there" into "could not ask", which admits a remembered address.
+ * Pings the members, and then runs `others` in order. Each check starts when the previous one has failed or has taken
+ * `nextCheckMs`, and the first success wins. The members' pings have their own timeout and are always awaited.
+ * Abandoning them early would turn "nothing is there" into "could not probe", which allows a remembered address.
  */
 function firstAnswer(
   clock: Clock,
@@ -104,7 +119,7 @@ function firstAnswer(
     let isOverdue = false;
     let isUnableDue = false;
     let cancelStep = () => {};
-    /** `heard`: whether an answer would have been heard. */
+    /** `heard` is whether this process was responsive enough to have received a response. */
     const settle = (heard = true) => {
       cancelStep();
       cancelWait();
@@ -115,7 +130,8 @@ function firstAnswer(
       isOverdue = true;
       if (!isMemberOpen) settle(heard);
     });
-    // 'unable' admits a remembered member, so its frames must get that outcome while they still wait.
+    // The outcome 'unable' allows a remembered member, so it must be delivered while that member's frames are still
+    // buffered.
     const cancelUnable = answerTimeout(clock, unableMs, () => {
       isUnableDue = true;
       if (outcomes.includes('unable')) settle();
@@ -140,11 +156,15 @@ function firstAnswer(
 function outcomeOfPing({ outcome, because }: PingResult & { readonly because?: string }): Outcome {
   if (because === 'late') return 'late';
   if (because === 'absent') return 'nobody';
-  // A peer that encrypts with a key that we lack may be a member that got the ring's new key before us. No other peer could read our gossip anyway.
+  // A peer that encrypts with an unknown key may be a member that received the ring's new key before we did. Any other
+  // peer with that key could not read our gossip anyway.
   return because === 'sealed' ? 'unable' : outcome;
 }
 
-/** One answer decides. Without any, one that could not be asked makes the silence of the others worthless. */
+/**
+ * Combines several outcomes. One response is enough. Without any, a probe that could not be sent makes the others'
+ * silence inconclusive.
+ */
 function outcomeOf(outcomes: readonly (Outcome | undefined)[]): Outcome | undefined {
   return (['answered', 'unable', 'late', 'nobody', 'silent'] as const).find((outcome) => outcomes.includes(outcome));
 }

@@ -1,4 +1,7 @@
-/** Opens a connection to a member as memberlist does, and sends one message on it: for the fence's own pings and push/pulls. */
+/**
+ * Opens a connection to a member in the way memberlist does, and sends one message on it. The fence's own pings and
+ * push/pulls use this.
+ */
 import { isIPv6, type Socket } from 'node:net';
 import type { LabelMode } from '../../core/policy/stage.ts';
 import { encodeAlertmanagerFrame } from '../../core/protocol/alertmanager.ts';
@@ -12,7 +15,7 @@ import { dialTls, type TlsTerms } from '../../proxy/tls/tls-socket.ts';
 
 const NO_BYTES = new Uint8Array(0);
 
-/** What every release encrypts with since protocol 2 (memberlist security.go). */
+/** The encryption version that every memberlist release has used since protocol 2 (memberlist security.go). */
 export const ENCRYPTION_VERSION = 1;
 
 export type MemberTransport = 'native' | 'dskit' | 'alertmanager';
@@ -29,11 +32,13 @@ export interface MemberStreamOptions {
   readonly transport: MemberTransport;
   /** Undefined without TLS. */
   readonly tls: TlsTerms | undefined;
-  /** The address to dial from, for its family; undefined: the system's choice. */
+  /** The source address, used only for peers in the same address family. If undefined, the system chooses. */
   readonly localAddress: string | undefined;
 }
 
-/** The bytes of `plain` on a connection, without the framing of the transport. `seal`: undefined in a ring without encryption. */
+/**
+ * Encodes `plain` for a connection, without the transport's framing. `seal` is undefined in a ring without encryption.
+ */
 export function streamBytes(
   plain: Uint8Array,
   label: Uint8Array,
@@ -45,7 +50,10 @@ export function streamBytes(
   return Buffer.concat([labelMode === 'own' ? encodeLabelHeader(label) : NO_BYTES, body]);
 }
 
-/** Dials the member and sends `message`, which `streamBytes` made, once it is connected. The caller reads the answer and closes the socket. */
+/**
+ * Dials the member and, once connected, sends `message`, which must come from `streamBytes`. The caller reads the
+ * response and closes the socket.
+ */
 export function sendToMember(options: MemberStreamOptions, member: Endpoint, message: Uint8Array): Socket {
   const { transport } = options;
   const socket = dial(options, member);
@@ -53,7 +61,8 @@ export function sendToMember(options: MemberStreamOptions, member: Endpoint, mes
     if (transport === 'dskit') socket.write(Buffer.concat([Uint8Array.of(DSKIT_STREAM), message]));
     else if (transport === 'native') socket.write(message);
     else {
-      // The frame needs a record of its own (protocol/alertmanager.ts), so the message waits until it is written.
+      // Alertmanager's frame needs its own TLS record (protocol/alertmanager.ts), so the message is sent only after the
+      // frame has been written.
       const frame = encodeAlertmanagerFrame({ kind: 'stream', from: '', msg: NO_BYTES });
       socket.write(frame, () => socket.write(message));
     }

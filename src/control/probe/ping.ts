@@ -1,4 +1,6 @@
-/** Pings other members in memberlist's own way, by datagram and by connection, with the fence's label, transport, keys and certificates. */
+/**
+ * Sends memberlist pings to other members over UDP and TCP, with the fence's label, transport, keys and certificates.
+ */
 import { randomInt } from 'node:crypto';
 import type { Socket as DatagramSocket, RemoteInfo } from 'node:dgram';
 import { isIPv6 } from 'node:net';
@@ -30,20 +32,20 @@ import type { Pinger, PingResult, ProbeTarget } from './prober.ts';
 import type { PushPullOptions } from './push-pull.ts';
 
 const SEQ_NO_END = 2 ** 32;
-/** How long the ring's transport is cached, ms. Finding it out means reading thousands of counters. */
+/** How long the detected transport is cached. Detecting it reads thousands of counters. */
 const SPOKEN_MS = 10_000;
 const NO_BYTES = new Uint8Array(0);
 
 export interface PingerOptions {
   readonly config: Pick<FenceConfig, 'mode' | 'labelModes' | 'encryption'>;
   readonly context: FenceContext;
-  /** With the fence's certificates. */
+  /** Includes the fence's certificates. */
   readonly streams: Pick<StreamSettings, 'transport' | 'tls'>;
   readonly clock: Clock;
   readonly network: Network;
-  /** The fence's counters. They tell what the ring speaks, where the configuration does not. */
+  /** The fence's counters. They reveal the ring's transport if the configuration does not specify it. */
   counterBuffers(): readonly ArrayBufferLike[];
-  /** The transport before a restart. */
+  /** The transport that was in use before the fence restarted. */
   readonly transportBefore?: RingMemory['transport'];
 }
 
@@ -51,7 +53,7 @@ export interface PingerOptions {
 export function createPinger(options: PingerOptions): Pinger {
   const { config, context, streams, clock, network } = options;
   const localAddress = config.mode.kind === 'listen' ? concrete(config.mode.listen.address) : undefined;
-  // In transparent mode, an answer from a gossip port passes the engine's thread, which may strip its label.
+  // In transparent mode, a response from the gossip port passes through the engine thread, which may strip its label.
   const seesLabel = ({ port }: ProbeTarget) => config.mode.kind === 'listen' || port !== config.mode.port;
   const openSocket = keepPorts(network);
   let spoken: { readonly transport: MemberTransport | undefined; readonly atMs: number } | undefined;
@@ -78,12 +80,13 @@ export function createPinger(options: PingerOptions): Pinger {
         seesLabel,
         sent(target) {
           const address = seesLabel(target) ? undefined : parseAddress(target.address);
-          // The engine's thread takes a labelled answer for proof only if it knows that something was sent.
+          // The engine thread accepts a labelled response as proof only if it knows that a ping was sent.
           if (address !== undefined) context.peers.sent(address, target.port, context.now());
         },
       });
       const stream = { clock, network, frames, transport, tls: streams.tls, localAddress };
-      // If gossip gave a name, it could be read. Without one, the ring may be encrypted, and we have no keys.
+      // If gossip provided a name, the fence can read the gossip. Without a name, the ring may use encryption for which
+      // we have no keys.
       const mayAsk = ({ name, port }: ProbeTarget) =>
         port > 0 && (keyring !== undefined || sealed === false || name !== undefined);
       const datagrams = transport === 'native' && streams.tls === undefined;
@@ -100,8 +103,8 @@ export function createPinger(options: PingerOptions): Pinger {
 type OpenSocket = (family: 4 | 6, from: string | undefined) => DatagramSocket;
 
 /**
- * Opens each socket on the port of the last one, if that is free. A member's fence keeps a record and two flows for each port that pings it, so a new port
- * in each round would fill its tables.
+ * Opens each socket on the same port as the previous one, if that port is free. A member's fence keeps a record and two
+ * flows for each source port that pings it, so a new port in each round would fill its tables.
  */
 function keepPorts(network: Network): OpenSocket {
   const ports = { 4: 0, 6: 0 };
@@ -121,12 +124,12 @@ function nextSeqNo(): number {
   return randomInt(1, SEQ_NO_END);
 }
 
-/** Undefined for an address that stands for all of the machine's. */
+/** Returns undefined for a wildcard address. */
 function concrete(address: string): string | undefined {
   return address === '0.0.0.0' || address === '::' ? undefined : address;
 }
 
-/** Encrypts in the same way as the app's own frames are encrypted when they leave this fence. */
+/** Returns encryption settings that match the app's own frames as they leave this fence. */
 export function sealOf(
   { config, context }: Pick<PingerOptions, 'config' | 'context'>,
   keyring: Keyring,
@@ -137,7 +140,7 @@ export function sealOf(
   return { keyring, aad: form === 'label' ? context.label : NO_BYTES };
 }
 
-/** The transport of most frames that the app sent or took; undefined while there are none. */
+/** Returns the transport of most frames that the app sent or received. Undefined while there are none. */
 export function spokenTransport(counterBuffers: readonly ArrayBufferLike[]): RingMemory['transport'] {
   const seen = { native: 0, dskit: 0 };
   for (const { direction, transport, verdict, value } of readFrames(counterBuffers)) {
@@ -148,28 +151,43 @@ export function spokenTransport(counterBuffers: readonly ArrayBufferLike[]): Rin
   return seen.dskit > seen.native ? 'dskit' : 'native';
 }
 
-/** The answer to a datagram passes the fence's own data path, which may put the app's label on it. */
+/**
+ * Returns the other labels that a response may carry. The response to a UDP ping passes through the fence's own data
+ * path, which may put the app's label on it.
+ */
 function otherOwnLabels(context: PingerOptions['context']): readonly Uint8Array[] {
   const { app, settings } = context.snapshot();
   return [app?.label, settings.secondLabel].flatMap((label) => (label === undefined ? [] : [label]));
 }
 
-/** Makes pings, and recognises their answers. Any bytes may be given as an answer. */
+/** Encodes pings and recognises their responses. It is safe to pass arbitrary bytes as a response. */
 interface PingFrames {
-  /** A datagram: label header and probe. Zeros behind the probe, which members do not read, make it at least `paddedBytes` long. */
+  /**
+   * Encodes a datagram: the label header and the ping. It is padded to at least `paddedBytes` with trailing zeros,
+   * which members ignore.
+   */
   packet(probe: FencePing, paddedBytes?: number): Uint8Array;
-  /** The bytes on a connection, without the framing of the transport: label header and probe. */
+  /** Encodes the label header and the ping for a connection, without the transport's framing. */
   stream(probe: FencePing): Uint8Array;
-  /** The label state of a datagram that answers the ping `seqNo`; undefined for any other datagram. */
+  /** Returns the label state of a datagram that responds to the ping `seqNo`. Undefined for any other datagram. */
   packetAnswer(datagram: Uint8Array, seqNo: number): 'own' | 'none' | undefined;
-  /** Whether `bytes`, the beginning of what a connection sent, answer the ping `seqNo`. `sealed`: no key of ours opens them. */
+  /**
+   * Checks whether `bytes`, the data received on a connection so far, respond to the ping `seqNo`. `sealed` means that
+   * none of our keys decrypts them.
+   */
   streamAnswer(bytes: Uint8Array, seqNo: number): 'answer' | 'more' | 'other' | 'sealed';
 }
 
-/** Bytes that an answer may unpack to. It holds a number; a datagram may hold some gossip besides. */
+/**
+ * The maximum decompressed size of a response. It contains only a sequence number, plus piggybacked gossip if it is a
+ * datagram.
+ */
 const EXPANDED_MAX_BYTES = 64 * 1024;
 
-/** `seal` is undefined in a ring without encryption. `labelMode` says whether the pings carry the label. An answer may have one of `others`. */
+/**
+ * `seal` is undefined in a ring without encryption. `labelMode` sets whether the pings carry the label. A response may
+ * also carry one of the labels in `others`.
+ */
 function createPingFrames(
   label: Uint8Array,
   seal: Seal | undefined,
@@ -202,7 +220,7 @@ function createPingFrames(
       const body = datagram.subarray(bodyAt);
       const opened =
         seal === undefined ? undefined : openSealedPacket(seal.keyring, body, carried.length > 0 ? carried : label);
-      // If no key decrypts it, it may be plain text, as members answer while encryption is being turned on.
+      // If no key decrypts the response, it may be plaintext, which members send while encryption is being rolled out.
       if (!isAnswer(opened?.ok === true ? opened.value.plain : body, seqNo)) return undefined;
       if (seal !== undefined && opened?.ok === true) noteSealOfMember({ keyring: seal.keyring, key: opened.value.key });
       return carried.length > 0 ? 'own' : 'none';
@@ -231,27 +249,30 @@ function createPingFrames(
   };
 }
 
-/** How long the answer to a datagram may take, ms. */
+/** The timeout for a UDP ping. */
 export const PACKET_WAIT_MS = 1_000;
 
-/** Datagrams of the target that are read for one answer: gossip may come before it. */
+/** The maximum number of datagrams that are read from the target per ping. Gossip may arrive before the response. */
 const READ_MAX = 8;
 
 interface PacketPingsOptions {
   readonly clock: Clock;
   readonly openSocket: OpenSocket;
   readonly frames: PingFrames;
-  /** The address to bind to, for its family; undefined: the system's choice. */
+  /** The address to bind to, used only for peers in the same address family. If undefined, the system chooses. */
   readonly localAddress: string | undefined;
   nextSeqNo(): number;
-  /** Called before a datagram leaves. */
+  /** Called before a datagram is sent. */
   sent(target: ProbeTarget): void;
-  /** Whether answers of the target reach us with their label. */
+  /** Whether the target's responses reach us with their label intact. */
   seesLabel(target: ProbeTarget): boolean;
 }
 
 interface PacketPings {
-  /** Ends within a few times PACKET_WAIT_MS, and never rejects. A second ping at a time to one address and port is `unable`. */
+  /**
+   * Resolves within a few times PACKET_WAIT_MS, and never rejects. A second concurrent ping to the same address and
+   * port returns `unable`.
+   */
   ping(target: ProbeTarget): Promise<PingResult>;
   close(): void;
 }
@@ -259,19 +280,22 @@ interface PacketPings {
 interface Waiting {
   readonly seqNo: number;
   readonly socket: DatagramSocket;
-  /** Takes a datagram of the target. */
+  /** Handles a datagram from the target. */
   take(datagram: Uint8Array): void;
   settle(result: PingResult): void;
 }
 
-/** One socket for each family and round, opened by the first ping. A late answer counts for no later ping, because each has a random number. */
+/**
+ * Uses one socket per address family and round, which the first ping opens. Each ping has a random sequence number, so
+ * a late response cannot match a later ping.
+ */
 function createPacketPings(options: PacketPingsOptions): PacketPings {
   const { clock, openSocket, frames, localAddress, nextSeqNo, sent, seesLabel } = options;
   const sockets = new Map<4 | 6, DatagramSocket | undefined>();
   const waiting = new Map<string, Waiting>();
   let closed = false;
 
-  /** Undefined when it cannot be bound. Some failures come only later. */
+  /** Returns undefined if the socket cannot be bound. Some failures are reported only later, as 'error' events. */
   const open = (family: 4 | 6): DatagramSocket | undefined => {
     const isOurs = localAddress !== undefined && isIPv6(localAddress) === (family === 6);
     let socket: DatagramSocket;
@@ -283,7 +307,7 @@ function createPacketPings(options: PacketPingsOptions): PacketPings {
     }
     sockets.set(family, socket);
     socket.on('message', (datagram: Uint8Array, from: RemoteInfo) => {
-      // memberlist answers from its gossip port, where the ping went.
+      // memberlist responds from its gossip port, which is the port that the ping was sent to.
       const { address, port } = endpointOf(from.address, from.port);
       waiting.get(`${address} ${port}`)?.take(datagram);
     });
@@ -325,7 +349,7 @@ function createPacketPings(options: PacketPingsOptions): PacketPings {
             if (error !== null && waiting.get(key)?.seqNo === seqNo) settle(resultOfError(error));
           });
         } catch {
-          // The socket failed meanwhile.
+          // The socket has failed since it was opened.
           settle(UNABLE);
         }
       });
@@ -339,13 +363,15 @@ function createPacketPings(options: PacketPingsOptions): PacketPings {
   };
 }
 
-/** From dialling to the answer, ms. */
+/** The timeout for a TCP ping, from dialling to the response. */
 const STREAM_WAIT_MS = 3_000;
 
-/** Bytes that are read for an answer. It has a dozen, or about fifty when it is encrypted. */
+/**
+ * The maximum number of bytes that are read for a response. A real one has about 12, or about 50 if it is encrypted.
+ */
 const READ_MAX_BYTES = 4 * 1024;
 
-/** Whether the member answers a ping on a connection that carries `label`, which is empty for none. Never rejects. */
+/** Whether the member responds to a TCP ping that carries `label`. An empty `label` means no label. Never rejects. */
 export async function answersToLabel(
   options: MemberStreamOptions & { readonly clock: Clock; readonly keyring: Keyring | undefined },
   member: Endpoint,
@@ -357,7 +383,10 @@ export async function answersToLabel(
   return outcome === 'answered';
 }
 
-/** Pings whoever is there, on a connection like that of a push/pull with these options. Never rejects. */
+/**
+ * Sends a TCP ping with the same connection settings as a push/pull with these options. Without a name, any member at
+ * the address may respond. Never rejects.
+ */
 export function pingAs(
   options: Omit<PushPullOptions, 'limits'>,
   member: Endpoint & { readonly name?: string },
@@ -368,8 +397,9 @@ export function pingAs(
 }
 
 /**
- * A ping that waits for a slow member opens another connection if the last has had no handshake after this time, ms. The kernel repeats a lost SYN only after
- * a second, so two losses would make a living member look absent.
+ * A ping that waits for a slow member opens another connection if the previous one has not completed its handshake
+ * within this time. The kernel retransmits a lost SYN only after a second, so two losses would make an alive member
+ * look absent.
  */
 const REDIAL_MS = 400;
 
@@ -379,8 +409,8 @@ interface StreamPingOptions extends MemberStreamOptions {
 }
 
 /**
- * Pings on a new connection, as memberlist does over TCP (net.go `sendPingAndWaitForAck`). Ends within a few times `waitMs` and `slowMs`, never rejects, and leaves
- * nothing open.
+ * Pings on a new connection, as memberlist does over TCP (net.go `sendPingAndWaitForAck`). Resolves within a few times
+ * `waitMs` and `slowMs`, never rejects, and leaves no socket open.
  */
 function pingStream(
   options: StreamPingOptions,
@@ -399,14 +429,15 @@ function pingStream(
       settled = true;
       cancel();
       cancelRedial?.();
-      // After an answer the connection ends in order, so that the member logs no error.
+      // After a response, close the connection gracefully, so that the member logs no error.
       if (result.outcome === 'answered') socket.destroySoon();
       else socket.destroy();
       resolve(result);
     };
     const giveUp = (heard: boolean) => settle(heard ? (isThere ? SILENT : ABSENT) : LATE);
     let cancel = answerTimeout(clock, waitMs, (heard) => {
-      // A member that is asked for another name hangs up at once. A connection that stays open has a slow member behind it.
+      // A member that is pinged with another name closes the connection immediately. So a connection that stays open
+      // indicates a slow member.
       if (isThere && slowMs > 0) cancel = answerTimeout(clock, slowMs, giveUp);
       else if (redial === undefined) giveUp(heard);
       else void redial.then(settle);
@@ -437,8 +468,8 @@ function pingStream(
 }
 
 /**
- * Failures of our own, which say nothing about the member: descriptors, memory, permissions and routes of this machine. A certificate without the name that
- * we ask for is one too, because the app may ask for another name.
+ * Local errors, which say nothing about the member: this machine's descriptors, memory, permissions and routes. A
+ * certificate name mismatch is included, because the app may expect a different name than we do.
  */
 const OWN_FAULTS: ReadonlySet<string> = new Set([
   'EMFILE',
@@ -470,15 +501,16 @@ function resultOfError(error: unknown): PingResult {
   return OWN_FAULTS.has(code) ? UNABLE : SILENT;
 }
 
-/** A timer that fires this much too late, ms, shows that the process was busy or stopped, or that its clock jumped. */
+/** A timer that fires this much too late shows that the process was busy or stopped, or that its clock jumped. */
 const LATE_MS = 250;
 
-/** How often a wait that ended late is repeated. */
+/** How many times a wait is repeated if its timer fires late. */
 const RENEWALS_MAX = 3;
 
 /**
- * Calls `onOver` once `waitMs` have passed in which an answer would have been heard, so that our own lateness is not taken for silence. `heard` is false if
- * every try ended late: then silence means nothing. The returned function cancels the wait.
+ * Calls `onOver` once `waitMs` have passed during which this process was responsive, so that our own delay is not
+ * mistaken for the peer's silence. `heard` is false if the timer fired late on every attempt, in which case silence
+ * means nothing. Returns a function that cancels the wait.
  */
 export function answerTimeout(clock: Clock, waitMs: number, onOver: (heard: boolean) => void): () => void {
   let renewals = 0;
@@ -493,7 +525,7 @@ export function answerTimeout(clock: Clock, waitMs: number, onOver: (heard: bool
         wait();
         return;
       }
-      // Timers run before sockets are read, and an answer may be there already.
+      // Timers run before sockets are read, and a response may already be queued.
       setImmediate(() => {
         if (!cancelled) onOver(!late);
       });

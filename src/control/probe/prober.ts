@@ -1,6 +1,6 @@
 /**
- * Pings the other members in turn, with the cluster's label, by datagram and by connection. An answer proves that labelled gossip reaches the app;
- * a member that predates labels drops the ping.
+ * Pings the other members in turn with the cluster label, over UDP and TCP. A response proves that labelled gossip
+ * reaches the member's app. A memberlist version that predates labels drops the ping.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -13,73 +13,102 @@ import { type Candidate, Turns } from './turns.ts';
 const PROBES_IN_FLIGHT_MAX = 32;
 
 /**
- * After this many rounds without an answer a member is asked only once in SELDOM_ROUNDS: a memberlist that predates labels logs an error for each ping that it
- * drops, and a half-adopted ring is full of them.
+ * After this many rounds without a response, a member is pinged only once per SELDOM_ROUNDS. A memberlist version that
+ * predates labels logs an error for each ping that it drops, and a ring in mid-rollout has many such members.
  */
 const PATIENT_ROUNDS = 3;
 export const SELDOM_ROUNDS = 6;
 
 export interface ProbeTarget extends Partial<Pick<Candidate, 'known' | 'isDue'>> {
-  /** Its name by gossip. Undefined where only DNS names the address, and anybody there may answer. */
+  /**
+   * The member's name in gossip. Undefined if only DNS lists the address, in which case any member there may respond.
+   */
   readonly name: string | undefined;
-  /** As formatAddress writes it. */
+  /** In the format of formatAddress. */
   readonly address: string;
   readonly port: number;
-  /** Its fence is known to take the label by now, so its silence does not make it rest. */
+  /** Whether its fence is known to accept the label by now. If so, unanswered pings cause no backoff. */
   readonly promising?: boolean;
-  /** It must show the label again in this round. Unless it has its turn anyway, it gets only a datagram, because no other answer has a label. */
+  /**
+   * Whether it must prove in this round that it sends the label. Outside of its regular turn it gets only a UDP ping,
+   * because only UDP responses carry a label.
+   */
   readonly needsProof?: boolean;
-  /** Its datagram is padded to this size. The prober sends such a ping besides the ordinary one, to see whether fragments arrive. */
+  /** The size of an extra, padded UDP ping, which tests whether fragments arrive. */
   readonly paddedBytes?: number | undefined;
 }
 
 /** The outcome of one ping. */
 export type PingResult =
-  /** `label` is undefined where it cannot be seen: on connections, and behind the fence's own rules. */
+  /** `label` is undefined if it is not visible: on TCP, and if the response passed through the fence's own rules. */
   | { readonly outcome: 'answered'; readonly label: 'own' | 'none' | undefined }
-  /** No answer in time, or something else. `because`: nobody took the connection, or what came is sealed under no key of ours. */
+  /**
+   * No valid response arrived in time. `absent`: nothing accepted the connection. `sealed`: none of our keys decrypts
+   * the response.
+   */
   | { readonly outcome: 'silent'; readonly because?: 'absent' | 'sealed' }
-  /** It was not asked, or we could not listen, so nothing is known. `because`: this process had no time to hear an answer. */
+  /**
+   * The ping was not sent, or we could not listen for the response, so nothing is known. `late`: this process was too
+   * busy to receive a response in time.
+   */
   | { readonly outcome: 'unable'; readonly because?: 'late' };
 
-/** The sockets of one round. Pings end within a bound and never reject. */
+/** The sockets of one round. Pings have a timeout and never reject. */
 export interface PingRound {
-  /** Undefined where the transport has no datagrams. */
+  /** Undefined if the transport does not use UDP. */
   readonly packet: ((target: ProbeTarget) => Promise<PingResult>) | undefined;
-  /** `waitMs`: from dialling to the answer; by default long enough for a slow member. `slowMs`: how much longer to wait if the connection was accepted. */
+  /**
+   * `waitMs` is the timeout from dialling to the response, and its default is long enough for a slow member. `slowMs`
+   * extends it if the connection was accepted.
+   */
   stream(target: ProbeTarget, waitMs?: number, slowMs?: number): Promise<PingResult>;
   /** Must be called after the last ping has ended. */
   close(): void;
 }
 
 export interface Pinger {
-  /** Opens a round of pings, by default labelled. Undefined while nobody can be asked: without the keys of encrypted gossip, or before the transport is known. */
+  /**
+   * Opens a round of pings, labelled by default. Undefined while pinging is not possible: without the keys for
+   * encrypted gossip, or before the transport is known.
+   */
   round(labelMode?: LabelMode): PingRound | undefined;
 }
 
 interface ProberOptions {
   readonly clock: Clock;
-  /** How long a round takes, unless thousands do not answer, and how many members without news it asks (fence/pace.ts). */
+  /**
+   * `intervalMs` is how long a round takes, unless thousands of members time out. `quota` is how many unchanged members
+   * it pings (fence/pace.ts).
+   */
   intervalMs(): number;
   quota(): number;
   canWait?(sinceMs: number): boolean;
-  /** Called when an answer differs from the one before. */
+  /** Called when a result differs from the previous one. */
   onNews?(): void;
-  /** Asked for at the start of a round, once a second while there are none. Of several members at one address and port, any may answer. */
+  /**
+   * Returns the members to ping. It is called at the start of each round, and once a second while there are none. If
+   * several members have the same address and port, any of them may respond.
+   */
   targets(): readonly ProbeTarget[];
   /** Whether the member has died or left since the round began. */
   isGone(target: ProbeTarget): boolean;
   readonly pinger: Pinger;
-  /** Without it every member is asked for this fence alone. */
+  /** Shares results with the ring's other fences in this process. Without it, this fence sends all of its own pings. */
   readonly share?: Share;
-  /** The answer to our datagram carried the own label, which no single forged datagram can do. */
+  /** Called when the response to a UDP ping carried our label. A single forged datagram cannot cause this. */
   onOwn(address: string): void;
 }
 
 export interface Prober {
-  /** The last answers of the member `name` at `address` and `port`. Undefined where it was not asked yet, or is no target any more. */
+  /**
+   * Returns the last results for member `name` at `address` and `port`. Undefined if it has not been pinged yet, or is
+   * no longer a target.
+   */
   report(target: ProbeTarget): ProbeReport | undefined;
-  /** Asks those again whose last ping is older than two rounds, or `only` those at the given addresses. Resolves when that is done, or after REFRESH_WAIT_MS. Never rejects. */
+  /**
+   * Pings again the members whose last ping is older than two rounds, or just those at the addresses in `only`.
+   * Resolves when done, or after REFRESH_WAIT_MS. Never rejects.
+   */
   refresh(only?: ReadonlySet<string>): Promise<void>;
   start(): void;
   stop(): void;
@@ -89,20 +118,20 @@ const NEVER_ASKED: ProbeLeg = { askedMs: 0, answeredMs: 0, answer: undefined, si
 
 interface Entry {
   readonly target: ProbeTarget;
-  /** The members that its answers stand for: more than one where several share address and port. */
+  /** The members that the results apply to. There are several if they share an address and port. */
   readonly names: ReadonlySet<string | undefined>;
   packet: ProbeLeg | undefined;
   stream: ProbeLeg;
   /** Undefined unless the target has `paddedBytes`. */
   padded: ProbeLeg | undefined;
-  /** Rounds in a row without any answer. */
+  /** The number of consecutive rounds without any response. */
   silentRounds: number;
 }
 
-/** Whether a member that dropped the last pings is left out of this round. */
+/** Whether to skip a member in this round, because it dropped the last pings. */
 function rests({ packet, stream, silentRounds }: Entry, nowMs: number, intervalMs: number): boolean {
   const askedMs = Math.max(packet?.askedMs ?? 0, stream.askedMs);
-  // A round begins a little early or late.
+  // A round can start slightly early or late, hence the margin of half an interval.
   return silentRounds >= PATIENT_ROUNDS && nowMs - askedMs < (SELDOM_ROUNDS - 0.5) * intervalMs;
 }
 
@@ -130,7 +159,7 @@ export function createProber({
   let entries = new Map<string, Entry>();
   let round: PingRound | undefined;
   const turns = new Turns();
-  /** The keys of those that have their turn in this round. */
+  /** The keys of the members whose turn is in this round. */
   let chosen: ReadonlySet<string> = new Set();
 
   const mayAsk = (entry: Entry): boolean => entry.target.promising === true || !rests(entry, clock.now(), intervalMs());
@@ -152,9 +181,9 @@ export function createProber({
     for (const { target, names } of given) {
       const key = keyOf(target.address, target.port);
       const known = entries.get(key);
-      // Another member at the same address proves nothing about this one.
+      // Results for a different member at the same address do not apply to this one.
       const entry = known !== undefined && sameNames(known.names, names) ? known : undefined;
-      // The entry stays the same object, because a ping from outside of the rounds may be under way.
+      // Update the entry in place, because a ping from `refresh` may be in flight and refer to it.
       kept.set(
         key,
         Object.assign(entry ?? {}, {
@@ -180,7 +209,7 @@ export function createProber({
     );
     if (asked.length > 0) return asked;
     endRound();
-    // All rest.
+    // No member is due in this round.
     return undefined;
   };
 
@@ -195,7 +224,7 @@ export function createProber({
     const { name = '', address, port, paddedBytes = 0 } = target;
     const result = await share(`${leg} ${leg === 'padded' ? paddedBytes : 0} ${address} ${port} ${name}`, async () => {
       const first = await ping(target);
-      // One datagram may be lost, and one connection may meet a full queue. Only a second loss counts.
+      // A datagram can be lost, and a connection can hit a full accept queue. So only a second failure counts.
       return first.outcome === 'silent' && !isGone(target) ? ping(target) : first;
     });
     const before = entry?.[leg];
@@ -216,7 +245,7 @@ export function createProber({
     ]);
     const entry = entries.get(keyOf(target.address, target.port));
     if (entry === undefined) return;
-    // Silence says something about fragments only while the member answers small datagrams.
+    // An unanswered padded ping indicates lost fragments only if the member responds to small datagrams.
     if (packet !== undefined && entry.padded !== undefined && entry.packet?.silentSinceMs === 0)
       await ask(target, 'padded', packet);
     const legs = entry.packet === undefined ? [entry.stream] : [entry.packet, entry.stream];
@@ -239,7 +268,7 @@ export function createProber({
   return {
     report({ name, address, port }) {
       const entry = entries.get(keyOf(address, port));
-      // The address may have gone to somebody else since the round began.
+      // The address may have been reassigned since the round began.
       if (entry === undefined || !entry.names.has(name)) return undefined;
       if ((entry.packet ?? NEVER_ASKED).askedMs + entry.stream.askedMs === 0) return undefined;
       const { packet, stream, padded } = entry;
@@ -271,7 +300,7 @@ interface Given {
   readonly names: Set<string | undefined>;
 }
 
-/** One target for each address and port, without a name where several are given. */
+/** Returns one target for each address and port. If several members share them, the target has no name. */
 function distinct(targets: readonly ProbeTarget[]): readonly Given[] {
   const byKey = new Map<string, Given>();
   for (const target of targets) {

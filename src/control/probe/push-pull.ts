@@ -1,4 +1,7 @@
-/** One push/pull of the fence itself with a member: it sends some rows without user state, and reads the member's table from the answer. */
+/**
+ * Runs one push/pull from the fence itself to a member. It sends some rows without user state, and reads the member's
+ * table from the response.
+ */
 
 import type { Clock } from '../../base/process/clock.ts';
 import type { LabelMode } from '../../core/policy/stage.ts';
@@ -11,10 +14,10 @@ import { createStreamReader } from '../../core/protocol/stream-message.ts';
 import type { Endpoint, PathLimits } from '../../proxy/contract.ts';
 import { type MemberStreamOptions, type Seal, sendToMember, streamBytes } from './member-stream.ts';
 
-/** How long a push/pull may take, ms: memberlist's own TCPTimeout. */
+/** The timeout for a push/pull. It equals memberlist's TCPTimeout. */
 const PUSH_PULL_MS = 10_000;
 
-/** Rows of an answer that are kept: five times the largest ring that is known. A larger table counts as no answer. */
+/** The maximum number of rows in a response, five times the largest known ring. A larger table counts as a failure. */
 const ROWS_MAX = 50_000;
 
 export interface PushPullOptions extends MemberStreamOptions {
@@ -23,23 +26,23 @@ export interface PushPullOptions extends MemberStreamOptions {
   /** Whether the request carries the label. */
   readonly labelMode: LabelMode;
   readonly seal: Seal | undefined;
-  /** How large a member's state may be. */
+  /** The size limits for a member's state. */
   readonly limits: Pick<PathLimits, 'userStateBytes' | 'decompressedBytes'>;
-  /** Whether dskit's rings in the answer are read. */
+  /** Whether to parse the hash rings in the response. */
   readonly readsInstances?: boolean;
 }
 
 export type PushPullAnswer =
-  /** `instances` is undefined unless all of dskit's rings were read. Other transports have none. */
+  /** `instances` is undefined unless all hash rings were parsed. Transports other than dskit have no hash rings. */
   | {
       readonly outcome: 'table';
       readonly rows: readonly PushPullNode[];
       readonly instances?: readonly KeyedInstance[] | undefined;
     }
-  /** `encrypted`: no key of the fence opens the answer. */
+  /** `encrypted` means that none of the fence's keys decrypts the response. */
   | { readonly outcome: 'failed' | 'encrypted' };
 
-/** Sends `rows` as a join, so that the member's own checks of a merge apply. Never rejects, and leaves nothing open. */
+/** Sends `rows` as a join, so that the member's own merge checks apply. Never rejects, and leaves no socket open. */
 export function pushPull(
   options: PushPullOptions,
   member: Endpoint,
@@ -66,8 +69,8 @@ export function pushPull(
 }
 
 /**
- * Returns a function that takes the answer's chunks, and returns the outcome once it is known. The user state is always read to its end, because a
- * member merges the request only after it has sent all of its answer.
+ * Returns a function that consumes the response in chunks, and returns the outcome once it is known. The user state is
+ * always read to its end, because a member merges the request only after it has sent its whole response.
  */
 function createAnswerReader(options: PushPullOptions): (chunk: Buffer) => PushPullAnswer | undefined {
   const { label, seal, limits, transport, readsInstances } = options;
@@ -78,7 +81,7 @@ function createAnswerReader(options: PushPullOptions): (chunk: Buffer) => PushPu
       pushPull: () => {
         rows = [];
       },
-      // The row's bytes are views into a buffer that is used again.
+      // The row's bytes are views into a reused buffer, so copy them.
       node: (row) => rows?.push({ ...row, Addr: copy(row.Addr), Meta: copy(row.Meta), Vsn: copy(row.Vsn) }),
       userData: (piece) => (transport === 'dskit' ? instances?.push(piece) : undefined),
     },
@@ -104,7 +107,7 @@ function createAnswerReader(options: PushPullOptions): (chunk: Buffer) => PushPu
   };
 }
 
-/** Reads a user state of dskit. `end` gives undefined if a ring in it is unreadable or too large. */
+/** Parses dskit's user state. `end` returns undefined if any hash ring is unreadable or too large. */
 function createInstanceReader(): { push(piece: Uint8Array): void; end(): KeyedInstance[] | undefined } {
   let all: KeyedInstance[] | undefined = [];
   const pairs = createKvReader(({ key, codec, value }) => {

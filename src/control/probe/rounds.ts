@@ -1,46 +1,51 @@
-/** Visits many targets once an interval: spread over it, and a limited number at a time. */
+/** Visits many targets once per interval. The visits are spread over the interval, and their concurrency is limited. */
 import type { Clock } from '../../base/process/clock.ts';
 import { inLanes } from '../../base/process/lanes.ts';
 
-/** Targets of one round; what is beyond is left out. */
+/** The maximum number of targets in one round. Further targets are skipped. */
 export const ROUND_TARGETS_MAX = 10_000;
 
 /**
- * Visits that are due within this time start together, ms, but no more than GROUP_MAX. To wake an idle process costs more than a visit: ten a second took
- * 0.5 % of a core one by one, and 0.2 % in two groups.
+ * Visits that are due within this time of each other start together, up to GROUP_MAX. Waking an idle process costs more
+ * than a visit: ten visits a second took 0.5 % of a core one by one, and 0.2 % in two groups.
  */
 const GROUP_MS = 500;
 const GROUP_MAX = 10;
 
-/** The shortest time between visits, ms. With more targets than that allows, several start at once. */
+/** The minimum time between visits. If there are too many targets for that, several visits start at once. */
 const STEP_MIN_MS = 20;
 
-/** The longest wait before asking for targets again while there are none, ms. */
+/** The longest delay before `begin` is called again while there are no targets. */
 const IDLE_MS = 1_000;
 
 interface RoundsOptions<T> {
   readonly clock: Clock;
-  /** How long a round takes at least; asked at its start. */
+  /** The minimum duration of a round. It is read when the round starts. */
   intervalMs(): number;
-  /** Whether the next round can wait another half interval, if the last one began `sinceMs` ago. */
+  /**
+   * Whether the next round can be postponed by another half interval, given that the last one started `sinceMs` ago.
+   */
   readonly canWait?: ((sinceMs: number) => boolean) | undefined;
   readonly inFlightMax: number;
-  /** The targets of the round that starts now. None: there is no round, and they are asked for again soon. Undefined: again after half an interval. */
+  /**
+   * Returns the targets of the round that starts now. An empty array skips the round and retries within IDLE_MS.
+   * Undefined skips it and retries after half an interval.
+   */
   begin(): readonly T[] | undefined;
-  /** Must settle within a bound of its own. */
+  /** Must have its own timeout. */
   visit(target: T): Promise<void>;
-  /** Every visit of the round has ended. */
+  /** Called once every visit of the round has finished. */
   end(): void;
 }
 
 interface Rounds {
   /** Starts the first round at once. */
   start(): void;
-  /** Starts no further visit. Visits under way end by themselves; `end` is not called for their round. */
+  /** Starts no further visits. Visits in flight run to completion, but `end` is not called for their round. */
   stop(): void;
 }
 
-/** A late timer or a clock that jumped makes visits late, but never more than `inFlightMax` at a time. */
+/** A late timer or a clock jump delays visits, but never causes more than `inFlightMax` to run at once. */
 export function createRounds<T>({
   clock,
   intervalMs,
@@ -50,7 +55,7 @@ export function createRounds<T>({
   visit,
   end,
 }: RoundsOptions<T>): Rounds {
-  /** Tells visits of a stopped run from those of the next one. */
+  /** A generation counter that distinguishes the visits of a stopped run from those of the next run. */
   let run = 0;
   let running = false;
   let beganMs = Number.NEGATIVE_INFINITY;
@@ -76,7 +81,10 @@ export function createRounds<T>({
     const group = Math.max(1, Math.min(GROUP_MAX, Math.floor(GROUP_MS / slotMs)));
     let next = 0;
     let open = 0;
-    /** Visits that are far apart wait for a multiple of GROUP_MS, so that those of all fences of the process start together. */
+    /**
+     * Visits that are far apart are aligned to multiples of GROUP_MS, so that all fences of the process wake up
+     * together.
+     */
     const dueMs = (): number => {
       const exactMs = startedMs + next * slotMs;
       return slotMs > GROUP_MS ? Math.ceil(exactMs / GROUP_MS) * GROUP_MS : exactMs;
@@ -120,14 +128,17 @@ export function createRounds<T>({
   };
 }
 
-/** How long a change of stage waits for the members to be asked anew, ms. */
+/** How long a stage change waits for the members to be probed again. */
 export const REFRESH_WAIT_MS = 2_000;
 
 interface VisitOptions<T> extends Pick<RoundsOptions<T>, 'clock' | 'inFlightMax' | 'visit'> {
   readonly waitMs?: number;
 }
 
-/** Visits the targets now, outside of the rounds. Resolves when that is done, or after `waitMs`, and then starts no further visit. Never rejects. */
+/**
+ * Visits the targets now, outside of the rounds. Resolves when done, or after `waitMs`, and starts no further visits
+ * after that. Never rejects.
+ */
 export async function visitNow<T>(
   targets: readonly T[],
   { clock, inFlightMax, visit, waitMs = REFRESH_WAIT_MS }: VisitOptions<T>,

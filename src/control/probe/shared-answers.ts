@@ -1,28 +1,34 @@
 /**
- * What members answer, shared by the fences of one ring in one process: a gateway may guard dozens of them, and each would ask every member for the same
- * thing.
+ * Shares probe results among the fences of one ring in one process. A gateway may run dozens of them, and each would
+ * otherwise send the same probes to every member.
  */
 import type { Clock } from '../../base/process/clock.ts';
 
-/** Gives the answer to the question `key`: a recent one, or what `ask` gets. `isReply` tells a member's reply from a failure; by default all are replies. */
+/**
+ * Returns the result for the request `key`: a recent cached one, or else the result of `ask`. `isReply` distinguishes a
+ * member's response from a failure. By default every result counts as a response.
+ */
 export type Share = <T>(key: string, ask: () => Promise<T>, isReply?: (answer: T) => boolean) => Promise<T>;
 
-/** For a fence that has nobody to share with. */
+/** A `Share` that shares nothing. */
 export const askAlone: Share = (_key, ask) => ask();
 
-/** Answers that are kept for one ring. Each member is asked in three ways. */
+/** The maximum number of cached results for one ring. Each member is probed in three ways. */
 const KEPT_MAX = 20_000;
 
 export interface SharedAnswers {
-  /** For periodic questions: uses another fence's answer if it is younger than `ageMs`, and that fence asks in the same `manner`. */
+  /**
+   * For periodic probes. It reuses another fence's result if that is younger than `ageMs`, and that fence probes with
+   * the same settings (`manner`).
+   */
   recent(manner: string, ageMs: () => number): Share;
-  /** For questions that need a fresh answer (`createPacedShare`). */
+  /** For probes that need a fresh result (`createPacedShare`). */
   readonly paced: Share;
-  /** Forgets the recent answers. */
+  /** Clears the cache of recent results. */
   clear(): void;
 }
 
-/** Keeps answers only while `hasReaders` says that there is another fence to use them. */
+/** Caches results only while `hasReaders` reports that there is another fence to use them. */
 export function createSharedAnswers(clock: Clock, hasReaders: () => boolean): SharedAnswers {
   const kept = new Map<string, { readonly atMs: number; readonly answer: Promise<unknown> }>();
   return {
@@ -31,7 +37,7 @@ export function createSharedAnswers(clock: Clock, hasReaders: () => boolean): Sh
       if (!hasReaders()) return ask();
       const key = `${question} ${manner}`;
       const known = kept.get(key);
-      // The key says which type the answer has.
+      // The key determines the type of the result.
       if (known !== undefined && clock.now() - known.atMs < ageMs()) return known.answer as ReturnType<typeof ask>;
       const answer = ask();
       keep(kept, key, { atMs: clock.now(), answer });
@@ -49,7 +55,7 @@ function keep<Value>(kept: Map<string, Value>, key: string, value: Value): void 
   if (kept.size > KEPT_MAX && oldest !== undefined) kept.delete(oldest);
 }
 
-/** Asks each question once at a time: whoever asks it again meanwhile gets the same answer. `key` names the question. */
+/** Deduplicates concurrent requests: while a request for `key` is in flight, further callers get the same result. */
 export function shareAnswers<Answer>(): (key: string, ask: () => Promise<Answer>) => Promise<Answer> {
   const open = new Map<string, Promise<Answer>>();
   return (key, ask) => {
@@ -61,18 +67,25 @@ export function shareAnswers<Answer>(): (key: string, ask: () => Promise<Answer>
   };
 }
 
-/** An answer is slow if it takes this much longer than the fastest reply to the same question, ms. */
+/** A response is slow if it takes this much longer than the fastest response to the same request. */
 const SLOW_ANSWER_MS = 50;
-/** Distance explains at most this much of an answer's time, ms: two round trips between continents. So a member that was never fast counts as slow too. */
+/**
+ * The most latency that is attributed to distance: two intercontinental round trips. This makes a member count as slow
+ * even if it was never fast.
+ */
 const DISTANCE_MAX_MS = 700;
-/** The pause after a slow answer is this many times as long as its delay. */
+/** The pause after a slow response, as a multiple of its extra delay. */
 const PAUSE_FACTOR = 4;
-/** The longest pause, ms. A refutation waits that long too, and must arrive within memberlist's suspicion timeout of four seconds or more. */
+/**
+ * The longest pause. It also delays refutations, which must arrive within memberlist's suspicion timeout of four
+ * seconds or more.
+ */
 export const PAUSE_MAX_MS = 1_000;
 
 /**
- * Shares open questions, and pauses before a question whose last answer was slow. Answers are slow where CPU is short, and questions without a pause would
- * take all of it. A distant member always takes long, so only the time above its fastest reply counts.
+ * Deduplicates concurrent requests, and pauses before repeating a request whose last response was slow. Slow responses
+ * indicate a shortage of CPU, and back-to-back requests would use up the rest. A distant member is always slow, so only
+ * the time above its fastest response counts.
  */
 export function createPacedShare(clock: Clock): Share {
   const once = shareAnswers<unknown>();
@@ -86,14 +99,14 @@ export function createPacedShare(clock: Clock): Share {
     );
   };
   return (key, ask, isReply) =>
-    // The key says which type the answer has.
+    // The key determines the type of the result.
     once(key, async () => {
       if (pauses.has(key)) await pauses.get(key);
       const askedMs = clock.now();
       const answer = await ask();
       const tookMs = clock.now() - askedMs;
       const fastestMs = Math.min(tookMs, fastest.get(key) ?? DISTANCE_MAX_MS);
-      // A question can fail at once, however distant the member is.
+      // A request can fail immediately however distant the member is, so failures do not count as the fastest time.
       if (isReply?.(answer) ?? true) keep(fastest, key, fastestMs);
       const delayMs = tookMs - fastestMs;
       if (delayMs > SLOW_ANSWER_MS) pause(key, Math.min(PAUSE_FACTOR * delayMs, PAUSE_MAX_MS));

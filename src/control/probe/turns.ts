@@ -1,20 +1,29 @@
-/** Chooses whom a round of questions asks. Without news that is a few members in turn, whatever the ring's size. All others are asked when there is news. No I/O. */
+/**
+ * Chooses the members to probe in each round. A few members are probed in rotation, whatever the ring's size. In
+ * addition, a member is probed whenever its known facts change. No I/O.
+ */
 
-/** How often in a row a member is asked after news, until it gives the expected answer. A fence that has just started knows neither its stage nor its member. */
+/**
+ * For how many consecutive rounds a member is probed after a change, until it gives the expected response. A fence that
+ * has just started knows neither its stage nor its member.
+ */
 export const TRIES = 3;
 
 export interface Candidate {
   readonly key: string;
-  /** What is known of the member without asking it, such as its name and its state. A change of this text is news. */
+  /**
+   * A fingerprint of the facts that are known without probing, such as the member's name and state. A change triggers a
+   * probe.
+   */
   readonly known: string;
-  /** Whether its last answer is that of a member in a calm ring. */
+  /** Whether its last response is the one expected in a stable ring. */
   readonly isAsExpected: boolean;
-  /** Whether it must be asked in this round. */
+  /** Whether it must be probed in this round. */
   readonly isDue?: boolean;
 }
 
 interface Turn extends Pick<Candidate, 'known' | 'isAsExpected'> {
-  /** The number of the last round that asked it. */
+  /** The number of the last round that probed it. */
   round: number;
   triesLeft: number;
   isUnasked?: boolean;
@@ -24,21 +33,25 @@ export class Turns {
   #turns = new Map<string, Turn>();
   #round = 0;
 
-  /** Makes every member news. */
+  /** Treats every member as changed. */
   reset(): void {
     this.#turns.clear();
   }
 
-  /** The member's question could not be sent. If it was about news, it has another of its tries. */
+  /**
+   * Records that the member's probe could not be sent. If a change had triggered it, the member gets its next remaining
+   * try.
+   */
   repeat(key: string): void {
     const turn = this.#turns.get(key);
     if (turn !== undefined) turn.isUnasked = true;
   }
 
-  /** The keys of those with news, and of `quota` others. */
+  /** Returns the keys of the members that have changed or are due, and of `quota` others. */
   next(candidates: readonly Candidate[], quota: number): ReadonlySet<string> {
     const [before, round] = [this.#turns, ++this.#round];
-    // Members with unexpected answers mostly wait for the same thing, such as a step of their ring.
+    // Members with unexpected responses are usually waiting for the same event, such as a stage change. So when one
+    // recovers, probe the others again.
     const hasOneRecovered = candidates.some(({ key, isAsExpected }) => {
       const last = before.get(key);
       return isAsExpected && last?.isAsExpected === false && last.triesLeft === 0;
@@ -57,7 +70,7 @@ export class Turns {
       else resting.push(turn);
     }
     resting.sort((a, b) => a.round - b.round);
-    // An unexpected answer may stand against a step, so half of the quota goes to those.
+    // An unexpected response may be blocking a step, so half of the quota goes to those members.
     const preferred = resting.filter(({ isAsExpected }) => !isAsExpected).slice(0, quota / 2);
     for (const turn of [...new Set([...preferred, ...resting])].slice(0, quota)) turn.round = round;
     return new Set([...this.#turns].flatMap(([key, turn]) => (turn.round === round ? key : [])));

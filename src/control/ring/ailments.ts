@@ -1,4 +1,7 @@
-/** What one fence sees of troubles that have nothing to do with foreigners or with fences: dead instances, lost datagrams, wrong addresses, other protocols. */
+/**
+ * One fence's observations of ring problems that involve neither foreign members nor fences: dead instances, lost
+ * datagrams, wrong addresses and other protocols.
+ */
 
 import { wallAheadMs } from '../../base/process/clock.ts';
 import { groups } from '../../base/process/group-by.ts';
@@ -14,14 +17,17 @@ import type { UnreachableMember } from '../identity/unreachable-members.ts';
 import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
 import { isStale, type ListedHashRing, type ListedInstance, withoutMember } from './orphans.ts';
 
-/** An instance without a member, whose heartbeat is overdue. Its texts are not escaped. */
+/** An instance that has no member, and whose heartbeat is overdue. Its strings are not escaped. */
 export interface Orphan extends ListedInstance {
   readonly ring: ListedHashRing;
-  /** For how long it has had neither a member nor a heartbeat, ms. */
+  /** How long it has had neither a member nor a heartbeat. */
   readonly silentMs: number;
 }
 
-/** Gossip that names an instance this long after its member's end, in ms, would have brought the news if the instance had left too. */
+/**
+ * If an instance had left together with its member, gossip would show that within this time. An instance that is still
+ * listed afterwards was left behind.
+ */
 const NEWS_MS = 15_000;
 
 export function orphansOf({ inspection: { gossip }, adoption, context, env }: FenceState): Orphan[] {
@@ -59,9 +65,9 @@ export function orphansOf({ inspection: { gossip }, adoption, context, env }: Fe
 }
 
 export interface Ailments {
-  /** The listed addresses whose apps are alone, as the fence's own is. */
+  /** The listed addresses whose apps are isolated, like the fence's own app. */
   readonly unmet: readonly string[];
-  /** The members from which connections arrive, and datagrams do not. */
+  /** The members from which TCP connections arrive, but no UDP packets. */
   readonly withoutDatagrams: readonly { readonly name: string; readonly address: string }[];
   readonly wrongAddresses: readonly WrongAddress[];
   readonly unreachable: readonly UnreachableMember[];
@@ -86,7 +92,10 @@ export function ailmentsOf(fence: FenceState, nowMs: number): Ailments {
   };
 }
 
-/** NAT may lead from an address that the app does not have to the app. It does not if the acks of all members get lost, or the app is apart from its ring. */
+/**
+ * Detects that the app advertises a wrong address. An address that the app does not have may still reach it through
+ * NAT. So it counts as wrong only if the acks of all members are lost, or the app is split from its ring.
+ */
 function ownWrongAddress(
   { inspection: { gossip }, adoption }: FenceState,
   ofOthers: readonly WrongAddress[],
@@ -99,14 +108,17 @@ function ownWrongAddress(
     ? others.some(({ address }) => !isHostLocal(address))
     : !adoption.own.has(advertised) &&
       (lacksAcks || (!others.some(isLiving) && adoption.missing().some(({ isApart }) => isApart)));
-  // If another host advertises the app's address too, the app is to blame as well only if the address is not allowed.
+  // If another host advertises the app's address too, the app is also reported, but only if the address is not allowed.
   const isShared =
     ofOthers.some((other) => other.advertised === advertised) && gossip?.member(name)?.outside === 'address';
   if (isShared) return [{ name: gossip?.wrongAddresses.appName() ?? name, advertised, sendsFrom: [] }];
   return isWrong ? [{ name, advertised, sendsFrom: [] }] : [];
 }
 
-/** What the app sends to its peers' gossip port in place of gossip, if no gossip was ever heard. Only its own connections count, because anybody can knock. */
+/**
+ * Returns an excerpt of the other protocol that the app sends to its peers' gossip port, if no gossip has ever been
+ * seen. Only outbound connections count, because anyone can connect to the app.
+ */
 export function otherProtocolOf({
   inspection: { gossip },
   rejections,
@@ -120,7 +132,7 @@ export function otherProtocolOf({
       ({ direction, reason, excerpt }) =>
         direction === 'outbound' && reason === 'stream_unknown_type' && excerpt !== '',
     );
-  // One connection of HTTP/2 may last for days.
+  // One HTTP/2 connection can last for days, so an open stream counts as ongoing.
   const goesOn =
     row !== undefined && (path.counts().streamsOutbound > 0 || lately(row.lastMs, adoption.evidence.situation()));
   return goesOn ? row.excerpt : undefined;

@@ -1,4 +1,7 @@
-/** How a ring differs from what it should be, apart from foreign members: who is missing, who has another key, and odd instances in dskit's rings. */
+/**
+ * Detects ring problems other than foreign members: missing members, members with a different key, and suspicious hash
+ * ring instances.
+ */
 
 import { wallTime } from '../../base/process/clock.ts';
 import { instanceIds, tupleKey } from '../../core/gossip/gossip.ts';
@@ -14,15 +17,15 @@ import type { FenceState } from '../fence/state.ts';
 import type { JudgedMember } from './members.ts';
 import { isBehindOtherFence, isPresent } from './members.ts';
 
-/** Names are as gossip has them, and not escaped. */
+/** The two sides of a split ring. Names come from gossip, and are not escaped. */
 export interface Split {
-  /** The living members of this half. */
+  /** The alive members of this half. */
   readonly here: readonly { readonly name: string; readonly address: string }[];
-  /** Listed members that run, and are not in this half. They may form several rings. */
+  /** The listed members that are running, but are not in this half. They may form several separate groups. */
   readonly apart: readonly { readonly name?: string; readonly address: string }[];
 }
 
-/** Undefined unless the fence's app runs, and listed members run apart from it. */
+/** Returns the split, if the fence's app is running and listed members are running separately from it. */
 export function splitOf({ inspection, context, path }: FenceState, { missing }: MemberAddresses): Split | undefined {
   const apart = missing.filter(({ isApart }) => isApart);
   if (apart.length === 0 || path.appUp() === false) return undefined;
@@ -33,17 +36,17 @@ export function splitOf({ inspection, context, path }: FenceState, { missing }: 
   };
 }
 
-/** An instance in one of dskit's rings that is not clearly a member's. Its texts are not escaped. */
+/** A hash ring instance that does not clearly belong to a member. Its strings are not escaped. */
 export interface OddInstance extends Pick<KvInstance, 'key' | 'id' | 'address' | 'ip'> {
   /**
    * - `foreign`: it has the name and address of another ring's member.
    * - `wrong_address`: it is running, but the other members cannot reach it at its address.
-   * - `outside`: it breaks the admission rules.
-   * - `no_member`: it was ours and died, or no live member has its name or its address.
+   * - `outside`: it does not match the allowlist.
+   * - `no_member`: it was ours and died, or no alive member has its name or its address.
    * - `unused_key`: no component uses its hash ring any more.
    */
   readonly kind: 'foreign' | 'wrong_address' | 'outside' | 'no_member' | 'unused_key';
-  /** The label of a foreign instance's cluster, where gossip showed it. */
+  /** The label of a foreign instance's ring, if gossip revealed it. */
   readonly label: Uint8Array | undefined;
 }
 
@@ -66,7 +69,8 @@ export function oddInstancesOf(fence: FenceState, memberAddresses = new MemberAd
     const isApp = ip !== undefined && memberAddresses.isApp(id, ip);
     if (standing.is === 'foreign' && !isApp) return [{ ...found, kind: 'foreign', label: standing.label }];
     if (wrong.has(instance)) return [{ ...found, kind: 'wrong_address' }];
-    // Quarantine may remove an instance at an address that is not allowed, even if it is the app's second one.
+    // Quarantine may remove an instance at an address that is not allowed, even if that is the app's second address. So
+    // it is still reported.
     const isAppElsewhere = isApp && ip !== gossip.appAddress();
     const isExplained = ip !== undefined && (isHostLocal(ip) || (memberAddresses.explains(id, ip) && !isAppElsewhere));
     const isOutside = standing.is === 'outside' && (standing.isMisnamed || !isExplained);
@@ -87,8 +91,9 @@ export function hasOddApp({ inspection }: FenceState): boolean {
 }
 
 /**
- * Addresses of would-be members that cannot exchange encrypted gossip with the app. Another ring's key differs too, so an address counts only if a source
- * lists it or it sends this ring's label. A member that is alive in the ring has got over it.
+ * Returns the addresses of expected members that cannot exchange encrypted gossip with the app. Another ring has a
+ * different key too, so an address counts only if it is listed or sends this ring's label. A member that is alive in
+ * the ring has recovered, and is excluded.
  */
 export function otherKeysOf(fence: FenceState): string[] {
   const { inspection, adoption, context } = fence;
@@ -104,8 +109,9 @@ export function otherKeysOf(fence: FenceState): string[] {
 }
 
 /**
- * Living members of unknown belonging that another cluster names too, with that cluster's label, escaped. They have no alarm, because it is not known which
- * cluster had them first. `claims` are foreign labels by `tupleKey`.
+ * Returns the alive members of unknown ownership that another ring lists too, each with that ring's escaped label. They
+ * raise no alarm, because it is unknown which ring had them first. `claims` maps a member's `tupleKey` to the foreign
+ * label.
  */
 export function disputedAmong(
   members: readonly JudgedMember[],
@@ -126,7 +132,7 @@ interface Suspicions {
   readonly disputed: ReadonlyMap<JudgedMember, string>;
 }
 
-/** How many members and instances the verdict "Foreign members may be in" names. */
+/** Returns how many members and instances the verdict "Foreign members may be in" lists. */
 export function countSuspects({ members, warnings, disputed }: Suspicions): number {
   const guarded = members.filter(isBehindOtherFence);
   const doubted = [...guarded, ...disputed.keys()].map(({ member }) => member);

@@ -27,23 +27,23 @@ export interface FenceReading {
   readonly isIdle: boolean;
   /** Whether it knows another fence of the ring whose app gossips. */
   readonly knowsGossipingFence: boolean;
-  /** The gossip port that its app is known by. */
+  /** The gossip port at which other members reach its app. */
   readonly port: number;
   readonly startedMs: number;
   readonly stage: Stage;
   readonly stageSinceMs: number;
   /** Whether its stage is not known yet. */
   readonly starting: boolean;
-  /** Whether an operator has taken it down or forced it open. */
+  /** Whether its stage was lowered manually, which includes turning off filtering. */
   readonly isHeld: boolean;
   readonly auto: boolean;
-  /** How long the next step must stay safe before `auto` takes it, ms. */
+  /** How long the next step must stay safe before `auto` takes it. */
   readonly settleMs: number;
-  /** What `auto` waits for. */
+  /** What `auto` is waiting for. */
   readonly waitsFor: string | undefined;
   /** The step to the next stage, if there is one. */
   readonly step: Step | undefined;
-  /** Whether that step looks safe only by answers that are too old to take it. */
+  /** Whether that step looks safe only because of responses that are too old to act on. */
   readonly needsFreshAnswers: boolean;
   /** The higher stages that it could safely enter. */
   readonly safeStages: readonly Stage[];
@@ -53,24 +53,27 @@ export interface FenceReading {
   readonly hasWrongKeys: boolean;
   /** Whether those keys decrypt a peer's gossip, so that the app's own key is the wrong one. */
   readonly hasOddApp: boolean;
-  /** Set if its app advertises a port that leads past it. */
+  /** Set if its app advertises a port that bypasses the fence. */
   readonly bypass: Bypass | undefined;
-  /** Whether it lately saw a full member table. */
+  /** Whether it has seen a full member table recently. */
   readonly knowsMembers: boolean;
-  /** What it needs to read one, if waiting does not help. */
+  /** What it needs in order to read a member table, if waiting does not help. */
   readonly whyUnreadable: string | undefined;
-  /** Whether rules say who belongs. Without them, only clusters whose label was seen can be recognised. */
+  /**
+   * Whether any rules define which members belong to the ring. Without them, another ring can be recognised only by its
+   * label.
+   */
   readonly hasIdentityRules: boolean;
   readonly warmingUp: boolean;
   readonly cutOffs: readonly CutOff[];
-  /** 0: no member was ever cut off. */
+  /** 0 if no member has ever been cut off. */
   readonly lastCutOffMs: number;
   readonly ailments: Ailments;
   readonly alarms: readonly MergeAlarm[];
   readonly warnings: readonly MergeWarning[];
   readonly knocks: KnockReading;
   readonly rejections: readonly RejectionRow[];
-  /** Undefined where the fence has no hold. */
+  /** Undefined if the fence has no kernel fallback. */
   readonly absences: Absences | undefined;
   /** Undefined unless `transparent.kernelPath` is set. */
   readonly kernelPath: KernelPathState | undefined;
@@ -81,7 +84,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
   const { machine, evidence } = fence.adoption;
   const situation = evidence.situation();
   const next = nextStage(fence);
-  // Most rings take their apps' label within seconds of the start.
+  // Most rings adopt their apps' label within seconds of startup, so report a mismatch only after the warm-up.
   const keepsOtherLabel = hasOtherLabel(situation) && nowMs - situation.watchedSinceMs > WARM_UP_MS;
   return {
     config: fence.config,

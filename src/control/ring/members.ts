@@ -1,4 +1,7 @@
-/** The members of a ring and whether each belongs to it, as one fence knows them, or several fences of the ring together. */
+/**
+ * Lists a ring's members and classifies each as ours, foreign or unknown, from the view of one fence or of several
+ * fences combined.
+ */
 
 import { tupleKey } from '../../core/gossip/gossip.ts';
 import { isLiving, type MemberView } from '../../core/gossip/members.ts';
@@ -16,11 +19,11 @@ import type { FenceState } from '../fence/state.ts';
 export interface JudgedMember extends Belonging {
   readonly member: MemberView;
   readonly standing: Standing;
-  /** Undefined for the fence's own app, and for a member that gossip has not named lately. */
+  /** Undefined for the fence's own app, and for a member that gossip has not mentioned recently. */
   readonly shown: Evidence | undefined;
 }
 
-/** Every member that one fence knows; none while inspection is off. */
+/** Returns every member that one fence knows. Empty while inspection is off. */
 export function judgedMembers(fence: FenceState, addresses = new MemberAddresses(fence)): JudgedMember[] {
   const { adoption, context } = fence;
   const { gossip } = fence.inspection;
@@ -31,7 +34,7 @@ export function judgedMembers(fence: FenceState, addresses = new MemberAddresses
   return gossip.members(nowMs).map((view) => {
     const member = view.app ? { ...view, foreignLabel: undefined } : view;
     const row = rows.get(member.name);
-    // The evidence may be a second older, and the member may have moved.
+    // The evidence may be a second older than the gossip view, and the member may have moved since.
     const shown = row?.address === member.address ? row : undefined;
     const isFormer = member.isFormer || gossip.member(member.name)?.mayHaveLeft;
     const standing = reportedStanding(
@@ -44,7 +47,10 @@ export function judgedMembers(fence: FenceState, addresses = new MemberAddresses
   });
 }
 
-/** `standing` goes by the advertised address alone, as admission does. A report also considers the member's other addresses. */
+/**
+ * `standing` considers only the advertised address, as the allowlist does. For reports, this also considers the
+ * member's other addresses.
+ */
 function reportedStanding(member: MemberView, standing: Standing, addresses: MemberAddresses): Standing {
   const { isStripped, isMisnamed } = standing;
   if (isMisnamed || (standing.is !== 'outside' && standing.is !== 'unknown')) return standing;
@@ -53,10 +59,16 @@ function reportedStanding(member: MemberView, standing: Standing, addresses: Mem
   return isExplained ? { is: 'unknown', why: 'unproven', isStripped, isMisnamed } : standing;
 }
 
-/** Fences of one ring whose members are read. All know much the same, and a gateway may have a hundred with a thousand members each. */
+/**
+ * The maximum number of fences per ring whose members are read. They all have nearly the same view, and a gateway may
+ * have a hundred fences with a thousand members each.
+ */
 export const INFORMED_FENCES_MAX = 3;
 
-/** The fences that know most: those with foreigners first, so that no merge is missed. Without an app a fence only knows the past. */
+/**
+ * Returns the fences with the most complete view. Those that see foreign members come first, so that no merge is
+ * missed. Fences whose app is down are a last resort, because their view is stale.
+ */
 export function informedFences(fences: readonly FenceState[]): FenceState[] {
   const inspecting = fences.filter(({ inspection }) => inspection.gossip !== undefined);
   const up = inspecting.filter(({ path }) => path.appUp() !== false);
@@ -72,7 +84,10 @@ function livingForeigners({ inspection: { gossip }, context }: FenceState): numb
   return gossip.alarms(context.now()).filter(({ name }) => isLiving({ state: gossip.stateOf(name) })).length;
 }
 
-/** Each member once. Where fences differ, what speaks against a member counts most, and then what speaks for it. */
+/**
+ * Merges the lists, with one entry per member. If fences disagree, evidence against a member takes precedence, then
+ * evidence for it.
+ */
 export function joinMembers(lists: readonly (readonly JudgedMember[])[]): readonly JudgedMember[] {
   if (lists.length === 1) return lists.flat();
   const joined = new Map<string, JudgedMember>();
@@ -95,7 +110,7 @@ function weightOf({ standing, member }: JudgedMember): number {
       return 3;
     case 'own':
       if (member.outside !== undefined) return 4;
-      // Only other fences see the label that a member's own fence puts on.
+      // Only other fences can see the label that a member's own fence adds, so their evidence ranks higher.
       return standing.by === 'app' ? 1 : 2;
     case 'unknown':
       return standing.why === 'other_fence' ? 4 : 0;
@@ -108,12 +123,14 @@ export function countLiving(members: readonly JudgedMember[]): Record<Belonging[
   return counts;
 }
 
-/** Whether the member is in the ring now. Gossip may go on calling a former member alive. */
+/** Whether the member is in the ring now. Gossip may still list a departed member as alive. */
 export function isPresent({ member, standing }: JudgedMember): boolean {
   return isLiving(member) && standing.is !== 'former';
 }
 
-/** Whether another cluster's fence answers at a present member's address, without the proof that raises the merge alarm. */
+/**
+ * Whether another ring's fence responds at a current member's address, although the proof for a merge alarm is missing.
+ */
 export function isBehindOtherFence(judged: JudgedMember): boolean {
   return isPresent(judged) && judged.belongs !== 'foreign' && hasForeignFence(judged.shown);
 }

@@ -1,4 +1,4 @@
-/** Whether a ring's next stage is safe: the verdicts of its fences, joined. */
+/** Combines the verdicts of a ring's fences on whether the next stage is safe. */
 
 import type { Stage } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -16,20 +16,20 @@ export interface RingStep {
   readonly to: Stage;
   /** The worst verdict of any fence. */
   readonly readiness: Readiness;
-  /** How many fences have the step ahead of them, and for how many of those it is safe. */
+  /** How many fences have yet to take the step. `safe` is for how many of them it is safe. */
   readonly fences: number;
   readonly safe: number;
-  /** Each objection once. Those that would cut a member off come first. */
+  /** The objections without duplicates. Those that would cut a member off come first. */
   readonly against: readonly RingObjection[];
-  /** It can exceed the list, because a fence keeps only its first objections. */
+  /** This can exceed the length of `against`, because each fence keeps only its first objections. */
   readonly againstTotal: number;
-  /** As in Step: set if every fence only needs more time. */
+  /** The longest expected wait. Set only if every fence just needs more time. */
   readonly waitMs?: number | undefined;
-  /** What the step would cost where DSCP marks do not arrive. It does not block the step. */
+  /** A note about the risk of the step if DSCP marks do not arrive. It does not block the step. */
   readonly marksNote: string | undefined;
   /** The other remarks on the step. */
   readonly notes: readonly string[];
-  /** Whether all of these fences advance by themselves, and what the first of them waits for. */
+  /** Whether all of these fences advance automatically. `waitsFor` is what the first of them is waiting for. */
   readonly auto: boolean;
   readonly waitsFor: string | undefined;
 }
@@ -42,7 +42,7 @@ export interface RingObjection {
 
 type FenceStep = Step & { readonly fence: string };
 
-/** The next step of the fences that are at the lowest stage of the ring. Undefined if they cannot advance. */
+/** Returns the next step of the fences that are at the ring's lowest stage. Undefined if they cannot advance. */
 export function nextStepOf(behind: readonly FenceReading[]): RingStep | undefined {
   const steps = behind.flatMap(({ step, config }) => (step === undefined ? [] : { ...step, fence: config.name }));
   const [first] = steps;
@@ -58,14 +58,17 @@ export function nextStepOf(behind: readonly FenceReading[]): RingStep | undefine
     againstTotal: Math.max(against.length, ...steps.map(({ againstTotal }) => againstTotal)),
     waitMs: longestWait(steps.filter(({ readiness }) => readiness !== 'safe')),
     marksNote: unmarkedNote(onceEach(steps.flatMap(({ unmarked = [] }) => unmarked)))[0],
-    // A step's note on marks is its first.
+    // If a step has a note about DSCP marks, that note comes first. It is dropped here because `marksNote` covers it.
     notes: first.notes.slice(first.unmarked?.length ? 1 : 0),
     auto: behind.every(({ auto }) => auto),
     waitsFor: behind.find(({ waitsFor }) => waitsFor !== undefined)?.waitsFor,
   };
 }
 
-/** Most fences object to the same member for the same reason, and only the figures in their texts differ. */
+/**
+ * Returns a key for deduplicating objections. Most fences object to the same member for the same reason, and only the
+ * numbers in their texts differ.
+ */
 export function objectionKey({ code, name, address, port }: Objection): string {
   return [code, address, port, name && escapeText(name)].join(' ');
 }

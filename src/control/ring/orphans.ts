@@ -1,4 +1,7 @@
-/** The instances in dskit's hash rings that have no member, and the apps' own request that forgets one. Fences and `ringfence check` both go by this. Pure. */
+/**
+ * Finds the hash ring instances that have no member, and helps to build the app's request that forgets one. Both the
+ * fences and `ringfence check` use this. No I/O.
+ */
 
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import type { HashRingRow } from '../../core/gossip/hash-ring-table.ts';
@@ -7,11 +10,11 @@ import { encodeText } from '../../core/protocol/codec/text.ts';
 /** An instance of a hash ring that has not left. */
 export interface ListedInstance {
   readonly id: string;
-  /** Undefined where the instance has a host name. */
+  /** Undefined if the instance has a host name. */
   readonly ip: string | undefined;
   /** Its last heartbeat, in Unix seconds. */
   readonly heartbeatS: number;
-  /** Whether it has said goodbye, as an ingester does before a restart. */
+  /** Whether it is in the state LEAVING, as an ingester is before a restart. */
   readonly isLeaving: boolean;
 }
 
@@ -23,13 +26,16 @@ export interface ListedHashRing {
   readonly rows: readonly HashRingRow[];
 }
 
-/** A pod of the ring, also one that does not run yet. */
+/** A pod of the ring, which may not be running yet. */
 export interface RingPod {
   readonly name: string;
   readonly ready?: true;
 }
 
-/** dskit's default heartbeat timeout, in seconds. Heartbeats may be rarer or off, so their age counts only for an instance without a member. */
+/**
+ * dskit's default heartbeat timeout. Heartbeats may be configured to be less frequent or off, so their age counts only
+ * for an instance without a member.
+ */
 const HEARTBEAT_TIMEOUT_S = 60;
 /** How long a restart may take, in seconds. */
 export const RESTART_MAX_S = 600;
@@ -40,7 +46,10 @@ export const isStale = (
   maxS = HEARTBEAT_TIMEOUT_S,
 ): boolean => nowS - heartbeatS > maxS;
 
-/** The instances that no member stands for. Where instances have their members' names, a new member at a dead one's address does not stand for it. */
+/**
+ * Returns the instances that match no member, by name or by address. If instances are named after their members, a new
+ * member at a dead instance's address does not match it.
+ */
 export function withoutMember<Instance extends ListedInstance>(
   instances: readonly Instance[],
   members: readonly { readonly name: string; readonly address: string }[],
@@ -53,8 +62,9 @@ export function withoutMember<Instance extends ListedInstance>(
 }
 
 /**
- * For how many seconds an instance without a member may still come back, or be forgotten by the app. It is infinite if the
- * instance keeps its entry for a pod that exists, and 0 if waiting will not help. `pods` is empty if they are not known.
+ * Returns for how many seconds an instance without a member may still come back, or be forgotten automatically by the
+ * app. The result is infinite if a pod with the instance's name exists, and 0 if waiting will not help. `pods` is empty
+ * if the pods are unknown.
  */
 export function gracePeriodS(
   { id, isLeaving }: ListedInstance,
@@ -66,14 +76,18 @@ export function gracePeriodS(
   const autoForget = autoForgetS(ring);
   if (autoForget !== undefined) return Math.max(RESTART_MAX_S, autoForget + HEARTBEAT_TIMEOUT_S);
   const unready = pods.filter(({ ready }) => !ready);
-  // A StatefulSet creates a pod only once those before it are ready. Instances without their pods' names could be those of any pod.
+  // A StatefulSet creates a pod only once the pods before it are ready. If instances are not named after pods, the
+  // instance could belong to any pod.
   const mayComeBack = ring.instances.some((one) => names.has(one.id))
     ? unready.some(({ name }) => precedes(name, id))
     : isLeaving || unready.length > 0;
   return mayComeBack || ring.rows.length === 0 ? RESTART_MAX_S : 0;
 }
 
-/** When the app forgets a dead instance by itself, if it does. If the app is not certain, the slowest candidate counts. */
+/**
+ * Returns after how many seconds the app forgets a dead instance automatically, if it does. If several apps could own
+ * the hash ring, the longest time is used.
+ */
 export function autoForgetS({ rows }: ListedHashRing): number | undefined {
   const minutes = rows.flatMap(({ forgetsAfterMinutes }) =>
     forgetsAfterMinutes === 'never' ? [] : forgetsAfterMinutes,
@@ -86,14 +100,17 @@ function precedes(pod: string, other: string): boolean {
   return first !== undefined && first.statefulSet === second?.statefulSet && first.ordinal < second.ordinal;
 }
 
-/** Undefined unless the name has the form of a StatefulSet's pod. */
+/** Splits the name of a StatefulSet's pod. Undefined if the name does not have that form. */
 export function splitOrdinal(name: string): { readonly statefulSet: string; readonly ordinal: number } | undefined {
   const at = name.lastIndexOf('-');
   const digits = name.slice(at + 1);
   return at > 0 && /^\d+$/.test(digits) ? { statefulSet: name.slice(0, at), ordinal: Number(digits) } : undefined;
 }
 
-/** Anybody who can gossip may have chosen an id, so none of its characters may mean anything to a URL, a shell or a terminal. */
+/**
+ * Encodes an instance ID. Any peer can choose an ID, so the result must contain no character that is special in a URL,
+ * a shell or a terminal.
+ */
 export function percentEncoded(id: string): string {
   const encode = (byte: number) => `%${byte.toString(16).padStart(2, '0')}`;
   return id.replace(/[^\w.-]+/g, (part) => Array.from(encodeText(part), encode).join(''));

@@ -1,4 +1,6 @@
-/** What one fence has read of dskit's partition rings, and which of the app's keys it cannot read. Texts are not escaped. */
+/**
+ * One fence's data about dskit's partition rings, and the app's KV keys that it cannot parse. Strings are not escaped.
+ */
 
 import type { KvKey } from '../../core/gossip/instances.ts';
 import { PARTITION_RING_CODEC } from '../../core/protocol/dskit-partitions.ts';
@@ -10,9 +12,9 @@ import type { FenceState } from '../fence/state.ts';
 import type { OwnerInstance, PartitionRing } from './partitions.ts';
 
 export interface PartitionFacts {
-  /** The rings that are known well enough to be judged. */
+  /** The partition rings whose data is complete and recent enough to evaluate. */
   readonly rings: readonly PartitionRing[];
-  /** Empty without such rings. */
+  /** Empty if `rings` is empty. */
   readonly instances: readonly OwnerInstance[];
   readonly unreadRings: readonly { readonly key: string; readonly reason: CodecReason }[];
   /** The keys that hold neither a hash ring nor a partition ring. */

@@ -1,16 +1,16 @@
 /**
- * Judges dskit's partition rings: which partitions have no live owner, and which owners belong to another cluster. The
- * fences and `ringfence check` both use this. Pure.
+ * Checks dskit's partition rings for partitions without a live owner, and for owners that belong to another cluster.
+ * Both the fences and `ringfence check` use this. No I/O.
  *
- * What dskit's own partition ring and lifecycler were seen to do when a partition has no live owner:
- *
- * - Tempo's way to query, from every partition, fails whatever the partition's state is. A query with a lookback period
- *   fails for an active partition, and for an inactive one until that period is over.
+ * This is the observed behaviour of dskit's partition ring and lifecycler when a partition has no live owner:
+ * - Tempo queries every partition, so its queries fail whatever the partition's state is. A query with a lookback
+ *   period fails for an active partition, and for an inactive one until that period is over.
  * - Starting the owner again fixes queries at once. This is the only immediate fix.
  * - Making the partition inactive (`change_state`) does not fix queries. The lifecycler of any other partition deletes
  *   it once it has been inactive for `delete_inactive_partition_after` (13 hours by default), and then queries work.
- * - That deletion never happens while an owner is registered, as one that was killed still is. No page removes an
- *   owner or deletes a partition. The owner must start again, and then remove itself in a graceful shutdown.
+ * - That deletion never happens while an owner is registered, and an owner that was killed stays registered. No admin
+ *   page removes an owner or deletes a partition. The owner must start again, and then remove itself in a graceful
+ *   shutdown.
  */
 
 import { groups } from '../../base/process/group-by.ts';
@@ -18,7 +18,7 @@ import { instanceIds } from '../../core/gossip/gossip.ts';
 import type { Partition, PartitionOwner, PartitionRingDesc } from '../../core/protocol/dskit-partitions.ts';
 import { isStale, RESTART_MAX_S, type RingPod, splitOrdinal } from './orphans.ts';
 
-/** Pass tombstones too: they tell when an owner left, and so tell a restart from a scale-down. */
+/** Include tombstones: they show when an owner left, which distinguishes a restart from a scale-down. */
 export interface PartitionRing extends PartitionRingDesc {
   /** Its key in dskit's store. */
   readonly key: string;
@@ -34,10 +34,10 @@ export interface OwnerInstance {
   readonly isForeign: boolean;
 }
 
-/** What is known of the cluster besides its partition rings. */
+/** The facts about the cluster, apart from its partition rings. */
 export interface PartitionContext {
   readonly instances: readonly OwnerInstance[];
-  /** The members that are alive. `isForeign`: proven to belong to another cluster. */
+  /** The members that are alive. `isForeign` means proven to belong to another cluster. */
   readonly members: readonly { readonly name: string; readonly isForeign: boolean }[];
   /** The ring's pods, including those that do not run yet. Empty if they are not known. */
   readonly pods: readonly RingPod[];
@@ -45,18 +45,20 @@ export interface PartitionContext {
   readonly nowS: number;
 }
 
-/** Its texts are not escaped. */
+/** A partition without a live owner. Its strings are not escaped. */
 export interface UnownedPartition extends Partition {
   readonly key: string;
   /** The IDs of the owners that are still registered. None of them is alive. */
   readonly deadOwners: readonly string[];
-  /** A pod that should own it, and has not registered within RESTART_MAX_S. Then that pod is the problem. */
+  /**
+   * A pod that should own the partition, but has not registered within RESTART_MAX_S. If set, that pod is the cause.
+   */
   readonly pod: string | undefined;
   /** False if queries fail only within the app's lookback period, which may be over. */
   readonly failsQueries: boolean;
 }
 
-/** Its texts are not escaped. */
+/** A partition owner that belongs to another cluster. Its strings are not escaped. */
 export interface ForeignOwner {
   readonly key: string;
   readonly id: string;
@@ -70,7 +72,7 @@ export interface PartitionProblems {
   readonly foreignOwners: readonly ForeignOwner[];
 }
 
-/** How long a partition may lack a live owner if no pod is expected to own it, in seconds. Gossip needs some of that. */
+/** How long a partition may lack a live owner if no pod is expected to own it. This allows for gossip delays. */
 export const UNOWNED_GRACE_S = 60;
 
 /** The longest default lookback period, Mimir's `query_ingesters_within`, in seconds. */
@@ -124,7 +126,10 @@ function instanceIdOf({ id, partition }: PartitionOwner): string {
   return id.endsWith(suffix) ? id.slice(0, -suffix.length) : id;
 }
 
-/** Owners have no address, and two clusters can use the same IDs. So an ID that is also ours proves nothing. */
+/**
+ * Owners have no address, and two clusters can use the same IDs. So an owner counts as foreign only if its ID is not
+ * also one of ours.
+ */
 function foreignOwners({ key, owners }: PartitionRing, ids: IdIndex): ForeignOwner[] {
   return owners
     .filter(({ isDeleted }) => !isDeleted)
@@ -165,7 +170,7 @@ function unownedPartitions(ring: PartitionRing, ids: IdIndex, { pods, nowS }: Pa
   return unowned.sort((a, b) => a.id - b.id);
 }
 
-/** What the partition does to queries while it has no live owner. */
+/** Returns the effect on queries while the partition has no live owner. */
 function effectOnQueries(key: string, { state, stateChangedS }: Partition, nowS: number): 'fail' | 'may_fail' | 'none' {
   if (state === 'deleted') return 'none';
   if (state === 'active' || key.endsWith(TEMPO_KEY)) return 'fail';
@@ -175,7 +180,10 @@ function effectOnQueries(key: string, { state, stateChangedS }: Partition, nowS:
 interface OwnerPods {
   /** A pod's name for each ordinal, which is also the ID of its partition. Empty if the owners' pods are not known. */
   readonly byOrdinal: ReadonlyMap<number, string>;
-  /** A StatefulSet creates a pod only once those before it are ready. Infinity if all are ready. */
+  /**
+   * The lowest ordinal of an unready pod, or Infinity if all are ready. A StatefulSet creates a pod only once the pods
+   * before it are ready.
+   */
   readonly lowestUnready: number;
 }
 

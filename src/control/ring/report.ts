@@ -1,4 +1,7 @@
-/** The report of a ring: what its fences know, joined into plain values. The status, the page, `ringfence watch` and a gateway's metrics format it. */
+/**
+ * A ring's report, which combines the state of its fences into plain values. The status, the web UI, `ringfence watch`
+ * and a gateway's metrics are all formatted from it.
+ */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Clock } from '../../base/process/clock.ts';
@@ -35,52 +38,58 @@ export interface RingReport extends JoinedFences {
 }
 
 interface JoinedFences {
-  /** All times of the report are by its `now()`. */
+  /** All times in the report come from this clock's `now()`. */
   readonly clock: Clock;
   readonly nowMs: number;
   /** When the first of the fences started. */
   readonly startedMs: number;
   /** Sorted by stage. */
   readonly fences: readonly FenceReading[];
-  /** The first of them. Idle fences count only if there are no others. */
+  /** The fence at the lowest stage. Idle fences count only if there are no others. */
   readonly lowest: FenceReading;
   readonly next: RingStep | undefined;
   /** Whether any fence reads gossip. Otherwise members and merges are unknown. */
   readonly inspects: boolean;
   readonly members: readonly JudgedMember[];
-  /** Members by state, according to the fence that knows most living ones. */
+  /** Member counts by state, from the fence that sees the most alive members. */
   readonly memberStates: ReturnType<GossipView['memberCounts']> | undefined;
-  /** Living members of unknown belonging that another cluster names too, with that cluster's label, escaped. */
+  /** The alive members of unknown ownership that another ring lists too, each with that ring's escaped label. */
   readonly disputed: ReadonlyMap<JudgedMember, string>;
-  /** Oldest first. Each comes from the fence that met the foreigner first, because that one knows who brought it. */
+  /**
+   * Oldest first. Each alarm comes from the fence that saw the foreign member first, because that fence knows which
+   * peer introduced it.
+   */
   readonly alarms: readonly MergeAlarm[];
   readonly warnings: readonly MergeWarning[];
-  /** The listed addresses that the app of some fence has no living member at. */
+  /** The listed addresses at which at least one fence's app has no alive member. */
   readonly missing: readonly MissingMember[];
-  /** As the fence in the largest half sees it. */
+  /** As seen by the fence in the largest half. */
   readonly split: Split | undefined;
   readonly behindNat: readonly MemberBehindNat[];
   readonly oddInstances: readonly OddInstance[];
-  /** As the fence that knows most sees them. */
+  /** From the fence with the most complete view. */
   readonly duplicateIds: readonly DuplicateId[];
-  /** As the fence that knows most sees them. */
+  /** From the fence with the most complete view. */
   readonly orphans: readonly Orphan[];
-  /** As the fence that knows most sees them. */
+  /** From the fence with the most complete view. */
   readonly partitions: PartitionFacts;
   /** Addresses of members that cannot exchange encrypted gossip with an app. */
   readonly otherKeys: readonly string[];
-  /** For each address, the record of the fence that heard from it last. */
+  /** For each address, the record from the fence that received traffic from it last. */
   readonly peers: readonly PeerRecord[];
-  /** Addresses that showed a foreign label within the memory window. */
+  /** The addresses that sent a foreign label within memory.window. */
   readonly foreignPeers: ReadonlySet<string>;
-  /** The escaped names of rejected foreigners, by `foreignNameKey`. Null where several names were seen. */
+  /** The escaped names of rejected foreign members, by `foreignNameKey`. Null if several names were seen. */
   readonly foreignNames: ReadonlyMap<string, string | null>;
   /** The zones of dskit's instances, by address. */
   readonly zones: ReadonlyMap<string | undefined, string>;
   readonly marks: Marks | undefined;
 }
 
-/** Reads one fence at a time, so that frames and probes are served in between. Undefined without fences. */
+/**
+ * Combines the state of a ring's fences. It yields after each fence, so that frames and probes are served in between.
+ * Undefined if there are no fences.
+ */
 export async function joinFences(ring: { readonly fences: readonly FenceState[] }): Promise<JoinedFences | undefined> {
   const states = ring.fences;
   const informed = informedFences(states);
@@ -101,7 +110,7 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
   let marks: Marks | undefined;
   let nowMs = 0;
   for (const fence of states) {
-    // Its pod may have gone since the last turn, and with it the network namespace.
+    // The fence's pod, and its network namespace, may have been deleted since the last yield.
     if (!ring.fences.includes(fence)) continue;
     const { gossip } = fence.inspection;
     nowMs = fence.context.now();
@@ -182,7 +191,7 @@ export function foreignNameKey(address: string, label: string): string {
   return `${address} ${label}`;
 }
 
-/** Takes only the names of rejected peers, because one foreign member table may name thousands. */
+/** Adds only the names of rejected peers, because one foreign member table may list thousands. */
 function addForeignNames(
   names: Map<string, string | null>,
   sighted: readonly ForeignTuple[],

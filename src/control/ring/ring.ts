@@ -1,6 +1,7 @@
 /**
- * One ring, as far as this process guards it. A sidecar's ring has one fence, and a gateway's has one for each of the ring's pods on the node. Each fence
- * keeps its own stage, gossip view and memory of peers, because two apps can disagree, and a peer is proven by its answers to one app.
+ * The part of one ring that this process guards. A sidecar's ring has one fence, and a gateway's has one for each of
+ * the ring's pods on the node. Each fence keeps its own stage, gossip view and peer table, because two apps can
+ * disagree, and a peer is verified by its responses to one specific app.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -25,10 +26,10 @@ import { createSharedAnswers, type SharedAnswers } from '../probe/shared-answers
 import { ForeignLabelCounters } from '../telemetry/foreign-labels.ts';
 import { joinFences, type RingReport } from './report.ts';
 
-/** Foreign labels that are counted by name at a time. A gateway's metrics have room for no more series. */
+/** How many foreign labels have their own counter at a time. A gateway's metrics have no capacity for more series. */
 export const RING_FOREIGN_LABELS_MAX = 3;
 
-/** How long a ring without fences remembers a step down that the leader has not reported yet, ms. */
+/** How long a ring without fences remembers a step down that the leader has not reported yet. */
 export const UNREPORTED_STEP_KEPT_MS = 600_000;
 
 const TOGETHER_WHY = 'the fences of a ring change stage together, and another fence refused';
@@ -41,21 +42,21 @@ interface FenceAnswer {
 }
 
 export class Ring implements FenceRing {
-  /** What identifies the ring in this process. At a gateway it stands for the ring's pods. */
+  /** The ring's key in this process. At a gateway, it also selects the ring's pods. */
   readonly name: string;
-  /** The name as people and the admin API see it, escaped. */
+  /** The escaped name, as shown to users and in the admin API. */
   readonly id: string;
-  /** Who should be a member. */
+  /** The sources that list the expected members. */
   readonly discovery: Discovery;
-  /** What members have answered, so that one fence's question serves the others. */
+  /** The cache of probe results, so that one fence's probe serves the others. */
   readonly answers: SharedAnswers;
   readonly leader: RingLeader;
   #fences: readonly FenceState[] = [];
-  /** What the fences that are gone have counted, so that the ring's counters never run backwards. */
+  /** The counters of removed fences, so that the ring's totals never decrease. */
   readonly #formerCounters = new ArrayBuffer(COUNTER_BYTES);
   readonly #foreignLabels = new ForeignLabelCounters(RING_FOREIGN_LABELS_MAX);
   readonly #clock: Clock;
-  /** The record of the last fence that has gone, for the fences that follow it. */
+  /** The manual stage change of the last removed fence, kept for the fences that follow it. */
   #former: { readonly step: ManualStep; readonly untilMs: number } | undefined;
 
   constructor({ cluster }: Pick<FenceConfig, 'cluster'>, discovery: Discovery, clock: Clock, leader = NO_LEADER) {
@@ -72,7 +73,7 @@ export class Ring implements FenceRing {
     return this.#fences;
   }
 
-  /** The gateways of the nodes that have pods of the ring, as the leader last told. */
+  /** The gateways on the nodes that have pods of the ring, as last reported by the leader. */
   gateways(): readonly GatewayAddress[] {
     return this.leader.gateways();
   }
@@ -90,26 +91,29 @@ export class Ring implements FenceRing {
     if (step !== undefined) this.#former = { step, untilMs: this.#clock.now() + this.#keptMs(step) };
   }
 
-  /** A step down is kept only until the leader can have learned of it, so that deleting the GossipRing starts the ring anew. */
+  /**
+   * A step down is kept only until the leader has had time to learn of it, so that deleting the GossipRing resets the
+   * ring.
+   */
   #keptMs(step: ManualStep): number {
     if (step.kind !== 'down') return Number.POSITIVE_INFINITY;
     const isKnown = (this.leader.fleetStep()?.sequence ?? -1) >= step.sequence;
     return isKnown ? 0 : UNREPORTED_STEP_KEPT_MS;
   }
 
-  /** The records of the last `ringfence stage` command that the ring's fences in this process have. */
+  /** Returns the last `ringfence stage` command of each of the ring's fences in this process. */
   manualSteps(): readonly ManualStep[] {
     const steps = this.#fences.map(({ adoption }) => adoption.machine.manualStep());
     const former = this.#former && this.#clock.now() < this.#former.untilMs ? this.#former.step : undefined;
     return [...steps, former].filter((step) => step !== undefined);
   }
 
-  /** The last `--fleet` command among those records. */
+  /** Returns the last `--fleet` command among `manualSteps`. */
   recordedFleetStep(): FleetStep | undefined {
     return lastFleetStep(this.manualSteps().filter(({ isFleet }) => isFleet));
   }
 
-  /** The same, or a later one that the GossipRing has. */
+  /** Returns `recordedFleetStep`, or the command in the GossipRing if that is later. */
   lastFleetStep(): FleetStep | undefined {
     return lastFleetStep([this.recordedFleetStep(), this.leader.fleetStep()]);
   }
@@ -118,7 +122,7 @@ export class Ring implements FenceRing {
     return highestOrder([...this.manualSteps(), this.leader.fleetStep()]);
   }
 
-  /** Whether each of the ring's fences, or of those `among` the given ones, would grant the request. It changes nothing. */
+  /** A dry run of `requestStage`. It returns whether each of the fences in `among` would accept the request. */
   async checkStage(request: StageRequest, among = this.#fences): Promise<readonly FenceAnswer[]> {
     await this.#refresh(request, among);
     return this.#requestsOf({ ...request, isRefreshed: true }, among).map(({ fence, machine, wanted }) => {
@@ -128,23 +132,24 @@ export class Ring implements FenceRing {
   }
 
   /**
-   * Asks the ring's fences for a stage, or those of them that are `among` the given ones. The stage guard judges each step. They advance all together or not
-   * at all. Going down, each takes its own step, so that one fence cannot keep the others closed.
+   * Requests a stage from the fences in `among`, by default all of the ring's fences. The stage guard checks each step.
+   * A step up is taken by all fences or by none. A step down is decided per fence, so that one fence cannot stop the
+   * others from turning off filtering.
    */
   async requestStage(request: StageRequest, among = this.#fences): Promise<readonly FenceAnswer[]> {
     await this.#refresh(request, among);
-    // There is no await from here to the changes, so that every fence judges as it did in the check.
+    // There is no await between here and the changes, so every fence decides the same way as in the check.
     if (request.fleet !== undefined && isOvertaken(request.stage, request.fleet, this.lastFleetStep())) {
       return this.#requestsOf(request, among).map(({ fence, machine }) => ({
         fence,
         answer: { ok: false, from: machine.stage(), why: OVERTAKEN_WHY, step: undefined, final: true },
       }));
     }
-    // Whoever gave the command may not have known the last one that reached this process.
+    // The sender of the command may not have known about the last command that reached this process.
     const fleet = request.fleet && orderAfter(this.lastOrder(), request.fleet);
     const requests = this.#requestsOf({ ...request, fleet, isRefreshed: true }, among);
     const refusals = requests.map(({ machine, wanted }) => machine.refusal(wanted));
-    // A fence whose app does not gossip yet will take the stage of the others.
+    // A fence whose app does not gossip yet will adopt the others' stage, so its refusal is ignored.
     const isRefused = refusals.some((refusal) => refusal !== undefined && refusal.code !== 'starting');
     return Promise.all(
       requests.map(async ({ fence, machine, wanted }, i) => {
@@ -164,7 +169,7 @@ export class Ring implements FenceRing {
     return this.#fences
       .filter((fence) => among.includes(fence))
       .map((fence) => {
-        // A fence that translates labels cannot be at observe, so it goes as far down as it can.
+        // A fence that translates labels cannot run at `observe`, so it goes to its lowest possible stage.
         const stage = request.stage === 'observe' ? fence.config.floor : request.stage;
         return { fence, machine: fence.adoption.machine, wanted: { ...request, stage } };
       });
@@ -174,7 +179,7 @@ export class Ring implements FenceRing {
   async report(): Promise<RingReport | undefined> {
     const joined = await joinFences(this);
     if (joined === undefined) return undefined;
-    // The totals are read in one go, because a fence may have gone while the others were read.
+    // The totals are read in one synchronous step, because a fence may have been removed during `joinFences`.
     const counters = readCounters([this.#formerCounters, ...this.#fences.flatMap((fence) => fence.counterBuffers())]);
     const foreignLabels = this.#foreignLabels.read(this.#fences, joined.nowMs);
     return { ...joined, id: this.id, counters, foreignLabels };

@@ -10,7 +10,10 @@ import type { FenceState } from '../fence/state.ts';
 import type { RingReport } from './report.ts';
 import { Ring } from './ring.ts';
 
-/** Rings without a fence that are kept for their counters, 35 kB each. A node has far fewer rings, but names come and go for as long as the process runs. */
+/**
+ * How many rings without a fence are kept for their counters, at 35 kB each. A node has far fewer rings, but ring names
+ * come and go for as long as the process runs.
+ */
 export const IDLE_RINGS_MAX = 256;
 
 interface RingsOptions {
@@ -18,12 +21,12 @@ interface RingsOptions {
   readonly dns?: DnsLookup;
   /** The pods of each ring, which only a gateway knows. */
   readonly pods?: Pick<PodLists, 'of'>;
-  /** What the elected gateway says of each ring. */
+  /** Returns the leader's information about a ring. */
   readonly leaderOf?: (ring: string) => RingLeader;
 }
 
 export class Rings<Fence extends FenceState = FenceState> {
-  /** The ring that was used longest ago comes first. */
+  /** Ordered from least to most recently used. */
   readonly #rings = new Map<string, Ring>();
   readonly #fences: Fence[] = [];
   readonly #clock: Clock;
@@ -43,7 +46,7 @@ export class Rings<Fence extends FenceState = FenceState> {
     return this.#fences;
   }
 
-  /** The ring of the fence that `config` describes. It is created if there is none yet. */
+  /** Returns the ring of the fence that `config` describes, and creates it if necessary. */
   of(config: Pick<FenceConfig, 'cluster' | 'label'>): Ring {
     const { cluster } = config;
     const ring =

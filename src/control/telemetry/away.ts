@@ -1,14 +1,17 @@
-/** Reports once for all fences that they were away. The fences of a process share a thread, so they are away together. */
+/**
+ * Summarises the downtime of all fences in one report. The fences of a process share a thread, so they are down
+ * together.
+ */
 
 import type { Absences, DataPath, FenceContext } from '../../proxy/contract.ts';
 import { spanText, trafficText } from '../adoption/readiness/texts.ts';
 
 /**
- * More absence than this within an hour needs an operator, ms. A restart or a busy node causes less: after even the shortest lapse, the kernel holds a ring
- * for three more seconds.
+ * More downtime than this within an hour needs attention. A restart or a busy node causes less, even though the kernel
+ * fallback stays active for three more seconds after the shortest outage.
  */
 export const LONG_AWAY_MS = 30_000;
-/** For how long a shorter absence is told in words, ms. Its figures stay for the hour. */
+/** For how long a shorter outage is mentioned in the status text. Its numbers are kept for an hour. */
 export const BRIEF_TOLD_MS = 5 * 60_000;
 
 interface HeldFence {
@@ -16,13 +19,13 @@ interface HeldFence {
   readonly context: Pick<FenceContext, 'now'>;
 }
 
-/** `count` and `ms` are those of the fence that was away longest. The frames are those of all. */
+/** `count` and `ms` come from the fence that was down longest. The frame counts are totals over all fences. */
 export interface Away extends Absences {
-  /** How many fences were away. */
+  /** How many fences were down. */
   readonly fences: number;
 }
 
-/** Takes the absences of each fence. Undefined where none was away. */
+/** Combines the downtime of several fences. Undefined if none was down. */
 export function joinAbsences(all: readonly Absences[]): Away | undefined {
   const away = all.filter(({ count }) => count > 0).sort((a, b) => b.ms - a.ms);
   const [longest] = away;
@@ -32,7 +35,7 @@ export function joinAbsences(all: readonly Absences[]): Away | undefined {
   return { ...longest, fences: away.length, endMs, passed: sum('passed'), dropped: sum('dropped') };
 }
 
-/** Within the last hour. */
+/** Returns the fences' downtime within the last hour. */
 export function awayOf(fences: readonly HeldFence[]): Away | undefined {
   return joinAbsences(fences.flatMap(({ path }) => path.absences?.() ?? []));
 }
@@ -41,7 +44,7 @@ export function isLong({ ms }: Away): boolean {
   return ms > LONG_AWAY_MS;
 }
 
-/** The absences that are still worth a sentence. */
+/** Returns the downtime, if it is long or recent enough to mention. */
 export function awayToTell(fences: readonly HeldFence[]): Away | undefined {
   const away = awayOf(fences);
   if (away === undefined) return undefined;
@@ -52,7 +55,7 @@ export function agoMs({ endMs }: Away, [fence]: readonly HeldFence[]): number {
   return (fence?.context.now() ?? endMs) - endMs;
 }
 
-/** Up to here a length is told in seconds, ms. */
+/** Durations below this are shown in seconds. */
 const SECONDS_MAX_MS = 10 * 60_000;
 
 /** "for 125 s", or "3 times, for 12 s in total". */
@@ -61,7 +64,7 @@ export function lengthText({ ms, count }: Pick<Away, 'ms' | 'count'>): string {
   return count === 1 ? `for ${length}` : `${count} times, for ${length} in total`;
 }
 
-/** `total`: how many fences there are, if that is known. */
+/** `total` is the number of fences, if known. */
 export function whoWasText({ fences }: Away, total = fences): string {
   if (total === 1) return 'the fence was';
   if (fences === total) return `${total} fences were`;

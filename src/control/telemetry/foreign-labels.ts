@@ -1,4 +1,4 @@
-/** Counts frames by their foreign label. It works when it is read, from what the fences have recorded anyway. */
+/** Counts frames by foreign label. The counts are computed on read, from data that the fences record anyway. */
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { FOREIGN_LABELS_MAX, type ForeignLabel, type RecentRejections } from './recent-rejections.ts';
 
@@ -14,13 +14,13 @@ interface CountingFence {
 }
 
 /**
- * Counters by foreign label over fences that come and go; they never run backwards. A label keeps its series until it has been silent for the
- * memory window, so that a sender of random labels cannot make new series with every scrape.
+ * Monotonic counters per foreign label, across fences that come and go. A label keeps its series until it has not been
+ * seen for memory.window, so that a sender of random labels cannot create new series with every scrape.
  */
 export class ForeignLabelCounters {
   readonly #seriesMax: number;
   readonly #series = new Map<string, { readonly value: number; readonly untilMs: number }>();
-  /** What each fence had counted at the last reading, by label. */
+  /** Each fence's counts at the previous read, by label. */
   readonly #before = new WeakMap<CountingFence, ReadonlyMap<string, number>>();
 
   constructor(seriesMax: number) {
@@ -36,7 +36,7 @@ export class ForeignLabelCounters {
         this.#series.set(label, { value: value + count, untilMs: Math.max(untilMs, endMs) });
       }
     }
-    // A Map keeps its order, so labels that have a series come before new ones.
+    // A Map keeps insertion order, so labels that already have a series take priority over new ones.
     let kept = 0;
     for (const [label, { untilMs }] of this.#series) {
       if (untilMs < nowMs || ++kept > this.#seriesMax) this.#series.delete(label);
@@ -46,12 +46,13 @@ export class ForeignLabelCounters {
 
   #sinceLastReading(fence: CountingFence): ForeignLabel[] {
     const before = this.#before.get(fence);
-    // At time 0 no label is older than the window. Silent labels are needed too, because their counts go on when they return.
+    // Passing time 0 includes labels that are older than the window. They are needed because their counts continue if
+    // they reappear.
     const labels = fence.rejections.foreignLabels(0, FOREIGN_LABELS_MAX);
     this.#before.set(fence, new Map(labels.map(({ label, count }) => [label, count])));
     return labels.map((row) => {
       const known = before?.get(row.label) ?? 0;
-      // A lower count means that the fence forgot the label and began again.
+      // A lower count means that the fence evicted the label and started counting again.
       const count = row.count < known ? row.count : row.count - known;
       return { ...row, count };
     });

@@ -1,4 +1,4 @@
-/** What a gateway knows besides its fences, as the metrics and the admin API read it. */
+/** A gateway's state apart from its fences, as the metrics and the admin API read it. */
 
 import type { Stage } from '../../core/policy/stage.ts';
 import type { Readiness } from '../adoption/readiness/readiness.ts';
@@ -9,18 +9,21 @@ export interface GatewayState {
   readonly node: string;
   /** The selected pods of this node. */
   pods(): readonly LocalPodState[];
-  /** The addresses of the pod that the fence of that name guards. */
+  /** The addresses of the pod that the named fence guards. */
   addressesOf(fence: string): readonly string[];
-  /** The gossip ports without a fence on which fenced pods of this node listen, escaped. */
+  /** The unfenced gossip ports on which this node's fenced pods listen. Strings are escaped. */
   unfencedPorts(): readonly UnfencedPort[];
   apiServer(): ApiServerState;
   cluster(): ClusterState;
-  /** For each ring that may really be several, the reason. The keys are escaped. */
+  /** For each ring that may really be several rings, the reason. The keys are escaped. */
   doubts(): ReadonlyMap<string, string>;
   readonly peerText: PeerText;
-  /** The pods of the ring with this escaped name, on all nodes, also those that do not run yet. */
+  /** The pods of the ring with this escaped name, on all nodes, including pods that are not running yet. */
   podsOf(ring: string): readonly { readonly name: string; readonly ready?: true }[];
-  /** The pod that has the address now, its rings, and why gateways skip it if they do, escaped. Undefined where none has it, or several. */
+  /**
+   * Returns the pod that has the address now, with its rings, and the reason if gateways skip it. Strings are escaped.
+   * Undefined if no pod has the address, or several do.
+   */
   podAt(address: string):
     | {
         readonly name: string;
@@ -37,13 +40,16 @@ export interface LocalPodState {
   readonly state: PodState;
   /** The labels of the rings that it is known to be a member of, escaped. */
   readonly rings: readonly string[];
-  /** Why it has no fence, as escaped words that follow its name; undefined where it has. */
+  /** Why the pod has no fence, as an escaped clause that follows its name. Undefined if it has one. */
   readonly why: string | undefined;
-  /** What is wrong with its settings, in the same form. */
+  /** The errors in its settings, in the same form as `why`. */
   readonly faults: readonly string[];
 }
 
-/** Whether a pod has a fence, is waiting for one, or is skipped (`alone`), be it for a good reason or for a mistake in its settings. */
+/**
+ * Whether a pod has a fence, is waiting for one, or is skipped (`alone`). A pod may be skipped on purpose, or because
+ * of an error in its settings.
+ */
 export const POD_STATES = ['fenced', 'waiting', 'alone'] as const;
 export type PodState = (typeof POD_STATES)[number];
 
@@ -53,9 +59,9 @@ export interface UnfencedPort {
   /** `namespace/name`. */
   readonly pod: string;
   readonly port: number;
-  /** Consul's ring between datacenters. */
+  /** Whether this is Consul's WAN gossip port, which connects datacenters. */
   readonly isWan: boolean;
-  /** Sentences with the setting that fences the port. */
+  /** Sentences that explain which setting fences the port. */
   readonly advice: string;
 }
 
@@ -68,68 +74,71 @@ export interface ApiServerState {
   readonly problem: string | undefined;
 }
 
-/** All rings of the cluster as the elected gateway has joined them, or why no gateway does that, escaped. */
+/** The leader's combined report of all rings in the cluster, or the escaped reason why there is no leader. */
 export type ClusterState =
   | { readonly leader: string; readonly isLeader: boolean; readonly rings: readonly ClusterRing[] }
   | {
       readonly why: string;
-      /** The chart has not installed this gateway, so no leader is expected. */
+      /** Set if this gateway was not installed by the chart, so no leader is expected. */
       readonly isStandalone?: true;
     };
 
-/** None at a sidecar, and while no gateway leads. */
+/** Returns the cluster's rings. Empty at a sidecar, and while there is no leader. */
 export function clusterRings(gateway: GatewayState | undefined): readonly ClusterRing[] {
   const cluster = gateway?.cluster();
   return cluster !== undefined && 'rings' in cluster ? cluster.rings : [];
 }
 
-/** A ring over all nodes. Its texts are escaped. */
+/** A ring across all nodes. Its strings are escaped. */
 export interface ClusterRing {
   readonly id: string;
   /** Its GossipRing. */
   readonly object?: { readonly namespace: string; readonly name: string } | undefined;
   readonly app: string;
-  /** Its pods, those of them with a fence, and the members of other rings that are alive in it. */
+  /**
+   * The number of its pods. `fenced` counts those with a fence, and `foreign` counts the alive members of other rings
+   * in it.
+   */
   readonly members: number;
   readonly fenced: number;
   readonly foreign: number;
   readonly stage: Stage | undefined;
-  /** The stage that it should have, with its source. */
+  /** The target stage, with its source. */
   readonly goal?: string | undefined;
   readonly verdict: WordedAnswer & { readonly code?: string | undefined };
-  /** The worst first, without standing notes. A leader of an earlier release tells none. */
+  /** The most severe first, without permanent notes. A leader of an earlier release sends none. */
   readonly findings?: readonly ToldFinding[] | undefined;
-  /** The next step up, and the sentences of those who stand against it. */
+  /** The next step up, with a sentence for each objection. */
   readonly next?: ClusterStep | undefined;
-  /** Undefined where nobody was denied. */
+  /** A summary of rejected traffic. Undefined if nothing was rejected. */
   readonly knocks: WordedAnswer | undefined;
   readonly silentNodes: readonly string[];
-  /** Why it is not at the stage that it should go to, or why its spec is refused, as a sentence. */
+  /** A sentence that explains why the ring is not at its target stage, or why its spec was refused. */
   readonly progress: string | undefined;
-  /** Whether that lasts until an operator acts. */
+  /** Whether the ring will stay that way until a user acts. */
   readonly isStalled: boolean;
   /** Set while a fence of this node has just taken a step that the leader has not reported yet. */
   readonly isOutdated?: boolean;
 }
 
-/** As `Answer` of the overview. */
+/** The same shape as the overview's `Answer`. */
 type WordedAnswer = Readonly<Record<'kind' | 'head' | 'text' | 'short', string>>;
 
 interface ClusterStep {
   readonly stage: Stage;
   readonly readiness: Readiness;
   readonly against: readonly string[];
-  /** One for each sentence of `against`. A leader of an earlier release tells none. */
+  /** One entry for each sentence in `against`. A leader of an earlier release sends none. */
   readonly objections?: readonly { readonly key: string; readonly cuts: boolean }[] | undefined;
   readonly againstTotal: number;
 }
 
-/** A finding (report/findings/table.ts) as gateways tell it to each other. */
+/** A finding (report/findings/table.ts) in the form that gateways exchange. */
 export interface ToldFinding {
   readonly code: string;
   readonly level: 'problem' | 'warning' | 'note';
   /** Whole sentences, escaped. */
   readonly text: string;
-  /** What tells it from other findings of its code, if its text has figures that change. */
+  /** Distinguishes it from other findings with the same code, if its text contains changing numbers. */
   readonly subject?: string | undefined;
 }

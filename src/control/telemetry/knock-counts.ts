@@ -1,4 +1,4 @@
-/** Counts the denied inbound frames (knocks) of the last hour by sender, minute by minute. */
+/** Counts the last hour's rejected inbound frames ("knocks" in the API) by sender, in one-minute buckets. */
 
 import { BoundedTable } from '../../core/gossip/bounded.ts';
 import type { CounterReading } from '../../core/policy/counters.ts';
@@ -8,10 +8,13 @@ import type { Rejection } from '../../proxy/contract.ts';
 const MINUTE_MS = 60_000;
 export const KNOCKS_WINDOW_MS = 60 * MINUTE_MS;
 
-/** Pairs of address and label that are told apart; the one seen longest ago goes first. */
+/** The maximum number of tracked pairs of address and label. The least recently seen is evicted first. */
 export const KNOCKERS_MAX = 500;
 
-/** From so many rejections in one second of the clock, some may have been left out: the engine's thread reports 100 a second. */
+/**
+ * At this many rejections within one second, the counts may be incomplete, because the engine thread reports only 100 a
+ * second.
+ */
 export const FLOOD_PER_SECOND = 50;
 
 export const KNOCK_REASONS: ReadonlySet<RejectReason> = new Set([
@@ -21,24 +24,26 @@ export const KNOCK_REASONS: ReadonlySet<RejectReason> = new Set([
   'peer_foreign',
 ]);
 
-/** Whether a frame came in, and was rejected for its label or its sender; at `observe`, whether it would be. */
+/**
+ * Whether an inbound frame was rejected because of its label or its sender. At `observe`, whether it would have been.
+ */
 export function isKnock({ direction, reason }: Pick<Rejection, 'direction' | 'reason'>): boolean {
   return direction === 'inbound' && KNOCK_REASONS.has(reason);
 }
 
 export interface Knocker {
   readonly address: string;
-  /** A foreign label, escaped; empty: none. */
+  /** The escaped foreign label, or empty if there was none. */
   readonly label: string;
   readonly rejected: number;
-  /** Frames that passed at `observe`. */
+  /** The number of frames that were allowed only because the stage was `observe`. */
   readonly letIn: number;
   readonly lastMs: number;
 }
 
 export interface KnockReading {
   readonly knockers: readonly Knocker[];
-  /** False after a flood: there may have been more. */
+  /** False after a flood, when the counts may be too low. */
   readonly isComplete: boolean;
 }
 
@@ -49,7 +54,7 @@ interface Minute {
 }
 
 interface Row extends Pick<Knocker, 'address' | 'label'> {
-  /** Those in which it knocked, the oldest first. */
+  /** The minutes in which the sender had rejections, oldest first. */
   minutes: Minute[];
   lastMs: number;
 }
@@ -61,7 +66,7 @@ export class KnockCounts {
   #prunedMs = 0;
   #lossMs = Number.NEGATIVE_INFINITY;
 
-  /** `shownLabel`: the rejection's label, escaped. */
+  /** `shownLabel` is the rejection's label, escaped. */
   note(rejection: Rejection, shownLabel: string): void {
     const { atMs, labelState, wouldRejectAt } = rejection;
     const { address } = rejection.peer;
@@ -94,7 +99,7 @@ export class KnockCounts {
     if (this.#inSecond >= FLOOD_PER_SECOND) this.#lossMs = atMs;
   }
 
-  /** Forgets old rows once a minute, so that an eviction means a loss. */
+  /** Deletes expired rows once a minute, so that an eviction always means that current data was lost. */
   #prune(nowMs: number): void {
     if (nowMs - this.#prunedMs < MINUTE_MS) return;
     this.#prunedMs = nowMs;
@@ -114,7 +119,10 @@ function withinWindow(minutes: readonly Minute[], nowMs: number): Minute[] {
   return minutes.filter(({ startMs }) => nowMs - startMs <= KNOCKS_WINDOW_MS);
 }
 
-/** Inbound frames that were rejected for their label or sender, or that passed only because the stage was `observe`. */
+/**
+ * Counts the inbound frames that were rejected for their label or sender, or that were allowed only because the stage
+ * was `observe`.
+ */
 export function countKnocks({ rejected, wouldReject }: CounterReading): number {
   return [...rejected, ...wouldReject.filter(({ stage }) => stage === 'accept')]
     .filter(isKnock)

@@ -1,16 +1,16 @@
-/** What is known of a rejected peer besides the reason. */
+/** Describes a rejected peer, to supplement the reason for the rejection. */
 
 import { NOT_LISTED_YET } from '../../core/policy/reason.ts';
 import { listingOf, type Source } from '../../core/policy/source.ts';
 import type { Rejection } from '../../proxy/contract.ts';
 
-/** One line, escaped; undefined where there is nothing to say. */
+/** Returns one escaped line, or undefined if there is nothing to add. */
 export type PeerText = (rejection: {
   readonly peer: Pick<Rejection['peer'], 'address'>;
   readonly unlisted?: boolean;
 }) => string | undefined;
 
-/** For fences that know their peers by DNS. */
+/** For fences that discover their peers through DNS. */
 export const dnsText: PeerText = ({ unlisted }) => (unlisted === true ? NOT_LISTED_YET : undefined);
 
 const podsText: PeerText = ({ peer, unlisted }) =>

@@ -1,36 +1,42 @@
-/** Keeps the recent rejections and foreign labels for people to read, in bounded tables. The exact counts are in the counters (policy/counters.ts). */
+/**
+ * Keeps recent rejections and foreign labels for display, in size-limited tables. The exact counts are in the counters
+ * (policy/counters.ts).
+ */
 
 import type { FrameSource } from '../../core/gossip/gossip.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';
 import type { Endpoint, Rejection } from '../../proxy/contract.ts';
 import { KnockCounts, type KnockReading } from './knock-counts.ts';
 
-/** Rows of rejections; the one seen longest ago goes first. */
+/** The maximum number of rejection rows. The least recently seen is evicted first. */
 export const REJECTION_ROWS_MAX = 500;
 
-/** Foreign labels that are told apart; the one seen longest ago goes first. */
+/** The maximum number of tracked foreign labels. The least recently seen is evicted first. */
 export const FOREIGN_LABELS_MAX = 1_000;
 
-/** Peers with a foreign label that are told apart. */
+/** The maximum number of tracked peers with a foreign label. */
 export const FOREIGN_PEERS_MAX = 10_000;
 
-/** Rejections that are recorded in one second. In a flood the others are left out here; the counters still count them. */
+/**
+ * The maximum number of rejections that are recorded per second. In a flood the rest are skipped here, but the counters
+ * still count them.
+ */
 export const REJECTIONS_PER_SECOND_MAX = 1_000;
 
 /** The rejections of one peer address for one reason, direction, transport and kind. */
 export interface RejectionRow extends Pick<Rejection, 'direction' | 'transport' | 'kind' | 'reason' | 'labelState'> {
-  /** Undefined when the rejection was carried out; in `observe` the stage that would carry it out. */
+  /** At `observe`, the stage that would reject the frame. Undefined if the frame was really rejected. */
   readonly wouldRejectAt: Rejection['wouldRejectAt'] | undefined;
-  /** Rejection.unlisted, as last seen. */
+  /** The latest value of `Rejection.unlisted`. */
   readonly unlisted: boolean;
-  /** The peer as last seen; its port changes. */
+  /** The peer's latest endpoint. Its port varies. */
   readonly peer: Endpoint;
   /** The sender's label as last seen, escaped. */
   readonly label: string;
   readonly count: number;
   readonly firstMs: number;
   readonly lastMs: number;
-  /** What the last inspected frame of this row held, escaped; empty until one was. */
+  /** An escaped excerpt of this row's last inspected frame. Empty until a frame has been inspected. */
   readonly excerpt: string;
 }
 
@@ -49,22 +55,25 @@ export interface Evictions {
 
 export interface RecentRejections {
   note(rejection: Rejection): void;
-  /** Adds what a frame held to its row; inspection calls this some time after the rejection. `text` returns it escaped and bounded, and is only called for frames that have a row. */
+  /**
+   * Adds a frame's excerpt to its row. Inspection calls this some time after the rejection. `text` returns the escaped,
+   * truncated excerpt, and is called only for frames that have a row.
+   */
   excerpt(source: FrameSource, text: () => string): void;
   /** The newest rows first. */
   rejections(limit: number): RejectionRow[];
   /** Labels seen within the window, the most frequent first. */
   foreignLabels(nowMs: number, limit: number): ForeignLabel[];
-  /** Addresses that showed a foreign label within the window. */
+  /** The addresses that sent a foreign label within the window. */
   foreignPeers(nowMs: number): ReadonlySet<string>;
-  /** Who knocked in the last hour. */
+  /** The senders of rejected inbound traffic in the last hour. */
   knocks(nowMs: number): KnockReading;
   evictions(): Evictions;
-  /** Rejections that came too fast to be recorded. The counts here are too low by this number. */
+  /** The number of rejections that arrived too fast to be recorded. The counts here are too low by this number. */
   leftOut(): number;
 }
 
-/** A table that keeps the `max` entries touched last. */
+/** An LRU table of at most `max` entries. */
 class RecentTable<Value> {
   readonly #entries = new Map<string, Value>();
   readonly #max: number;
@@ -72,7 +81,7 @@ class RecentTable<Value> {
   constructor(max: number) {
     this.#max = max;
   }
-  /** Replaces the entry of `key` by what `change` makes of it, and makes it the newest. */
+  /** Replaces the entry for `key` with the result of `change`, and makes it the newest. */
   touch(key: string, change: (old: Value | undefined) => Value): void {
     const value = change(this.#entries.get(key));
     this.#entries.delete(key);
@@ -90,7 +99,7 @@ class RecentTable<Value> {
   get(key: string): Value | undefined {
     return this.#entries.get(key);
   }
-  /** Replaces an entry that is there, without making it newer. */
+  /** Replaces an existing entry, without changing its position. */
   replace(key: string, value: Value): void {
     if (this.#entries.has(key)) this.#entries.set(key, value);
   }
@@ -99,7 +108,7 @@ class RecentTable<Value> {
   }
 }
 
-/** Lets `max` through in each second, and counts the rest. */
+/** A rate limiter that allows `max` events per second, and counts the rest. */
 class RateGate {
   readonly #max: number;
   #startMs = Number.NEGATIVE_INFINITY;
@@ -124,7 +133,10 @@ export function createRecentRejections({ windowMs }: { readonly windowMs: number
   const rows = new RecentTable<RejectionRow>(REJECTION_ROWS_MAX);
   const labels = new RecentTable<ForeignLabel>(FOREIGN_LABELS_MAX);
   const peers = new RecentTable<number>(FOREIGN_PEERS_MAX);
-  /** By frameKey: the row of the latest such frame. Inspection does not know why a frame was rejected, so it cannot name the row itself. */
+  /**
+   * Maps a frameKey to the row of the latest such frame. Inspection does not know why a frame was rejected, so it
+   * cannot compute the row's key itself.
+   */
   const rowOf = new RecentTable<string>(REJECTION_ROWS_MAX);
   const knocks = new KnockCounts();
   const rate = new RateGate(REJECTIONS_PER_SECOND_MAX);
@@ -163,7 +175,7 @@ export function createRecentRejections({ windowMs }: { readonly windowMs: number
       if (direction === 'inbound') peers.touch(peer.address, () => atMs);
     },
     excerpt(source, text) {
-      // Called for every inspected frame, and most fences have rejected nothing.
+      // This runs for every inspected frame, and most fences have rejected nothing.
       if (rowOf.size === 0) return;
       const key = rowOf.get(frameKey(source, source.rejected));
       const row = key === undefined ? undefined : rows.get(key);

@@ -1,4 +1,7 @@
-/** What is known of the other members, gathered as plain values from gossip, DNS, the memory of peers, labelled pings and other fences. Pure. */
+/**
+ * Collects the facts about the other members as plain values. They come from gossip, DNS, the peer table, labelled
+ * pings and other fences. No I/O.
+ */
 
 import { endpointKey } from '../../../core/gossip/gossip.ts';
 import {
@@ -12,26 +15,32 @@ import type { PeerRecord } from '../../../core/gossip/peers.ts';
 import type { Admission } from '../../../core/policy/admission.ts';
 import type { Stage } from '../../../core/policy/stage.ts';
 
-/** How a member answered labelled pings, by datagram or by connection. Times in ms, 0 = never. */
+/** A member's responses to labelled pings over one protocol, UDP or TCP. A time of 0 means never. */
 export interface ProbeLeg {
   readonly askedMs: number;
   readonly answeredMs: number;
-  /** The label of the last answer. Undefined where it cannot be seen: on connections, and where the answer did not reach the fence's own socket. */
+  /**
+   * The label on the last response. Undefined if it is not visible: on TCP, and if the response did not arrive directly
+   * at the fence's own socket.
+   */
   readonly answer: 'own' | 'none' | undefined;
-  /** When the first ping was sent that it did not answer; 0 while it answers. */
+  /** When the first of the currently unanswered pings was sent, or 0 while the member responds. */
   readonly silentSinceMs: number;
 }
 
-/** What labelled pings found at one `address:port`. */
+/** The results of labelled pings to one `address:port`. */
 export interface ProbeReport {
-  /** Undefined where the transport has no datagrams (dskit, TLS). */
+  /** Undefined if the transport does not use UDP (dskit, TLS). */
   readonly packet: ProbeLeg | undefined;
   readonly stream: ProbeLeg;
-  /** A datagram that is padded beyond the MTU. It is sent only where the label would push the app's datagrams beyond it. */
+  /**
+   * The result for a datagram that is padded beyond the MTU. It is sent only if the label would push the app's
+   * datagrams over the MTU.
+   */
   readonly padded?: ProbeLeg;
 }
 
-/** Why nothing is known of a fence although its admin API was asked. A closed list. */
+/** All reasons why a query to an admin API can leave the member's fence unknown. */
 export const FENCE_PROBLEMS = [
   'timeout',
   'unreachable',
@@ -52,15 +61,18 @@ export interface UnusedFence {
   readonly starting: boolean;
 }
 
-/** What the admin API at a member's address answered. */
+/** The result of querying the admin API at a member's address. */
 export type FenceReport =
-  /** A fence that names our label, and the member that gossip has there. */
+  /** A fence that reports our label, and guards the member that gossip lists at that address. */
   | {
       readonly outcome: 'fence';
       readonly atMs: number;
       readonly stage: Stage;
       readonly starting: boolean;
-      /** Our own fence has changed its stage since this answer, so the other one may have done so too. Reports do not show `stage` as current. */
+      /**
+       * Set if our own fence has changed stage since this response, so the other fence may have done so too. Reports
+       * then do not show `stage` as current.
+       */
       readonly isOutdated?: true;
     }
   /** The connection was refused. */
@@ -69,7 +81,10 @@ export type FenceReport =
       readonly outcome: 'unknown';
       readonly atMs: number;
       readonly problem: FenceProblem;
-      /** The member that a fence with our label guards there, if gossip has none or another at the address. */
+      /**
+       * The member that a fence with our label guards there, if gossip lists no member or a different one at the
+       * address.
+       */
       readonly member?: string;
       /** The address and port that this member advertises, unless that is its own, listed address. */
       readonly advertises?: string;
@@ -77,42 +92,54 @@ export type FenceReport =
       readonly unused?: UnusedFence;
     };
 
-/** The stage of a member's fence as reports may show it. Undefined where it is not known, or outdated. */
+/** Returns the stage of a member's fence for use in reports. Undefined if it is unknown or outdated. */
 export function currentStageOf(fence: FenceReport | undefined): Stage | undefined {
   return fence?.outcome === 'fence' && !fence.isOutdated ? fence.stage : undefined;
 }
 
-/** Whether the member's fence has not answered since our own fence changed its stage. */
+/** Whether the member's fence has not responded since our own fence changed stage. */
 export function hasOutdatedFence({ fence }: Pick<Evidence, 'fence'>): boolean {
   return fence?.outcome === 'fence' && fence.isOutdated === true;
 }
 
-/** One other member, an address that DNS lists without one, or another admitted address that sent unlabelled frames. Times in ms, 0 = never. */
+/**
+ * The facts about one peer. It is another member, an address that DNS lists without a member, or another allowed
+ * address that sent unlabelled frames. A time of 0 means never.
+ */
 export interface Evidence extends GossipSigns {
-  /** Undefined where gossip names nobody at the address. */
+  /** Undefined if gossip lists no member at the address. */
   readonly name: string | undefined;
   readonly address: string;
-  /** Its gossip port; our own where gossip names nobody. */
+  /** Its gossip port, or our own port if gossip lists no member at the address. */
   readonly port: number;
-  /** Undefined where gossip names nobody. */
+  /** Undefined if gossip lists no member at the address. */
   readonly state: MemberState | undefined;
-  /** When gossip last named it. */
+  /** When gossip last mentioned it. */
   readonly namedMs: number;
   /** When its state or its address last changed. */
   readonly changedMs?: number;
   readonly listed: boolean;
   readonly admitted: boolean;
-  /** Whether it is admitted only for the grace period, because DNS no longer lists it or has not answered since a reload. */
+  /**
+   * Whether it is allowed only for the grace period, because DNS no longer lists it or has not responded since a
+   * reload.
+   */
   readonly leaving: boolean;
-  /** Several members share its address, or it showed two labels, so that what the address shows proves nothing. */
+  /**
+   * Whether several members share its address, or the address sent two labels. Traffic from the address then proves
+   * nothing about this member.
+   */
   readonly ambiguous: boolean;
-  /** Quarantine strips it from gossip, from accept on (quarantined.ts). */
+  /** Set if quarantine strips it from gossip at `accept` or higher (quarantined.ts). */
   readonly quarantined?: true;
-  /** When it last sent the own label in a way that no single forged datagram can: by connection, or in answer to a ping. */
+  /**
+   * When it last sent our label in a way that a single forged datagram cannot imitate: on a connection, or in response
+   * to a ping.
+   */
   readonly ownMs: number;
-  /** Whether that was within the window. */
+  /** Whether `ownMs` is within memory.window. */
   readonly showsLabel: boolean;
-  /** Its unlabelled frames within the window, forged or not. */
+  /** Its unlabelled frames within memory.window, including any forged ones. */
   readonly unlabelled: { readonly count: number; readonly sinceMs: number; readonly lastMs: number } | undefined;
   readonly probe: ProbeReport | undefined;
   readonly fence: FenceReport | undefined;
@@ -120,40 +147,46 @@ export interface Evidence extends GossipSigns {
   readonly fenced: boolean;
 }
 
-/** How long a member may still send after it announced that it leaves, ms (serf config.go LeavePropagateDelay: 5 s). */
+/**
+ * How long a member may keep sending after it has announced that it is leaving (serf config.go, LeavePropagateDelay: 5
+ * s).
+ */
 const LEAVING_MS = 5_000;
 
-/** The part of a peer's record that is read. */
+/** The fields of a peer record that this file uses. */
 export type PeerShown = Pick<PeerRecord, 'address' | 'port' | 'ambiguous' | 'lastOwnMs'> & {
   readonly unlabelled?: Evidence['unlabelled'];
 };
 
 export interface EvidenceSources {
   readonly nowMs: number;
-  /** Evidence that is older than this proves nothing, ms. */
+  /** The age at which evidence expires. */
   readonly windowMs: number;
-  /** When a full member table was last read; 0: never. */
+  /** When a full member table was last read, or 0 if never. */
   readonly tableMs: number;
   readonly members: readonly MemberView[];
-  /** Addresses that DNS lists, as formatAddress writes them. */
+  /** The addresses that DNS lists, in the format of formatAddress. */
   readonly listed: readonly string[];
-  /** Those of `listed` that may have no member. They count as listed only while gossip has a living member there. */
+  /**
+   * The addresses in `listed` that are not required to have a member. They count as listed only while gossip has an
+   * alive member there.
+   */
   readonly optional?: ReadonlySet<string> | undefined;
-  /** Those of `listed` that belong to a member which gossips at another (spare-addresses.ts). */
+  /** The addresses in `listed` whose member gossips at its other address (spare-addresses.ts). */
   readonly spare: ReadonlySet<string>;
   readonly records: readonly PeerShown[];
   readonly admission: Admission;
-  /** As in PolicySettings. The label then counts only where the address is admitted. */
+  /** Whether another ring may use the same label. If so, the label is evidence only at an allowed address. */
   readonly isLabelShared?: boolean | undefined;
-  /** Whether the address is admitted for a while at most. */
+  /** Whether the address is allowed only temporarily. */
   isLeaving(address: string): boolean;
-  /** Our own app's addresses, as formatAddress writes them, and its gossip port. */
+  /** Our own app's addresses, in the format of formatAddress, and its gossip port. */
   readonly local: { has(address: string): boolean; readonly port: number };
   probe(target: Target): ProbeReport | undefined;
   fence(target: Target): FenceReport | undefined;
 }
 
-/** The member that a ping or a question is for. `name` is undefined if gossip gave none. */
+/** The member that a ping or a query is addressed to. `name` is undefined if gossip has not provided one. */
 export interface Target {
   readonly name: string | undefined;
   readonly address: string;
@@ -161,8 +194,11 @@ export interface Target {
 }
 
 /**
- * One row for each other member that gossip named within the window (or since the last full table, if that is older) and that is not gone for good, for each
- * further address that DNS lists, and for each other admitted address that sent unlabelled frames within the window.
+ * Returns one row for each of these:
+ * - every other member that gossip mentioned within the window (or since the last full table, if that is older), unless
+ *   it is permanently gone;
+ * - every further address that DNS lists;
+ * - every other allowed address that sent unlabelled frames within the window.
  */
 export function gatherEvidence(sources: EvidenceSources): Evidence[] {
   const { nowMs, windowMs, tableMs, members, local, records } = sources;
@@ -170,12 +206,13 @@ export function gatherEvidence(sources: EvidenceSources): Evidence[] {
   const inUse = new Set(others.filter(isLiving).map(({ address }) => address));
   const isExpected = (address: string) => !sources.optional?.has(address) || inUse.has(address);
   const listed = new Set(sources.listed.filter((address) => !local.has(address) && isExpected(address)));
-  // A member in the last full table counts until the next table, because a lone app may take a minute until its first push/pull.
+  // A member in the last full table counts until the next table, because an isolated app may take a minute until its
+  // first push/pull.
   const sinceMs = tableMs > 0 ? Math.min(nowMs - windowMs, tableMs) : nowMs - windowMs;
   const lately = others.filter((member) => member.lastSeenMs >= sinceMs && !isGoneForGood(member, listed, sources));
   const staying = lately.filter(({ state }) => state !== 'left');
   const taken = new Set(staying.map(({ address }) => address));
-  // A member that left stays while DNS lists its address, unless another member has it now.
+  // A member that left keeps its row while DNS lists its address, unless another member has that address now.
   const named = lately.filter(({ state, address }) => state !== 'left' || (listed.has(address) && !taken.has(address)));
   const known = new Map(records.filter(({ port }) => port === 0).map((record) => [record.address, record]));
   const shared = sharedAddresses(named);
@@ -197,7 +234,10 @@ export function gatherEvidence(sources: EvidenceSources): Evidence[] {
   return rows;
 }
 
-/** Whether a member died and its address is no longer the ring's, as after a reboot: no step can cut it off. */
+/**
+ * Whether a member died and its address no longer belongs to the ring, as after a reboot. No stage change can cut such
+ * a member off.
+ */
 function isGoneForGood(
   member: MemberView,
   listed: ReadonlySet<string>,
@@ -221,7 +261,8 @@ function evidenceOf(
   const probe = sources.probe(target);
   const unlabelled = record?.unlabelled;
   const admitted = admission.admits(address);
-  // Frames from a shared address prove nothing for one member. The answer to a ping does: it comes from the very port that was asked.
+  // Frames from a shared address cannot be attributed to one member. A ping response can, because it comes from the
+  // exact port that was pinged.
   const labelMs = Math.max(ambiguous ? 0 : ownFrameMs(member, record), ownAnswerMs(probe));
   const ownMs = sources.isLabelShared && !admitted ? 0 : labelMs;
   return {
@@ -252,7 +293,7 @@ function evidenceOf(
   };
 }
 
-/** When the address last showed the own label, unless that was before the member came there. */
+/** Returns when the address last sent our label, or 0 if that was before this member had the address. */
 function ownFrameMs(member: MemberView | undefined, record: PeerShown | undefined): number {
   const lastMs = record?.lastOwnMs ?? 0;
   return lastMs >= (member?.addressSinceMs ?? 0) ? lastMs : 0;
@@ -262,7 +303,7 @@ function ownAnswerMs(probe: ProbeReport | undefined): number {
   return probe?.packet?.answer === 'own' ? probe.packet.answeredMs : 0;
 }
 
-/** Addresses with several members, told apart by their ports. */
+/** Returns the addresses that have several members on different ports. */
 function sharedAddresses(members: readonly MemberView[]): Set<string> {
   const endpoints = new Map<string, string>();
   const shared = new Set<string>();
@@ -274,7 +315,10 @@ function sharedAddresses(members: readonly MemberView[]): Set<string> {
   return shared;
 }
 
-/** When the last member left each address that has no member any more. A foreigner's address counts as left for good. */
+/**
+ * Returns, for each address, when its last member left. A foreign member's address gets Infinity, so its frames never
+ * count.
+ */
 function goneAddresses(members: readonly MemberView[]): Map<string, number> {
   const gone = new Map<string, number>();
   for (const { state, address, stateSinceMs, foreignLabel } of members) {
@@ -284,16 +328,22 @@ function goneAddresses(members: readonly MemberView[]): Map<string, number> {
   return gone;
 }
 
-/** An address that sent the own label, and then none, because its fence was restarted or rolled back. It is warned of, and not cut off before `enforce`. */
+/**
+ * An address that sent our label and then unlabelled frames, because its fence was restarted or rolled back. It causes
+ * a warning, and is not cut off below `enforce`.
+ */
 export interface Fallback {
-  /** Undefined where gossip names nobody there, or several. */
+  /** Undefined if gossip lists no member at the address, or several. */
   readonly name: string | undefined;
   readonly address: string;
-  /** When it last sent without the label, ms. */
+  /** When it last sent an unlabelled frame. */
   readonly lastMs: number;
 }
 
-/** The latest first. A shared address shows both without falling back. */
+/**
+ * Returns the addresses that stopped sending the label, most recent first. Shared addresses are excluded, because they
+ * can send both kinds of frames without any member having changed.
+ */
 export function fallbacksOf(
   records: readonly PeerRecord[],
   evidence: readonly Pick<Evidence, 'name' | 'address'>[],
@@ -312,7 +362,7 @@ export function fallbacksOf(
     .sort((a, b) => b.lastMs - a.lastMs);
 }
 
-/** The member at each address; undefined where there are several. */
+/** Maps each address to its member's name, or to undefined if it has several members. */
 function namesByAddress(
   evidence: readonly Pick<Evidence, 'name' | 'address'>[],
 ): ReadonlyMap<string, string | undefined> {
@@ -321,27 +371,32 @@ function namesByAddress(
   return names;
 }
 
-/** Members go on gossiping to a dead member for this long, ms. A destination counts as stale only if a frame went there within that time. */
+/**
+ * How long members keep gossiping to a dead member. A destination counts as stale only if a frame was sent to it within
+ * this time.
+ */
 const GOES_ON_MS = 30_000;
 
-/** The most addresses that are remembered after they left DNS. Beyond that the earliest are dropped. */
+/** The maximum number of addresses that are remembered after they left DNS. The oldest are dropped first. */
 const LEFT_MAX = 10_000;
 
-/** A stale destination: an address that left DNS while the app goes on sending to it. It may have a new owner by now. */
+/**
+ * A stale destination: an address that has left DNS, but that the app still sends to. It may have a new owner by now.
+ */
 export interface LeftListing {
-  /** Undefined where gossip names nobody there, or several. */
+  /** Undefined if gossip lists no member at the address, or several. */
   readonly name: string | undefined;
   readonly address: string;
   readonly leftMs: number;
-  /** When a frame last went there, ms. */
+  /** When a frame was last sent to the address. */
   readonly lastMs: number;
 }
 
 interface ListingLeavers {
-  /** Takes what DNS lists. Must be the same array as long as nothing changed. */
+  /** Records the addresses that DNS lists now. Pass the same array for as long as the list is unchanged. */
   note(listed: readonly string[], nowMs: number): void;
   isEmpty(): boolean;
-  /** Those that our app sent to since they left, the latest first. */
+  /** Returns the addresses that our app has sent to since they left DNS, most recent first. */
   sentTo(
     records: readonly Pick<PeerRecord, 'address' | 'lastSentMs'>[],
     evidence: readonly Pick<Evidence, 'name' | 'address'>[],
@@ -349,7 +404,7 @@ interface ListingLeavers {
   ): LeftListing[];
 }
 
-/** `windowMs`: how long an address that left is remembered. */
+/** Tracks the addresses that have left DNS. `windowMs` is how long each is remembered. */
 export function createListingLeavers(windowMs: number): ListingLeavers {
   const left = new Map<string, number>();
   let last: readonly string[] = [];
@@ -370,7 +425,7 @@ export function createListingLeavers(windowMs: number): ListingLeavers {
     sentTo(records, evidence, nowMs) {
       const sent = new Map<string, number>();
       for (const { address, lastSentMs } of records) {
-        // The engine's thread may have sent a frame after `nowMs`.
+        // The engine thread may have sent a frame after `nowMs`.
         const goesOn = nowMs - lastSentMs <= GOES_ON_MS && lastSentMs > (left.get(address) ?? Number.POSITIVE_INFINITY);
         if (goesOn) sent.set(address, Math.max(lastSentMs, sent.get(address) ?? 0));
       }

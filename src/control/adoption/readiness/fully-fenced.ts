@@ -1,18 +1,23 @@
 /**
- * A fully fenced ring admits only its pods, and each of them is a member with a fence. Such a ring advances sooner. Pure.
+ * A ring is fully fenced if it allows only its own pods, and each of them is a member with a fence. Such a ring
+ * advances sooner. No I/O.
  *
- * Before `enforce` a fence watches for a whole memory.window, to notice a sender that seldom speaks and has no label. A fully fenced ring has no such sender:
- * nobody else is admitted, and from `label` on every fence labels what its app sends.
+ * Before `enforce`, a fence normally monitors traffic for a whole memory.window, to detect an unlabelled sender that
+ * rarely sends. A fully fenced ring cannot have such a sender: no other address is allowed, and at `label` or higher
+ * every fence labels its app's frames.
  */
 import { STAGE_INDEX } from '../../../core/policy/stage.ts';
 import type { Evidence } from './evidence.ts';
 import type { Situation } from './situation.ts';
 import { isForeigner } from './standing.ts';
 
-/** How long a fully fenced ring must be seen without unlabelled frames, ms, unless memory.window is shorter: memberlist's push/pull interval. */
+/**
+ * How long a fully fenced ring must be free of unlabelled frames, unless memory.window is shorter. It equals
+ * memberlist's push/pull interval.
+ */
 export const QUIET_MS = 30_000;
 
-/** How long after a fence reported `label` an unlabelled frame may still arrive that it passed before, ms. */
+/** How long an unlabelled frame may still be in flight after the sender's fence has reported `label`. */
 const IN_FLIGHT_MS = 2_000;
 
 export function isFullyFenced({ admitsOnlyPods = false, inspects, evidence }: Situation): boolean {
@@ -27,12 +32,15 @@ function isFencedPod(row: Evidence): boolean {
   );
 }
 
-/** How long a step must stay safe before `auto` takes it, ms. `settleMs` is limits.settle. */
+/** Returns how long a step must stay safe before `auto` takes it. `settleMs` is limits.settle. */
 export function autoWaitMs(situation: Situation, settleMs: number): number {
   return isFullyFenced(situation) ? Math.round(settleMs / 3) : settleMs;
 }
 
-/** Since when the fence at each address has reported `label` or `enforce` without a break. `before` is the previous result. */
+/**
+ * Returns, for each address, since when its fence has continuously reported `label` or `enforce`. `before` is the
+ * previous result.
+ */
 export function labellingSince(
   before: ReadonlyMap<string, number> | undefined,
   evidence: readonly Evidence[],
@@ -46,8 +54,9 @@ export function labellingSince(
 }
 
 /**
- * The row of a member of a fully fenced ring, without unlabelled frames that no longer count: they are older than QUIET_MS, came before its fence reported
- * `label`, and the label has followed. A later unlabelled frame counts for the whole window, because it shows that some traffic bypasses that fence.
+ * For a member of a fully fenced ring, returns its row without the unlabelled frames that no longer count. Those frames
+ * are older than QUIET_MS, arrived before the member's fence reported `label`, and were followed by a labelled frame. A
+ * later unlabelled frame counts for the whole window, because it shows that some traffic bypasses that fence.
  */
 export function withoutEarlierFrames(row: Evidence, situation: Situation): Evidence {
   if (row.unlabelled === undefined) return row;

@@ -1,29 +1,33 @@
 /**
- * Charts label some pods as members that never open the gossip port, such as Tempo's query-frontend. Such a pod is idle while its own fence confirms
- * that, and is within one stage of the ring. An idle pod is not expected in the ring, and blocks no step. Pure.
+ * Some charts label pods as members although they never open the gossip port, such as Tempo's query-frontend. Such a
+ * pod is idle while its own fence confirms that the port is unused, and that fence is within one stage of the ring. An
+ * idle pod is not expected in the ring, and blocks no step. No I/O.
  */
 import { isLiving } from '../../../core/gossip/members.ts';
 import { STAGE_INDEX, type Stage } from '../../../core/policy/stage.ts';
 import type { Evidence, UnusedFence } from './evidence.ts';
 
-/** Fences that are further apart reject each other's gossip. */
+/** Fences that are more than one stage apart reject each other's gossip. */
 export function isWithinOneStage(a: Stage, b: Stage): boolean {
   return Math.abs(STAGE_INDEX[a] - STAGE_INDEX[b]) <= 1;
 }
 
-/** The fence at the row's address, if it has reported that its gossip port is unused. */
+/** Returns the fence at the row's address, if it has reported that its gossip port is unused. */
 export function unusedFenceOf({ fence }: Pick<Evidence, 'fence'>): UnusedFence | undefined {
   return fence?.outcome === 'unknown' ? fence.unused : undefined;
 }
 
-/** Whether the pod could start to gossip with a ring at `stage`. A fence that is starting takes its stage from its first peers. */
+/**
+ * Whether the pod could start to gossip with a ring at `stage`. A starting fence always can, because it takes its stage
+ * from its first peers.
+ */
 export function canJoinAt(stage: Stage, fence: UnusedFence): boolean {
   return fence.starting || isWithinOneStage(fence.stage, stage);
 }
 
 /**
- * Whether the row stands for an idle pod, as seen by a fence at `stage`. Gossip may still name a former owner of the address. That member no longer
- * counts if the pod's fence has answered since it died or left.
+ * Whether the row represents an idle pod, as seen by a fence at `stage`. Gossip may still list a previous owner of the
+ * address. That member is ignored if the pod's fence has responded since the member died or left.
  */
 export function isIdle(row: Evidence, stage: Stage): boolean {
   const unused = unusedFenceOf(row);

@@ -1,4 +1,4 @@
-/** Whether connections between members may bypass the fence (docs/design/kernel-path.md). Pure. */
+/** Decides whether connections between members may bypass the fence (docs/design/kernel-path.md). No I/O. */
 
 import { isLiving } from '../../../core/gossip/members.ts';
 import { type WhenDown, wireLabelMode } from '../../../core/policy/stage.ts';
@@ -6,29 +6,35 @@ import { lately, type Situation } from './situation.ts';
 import { isAtForeignAddress } from './standing.ts';
 import { membersText } from './texts.ts';
 
-/** How long the path stays closed after the fence has rejected a frame, ms. */
+/** How long the path stays closed after the fence has rejected a frame. */
 export const CLOSED_AFTER_REJECTION_MS = 60_000;
 
-/** An open path has the app's member table read more often. So an older one means that the app does not answer as it did, ms. */
+/**
+ * The maximum age of the member table. While the path is open, the fence reads the app's table more often than this, so
+ * an older table means that the app has stopped responding normally.
+ */
 export const TABLE_MAX_AGE_MS = 30_000;
 
-/** What counts besides the situation of the ring. */
+/** The inputs to this decision, in addition to the ring's `Situation`. */
 export interface KernelPathFacts {
   readonly whenDown?: WhenDown | undefined;
   readonly dscpMarks: boolean;
-  /** Whether the app speaks dskit's transport, without TLS. */
+  /** Whether the app uses dskit's transport, without TLS. */
   readonly isDskit: boolean;
   readonly isAppUp: boolean;
   readonly hasSecondLabel: boolean;
-  /** Whether `auto` or the ring's spec wants a higher stage. */
+  /** Whether `auto` or the ring's spec asks for a higher stage. */
   readonly isAdvancing: boolean;
-  /** Whether a merge alarm or warning stands, or quarantine has a foreign instance to remove. */
+  /** Whether a merge alarm or warning is active, or quarantine has a foreign instance to remove. */
   readonly hasMergeFindings: boolean;
-  /** When the fence last rejected a frame, or stripped a foreigner from one; 0: never. */
+  /** When the fence last rejected a frame or stripped a foreign member from one, or 0 if never. */
   readonly rejectedMs: number;
 }
 
-/** The first reason against the path, escaped, as words that follow "because". Undefined if there is none. */
+/**
+ * Returns the first reason to keep the path closed, as an escaped clause that follows "because". Undefined if the path
+ * can open.
+ */
 export function whyKernelPathIsClosed(situation: Situation, facts: KernelPathFacts): string | undefined {
   return againstSettings(situation, facts) ?? againstLabels(situation, facts) ?? againstRing(situation, facts);
 }
@@ -61,7 +67,8 @@ function againstRing(situation: Situation, facts: KernelPathFacts): string | und
   if (facts.hasMergeFindings || living.some(isAtForeignAddress)) return 'foreign members may be in the ring';
   if (facts.rejectedMs > 0 && nowMs - facts.rejectedMs < CLOSED_AFTER_REJECTION_MS)
     return 'the fence rejected traffic or removed foreign members from gossip in the last minute';
-  // A sample does not show who comes and goes, so the sources have to.
+  // With the path open, the fence sees only a sample of gossip and can miss joins and leaves. DNS or the pod list must
+  // therefore list every member.
   const unlisted = living.filter(({ listed }) => !listed);
   if (unlisted.length > 0) return `neither DNS nor the pod list includes ${membersText(unlisted)}`;
   const taken = new Set(living.map(({ address }) => address));

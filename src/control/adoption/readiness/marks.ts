@@ -1,17 +1,23 @@
-/** Whose DSCP marks arrive, and what the ring would lose without them while a fence is away (docs/design/hold.md). Pure. */
+/**
+ * Determines which members' DSCP marks arrive, and what the ring would lose without them while a fence is down
+ * (docs/design/hold.md). No I/O.
+ */
 
 import { type Stage, wireLabelMode } from '../../../core/policy/stage.ts';
 import type { Evidence } from './evidence.ts';
 import type { Situation } from './situation.ts';
 import { isForeigner } from './standing.ts';
 
-/** What it can cost that a member's marks do not arrive. A closed list. */
+/** All possible consequences when a member's DSCP marks do not arrive. */
 export const MARK_LOSSES = [
-  /** Gossip with the member stops while this fence is away. */
+  /** Gossip with the member stops while this fence is down. */
   'gossip',
-  /** The same while either fence is away, because the app cannot speak the label that is on the wire. */
+  /**
+   * Gossip with the member stops while either fence is down, because the app does not support the label that is used on
+   * the wire.
+   */
   'labelled_gossip',
-  /** While this fence is away, a new owner of the member's address passes. */
+  /** While this fence is down, traffic from a new owner of the member's address is not blocked. */
   'new_owner',
 ] as const;
 export type MarkLoss = (typeof MARK_LOSSES)[number];
@@ -19,11 +25,14 @@ export type MarkLoss = (typeof MARK_LOSSES)[number];
 export interface Marks {
   readonly arriving: readonly Evidence[];
   readonly missing: readonly Evidence[];
-  /** Empty where no marks are missing, and where the ring does not need them. */
+  /** Empty if no marks are missing, or if the ring does not need them. */
   readonly losses: readonly MarkLoss[];
 }
 
-/** The losses are those at `stage`. Undefined where marks play no part, and while nothing is known of them. */
+/**
+ * Returns the state of the members' marks, with the losses that would apply at `stage`. Undefined if marks are not
+ * used, or nothing is known about them yet.
+ */
 export function marksOf(situation: Situation, stage: Stage = situation.stage): Marks | undefined {
   const { marks, evidence, labelModes } = situation;
   if (marks === undefined || marks.whenDown === 'closed' || situation.stage === 'observe' || stage === 'observe') {
@@ -32,7 +41,8 @@ export function marksOf(situation: Situation, stage: Stage = situation.stage): M
   const members = evidence.filter((row) => row.state === 'alive' && !isForeigner(row) && isHeard(row, situation));
   const missing = members.filter(({ address }) => marks.unmarked.has(address));
   const needsFence = labelModes.sends === 'none' && wireLabelMode(stage, labelModes.wire) === 'own';
-  // An app that verifies a label of its own keeps a new owner out by itself. With `open`, marks keep nobody out.
+  // An app that verifies its own label rejects a new owner without the kernel's help. With `whenDown: open`, marks are
+  // not used to block anyone.
   const needsKernel = labelModes.takes !== 'own' || situation.isLabelShared === true;
   const applies: Record<MarkLoss, boolean> = {
     gossip: !needsFence && needsKernel && marks.whenDown === undefined,
@@ -46,19 +56,28 @@ export function marksOf(situation: Situation, stage: Stage = situation.stage): M
   };
 }
 
-/** Whether the member's gossip gets in. If it does not, missing marks mean nothing, and nothing more can be lost. */
+/**
+ * Whether the member's gossip reaches the app. If it does not, missing marks mean nothing, and there is nothing more to
+ * lose.
+ */
 function isHeard({ ownMs, unlabelled, admitted }: Evidence, { stage }: Situation): boolean {
   return ownMs > 0 || (unlabelled !== undefined && admitted && stage !== 'enforce');
 }
 
-/** The members that the ring would lose while a fence is away after the step to `to`, because that step puts the label on the wire. */
+/**
+ * Returns the members that the ring would lose while a fence is down after the step to `to`, because that step puts the
+ * label on the wire.
+ */
 export function exposedByStep(to: Stage, situation: Situation): readonly Evidence[] {
   const isExposed = (marks: Marks | undefined): marks is Marks => marks?.losses.includes('labelled_gossip') === true;
   const after = marksOf(situation, to);
   return isExposed(after) && !isExposed(marksOf(situation)) ? after.missing : [];
 }
 
-/** What several fences of one ring have found. A member's marks are missing if any fence misses them. */
+/**
+ * Combines the results of several fences of one ring. A member's marks count as missing if any fence does not receive
+ * them.
+ */
 export function joinMarks(all: readonly Marks[]): Marks | undefined {
   if (all.length === 0) return undefined;
   const missing = onceEach(all.flatMap((marks) => marks.missing));
@@ -70,7 +89,7 @@ export function joinMarks(all: readonly Marks[]): Marks | undefined {
   };
 }
 
-/** Each member once, in the order in which they first come. */
+/** Removes duplicate members, and keeps the order of first appearance. */
 export function onceEach(rows: readonly Evidence[]): readonly Evidence[] {
   return [...new Map(rows.map((row) => [`${row.address} ${row.port}`, row])).values()];
 }

@@ -1,21 +1,28 @@
-/** The members that quarantine is meant to remove. A step that cuts them off does what the operator asked for. Pure. */
+/**
+ * Identifies the members that quarantine is meant to remove. Cutting them off is what the user asked for, so they do
+ * not block a step. No I/O.
+ */
 import { type Tuple, tupleKey } from '../../../core/gossip/gossip.ts';
 import { isLiving, type MemberView } from '../../../core/gossip/members.ts';
 import type { SecondAddress } from '../../../core/gossip/second-addresses.ts';
 import type { Evidence, EvidenceSources } from './evidence.ts';
 
 export interface QuarantineSources extends Pick<EvidenceSources, 'admission'> {
-  /** The members that quarantine strips from gossip, from accept on. */
+  /** The members that quarantine strips from gossip at `accept` or higher. */
   readonly stripped: readonly Tuple[];
   readonly members: readonly Pick<MemberView, 'state' | 'outside'>[];
   readonly records: readonly { readonly address: string }[];
   secondAddress(address: string): SecondAddress | undefined;
 }
 
-/** Marks the rows of those members. A member stays protected if it shows a sign of being ours: a fence of our cluster, or frames from an admitted address. */
+/**
+ * Sets `quarantined` on the rows of stripped members. A member is exempt if there is a sign that it is ours: it has a
+ * fence of our ring, or it sends from an allowed address.
+ */
 export function markQuarantined(evidence: readonly Evidence[], sources: QuarantineSources): readonly Evidence[] {
   const { stripped, members, records, admission } = sources;
-  // Rules that even our own app does not match are a mistake, and would cut off the whole ring.
+  // If not even our own app matches the allowlist, the allowlist is wrong, and acting on it would cut off the whole
+  // ring.
   const rulesFit = members.some((member) => isLiving(member) && member.outside === undefined);
   if (stripped.length === 0 || !rulesFit) return evidence;
   const foreigners = new Set(stripped.map(tupleKey));

@@ -1,6 +1,7 @@
 /**
- * Whether a step of adoption is safe, by the evidence: pure functions. Missing evidence makes a step `unknown`, never safe. The order here: what
- * a step is judged by and the verdict, the ring as a whole, then each member.
+ * Pure functions that decide from the evidence whether a stage change is safe. If evidence is missing, the step is
+ * `unknown`, never safe. The file has the types and the overall verdict first, then the checks of the ring as a whole,
+ * then the checks of each member.
  */
 
 import { appLabelMismatch } from '../../../core/gossip/app-label.ts';
@@ -33,93 +34,108 @@ import {
   withAge,
 } from './texts.ts';
 
-/** `unknown`: evidence is missing. It never counts as safe. */
+/** `unknown` means that evidence is missing. It never counts as safe. */
 export type Readiness = 'safe' | 'unsafe' | 'unknown';
 
-/** What can stand against a step. A closed list. Each is evidence that the step cuts somebody, or the lack of evidence. */
+/**
+ * All reasons that can block a step. Each is either evidence that the step would cut a member off, or a lack of
+ * evidence.
+ */
 export const OBJECTION_CODES = [
-  /** The admission rules do not name it: its unlabelled frames would be rejected. */
+  /** The member is not on the allowlist, so its unlabelled frames would be rejected. */
   'not_admitted',
-  /** It did not answer labelled pings, on UDP or TCP. */
+  /** The member did not respond to labelled pings, on UDP or TCP. */
   'drops_labelled',
-  /** It was not asked by a ping yet, or not often enough. */
+  /** The member has not been pinged yet, or not often enough. */
   'not_asked_yet',
-  /** DNS lists it, and gossip does not know it. */
+  /** DNS lists the address, but gossip has no member there. */
   'never_seen',
-  /** It sent unlabelled frames within the window. */
+  /** The member sent unlabelled frames within the window. */
   'sends_unlabelled',
-  /** It sent nothing with the own label within the window. */
+  /** The member sent nothing with our label within the window. */
   'not_heard',
-  /** The step would cut its fence, which is at a lower stage. */
+  /** The step would cut off the member's fence, which is at a lower stage. */
   'fence_behind',
-  /** Going down: its fence is at a stage that would cut us. */
+  /** Stepping down: the member's fence is at a stage that would cut us off. */
   'fence_ahead',
-  /** Going down: it sends the own label and no fence answers there, so it may take no unlabelled frames. */
+  /** Stepping down: the member sends our label and has no reachable fence, so it may not accept unlabelled frames. */
   'bare_labelled',
-  /** What answers at its admin port does not prove to be its fence, or was not asked yet. */
+  /** The member's admin port has not been queried yet, or the response does not prove that its fence is there. */
   'fence_unknown',
-  /** Several members share its address, so that what the address shows proves nothing. */
+  /** Several members share the address, so its traffic cannot be attributed to this member. */
   'ambiguous',
-  /** The ring: no full member table was seen yet. */
+  /** Whole ring: no full member table has been seen yet. */
   'members_unknown',
-  /** The ring: the fence has not watched for a whole window yet. */
+  /** Whole ring: the fence has not monitored traffic for a whole window yet. */
   'window_short',
-  /** The ring: a table was full within the window, and forgot something. */
+  /** Whole ring: a table was full within the window, and evicted entries. */
   'memory_evicted',
-  /** The ring: gossip is encrypted, and there are no keys to ping with. */
+  /** Whole ring: gossip is encrypted, and the fence has no keys to ping with. */
   'sealed_without_keys',
-  /** The ring: DNS has not answered yet. */
+  /** Whole ring: DNS has not responded yet. */
   'dns_unknown',
-  /** The app's own frames do not carry the label that the settings say. */
+  /** The label on the app's own frames does not match the settings. */
   'app_label',
-  /** The stage would have rejected its join, or some of its traffic within the window, or sent it in fragments that may not arrive. */
+  /**
+   * The stage would have rejected the member's join or some of its traffic within the window, or would have sent that
+   * traffic in fragments that may not arrive.
+   */
   'would_reject',
 ] as const;
 export type ObjectionCode = (typeof OBJECTION_CODES)[number];
 
 export interface Objection {
   readonly code: ObjectionCode;
-  /** Whether it is evidence that the step cuts somebody. Otherwise evidence is missing. */
+  /** True if there is evidence that the step cuts a member off. False if evidence is missing. */
   readonly cuts: boolean;
-  /** The member's name. Undefined where gossip gave none, and where the ring is meant. Anybody may have chosen it: escape it before showing it. */
+  /**
+   * The member's name. Undefined if gossip provided none, or if the objection is about the whole ring. It is untrusted
+   * input: escape it before showing it.
+   */
   readonly name: string | undefined;
   readonly address: string | undefined;
   readonly port: number | undefined;
   /** One line without the member's name: "drops labelled pings (its fence is at observe)". */
   readonly text: string;
-  /** Set if it is expected to end without any action: about how long that takes, ms. */
+  /** Set if the objection is expected to clear without any action: approximately how long that takes. */
   readonly waitMs?: number;
 }
 
-/** What is known of going from the present stage to `to`, up or down. */
+/** The evaluation of a change from the current stage to `to`, up or down. */
 export interface Step {
   readonly to: Stage;
   readonly readiness: Readiness;
-  /** At most OBJECTIONS_MAX, those that cut first. */
+  /** At most OBJECTIONS_MAX objections. Those with `cuts` come first. */
   readonly against: readonly Objection[];
-  /** How many there are in all. */
+  /** The total number of objections. */
   readonly againstTotal: number;
-  /** Set if every objection ends without any action: the longest of their waits, ms. */
+  /** Set if every objection clears without any action: the longest of their waits. */
   readonly waitMs?: number;
-  /** What does not stand against the step, but should be said: no admission rules, a half-labelled ring, foreigners that it cuts. */
+  /**
+   * Remarks that do not block the step: a missing allowlist, a partly labelled ring, foreign members that the step cuts
+   * off.
+   */
   readonly notes: readonly string[];
   /** The members that `unmarkedNote` is about, if the step has that note. */
   readonly unmarked?: readonly Evidence[];
 }
 
-/** Objections of one step that are kept; the rest is counted. */
+/** The maximum number of objections that are kept for one step. The rest are only counted. */
 export const OBJECTIONS_MAX = 200;
 
-/** Foreigners, and dead members, that the notes spell out; the rest is counted. */
+/** How many foreign members, and how many dead members, the notes list individually. The rest are only counted. */
 const NOTED_MAX = 5;
 
-/** memberlist's default interval between two push/pulls, ms. */
+/** memberlist's default interval between two push/pulls. */
 const PUSH_PULL_MS = 30_000;
 
 export const NO_RULES_NOTE =
   'No allowlist (admit) is configured, so every unlabelled peer counts as a member, and foreign members can join until the ring reaches enforce.';
 
-/** Whether the fence can go to `to` from where it is. Several steps at once must meet the conditions of each. */
+/**
+ * Evaluates whether the fence can go from its current stage to `to`. A change across several stages must meet the
+ * conditions of each.
+ */
 export function readiness(to: Stage, situation: Situation): Step {
   const { stage, evidence, followedStages } = situation;
   if (followedStages !== undefined) return stepOfUnusedFence(to, followedStages);
@@ -154,7 +170,10 @@ export function readiness(to: Stage, situation: Situation): Step {
   };
 }
 
-/** The fence's app does not gossip, so a step cuts nobody off. The fence only has to stay within one stage of its ring. */
+/**
+ * Evaluates a step for a fence whose app does not gossip. The step cannot cut off any member, so the fence only has to
+ * stay within one stage of its ring.
+ */
 function stepOfUnusedFence(to: Stage, ringStages: readonly Stage[]): Step {
   const far = ringStages.find((stage) => !isWithinOneStage(stage, to));
   const against: Objection[] = [];
@@ -165,7 +184,7 @@ function stepOfUnusedFence(to: Stage, ringStages: readonly Stage[]): Step {
   return { to, readiness: verdictOf(against), against, againstTotal: against.length, notes: [] };
 }
 
-/** An idle pod may start to gossip at any time, so the ring does not leave its fence two stages behind. */
+/** An idle pod may start to gossip at any time, so the ring must not get two stages ahead of the pod's fence. */
 function idleAgainst(to: Stage, { idle = [] }: Situation): Objection[] {
   return idle.flatMap((row) => {
     const fence = unusedFenceOf(row);
@@ -174,18 +193,24 @@ function idleAgainst(to: Stage, { idle = [] }: Situation): Objection[] {
   });
 }
 
-/** Undefined unless there is something to wait for, and waiting is enough for all. */
+/** Returns the longest wait. Undefined if the list is empty, or if any entry does not clear by waiting alone. */
 export function longestWait(all: readonly { readonly waitMs?: number | undefined }[]): number | undefined {
   if (all.length === 0 || all.some(({ waitMs }) => waitMs === undefined)) return undefined;
   return all.reduce((longest, { waitMs = 0 }) => Math.max(longest, waitMs), 0);
 }
 
-/** Marks an objection that is expected to end at `endMs`. Once that time has passed, waiting is no longer the advice. */
+/**
+ * Marks an objection as expected to clear at `endMs`. If that time has already passed, the user is no longer advised to
+ * wait.
+ */
 function endingAt(endMs: number, objection: Objection, { nowMs }: Situation): Objection {
   return endMs >= nowMs ? { ...objection, waitMs: endMs - nowMs } : objection;
 }
 
-/** Marks an objection that ends with the member's next answer. The current round has to finish, and the next one to reach the member. */
+/**
+ * Marks an objection as expected to clear with the member's next response. That takes up to two rounds: the current one
+ * has to finish, and the next one has to reach the member.
+ */
 function endingWithAnswer(objection: Objection, { roundMs }: Situation): Objection {
   return { ...objection, waitMs: 2 * roundMs };
 }
@@ -195,7 +220,7 @@ function verdictOf(against: readonly Objection[]): Readiness {
   return against.some(({ cuts }) => cuts) ? 'unsafe' : 'unknown';
 }
 
-/** Two steps may say the same of a member. */
+/** Removes duplicates, because two stages can raise the same objection about a member. */
 function distinct(rows: readonly Objection[]): Objection[] {
   return [
     ...new Map(
@@ -217,7 +242,7 @@ function unknown(code: ObjectionCode, text: string): Objection {
 const WRITTEN_MODES_TEXT =
   'the app sets the cluster label itself, but app.takes or wire is set to none: remove that setting';
 
-/** What keeps `steps`, all of them up, from being safe although no single member does. */
+/** Returns the objections to `steps` (all upward) that concern the whole ring, not a single member. */
 function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[] {
   const { nowMs, windowMs, watchedSinceMs } = situation;
   const rows = memberTableAgainst(situation);
@@ -250,7 +275,10 @@ function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[]
   return rows;
 }
 
-/** What one stage would reject, every stage above it would reject too. */
+/**
+ * Returns the objections for members' traffic that would be rejected. If one stage would reject a frame, every higher
+ * stage would too.
+ */
 function trafficAgainst(to: Stage, situation: Situation): Objection[] {
   return situation.rejected.flatMap((traffic): Objection[] => {
     const loss = lossAt(to, traffic);
@@ -263,7 +291,10 @@ function trafficAgainst(to: Stage, situation: Situation): Objection[] {
   });
 }
 
-/** While the frames of a join are within the window, they have an objection already. */
+/**
+ * Returns the objections for indirect joins. It skips a join whose frames are still within the window, because
+ * `trafficAgainst` already reports those.
+ */
 function joinsAgainst({ joins = [], rejected }: Situation): Objection[] {
   return joins
     .filter(
@@ -307,7 +338,10 @@ function missingTable(situation: Situation): Objection {
   return unknown('members_unknown', `no full member list was seen in the last ${spanText(windowMs)}: ${advice}`);
 }
 
-/** Going down, unknown members matter only where our unlabelled frames may meet one that takes none. */
+/**
+ * Returns the ring-wide objections to a step down. Unknown members matter only if our unlabelled frames might reach a
+ * member that does not accept them.
+ */
 function downRingAgainst(to: Stage, situation: Situation): Objection[] {
   if (to === 'observe' && situation.labelModes.appLabel !== undefined) {
     const text =
@@ -319,8 +353,8 @@ function downRingAgainst(to: Stage, situation: Situation): Objection[] {
 }
 
 /**
- * Dead members who cannot come back at their address. A living member of ours has it now, whom a ping there would ask; or it is outside of the admission
- * rules and behind another cluster's fence.
+ * Returns the dead members that cannot come back at their address. Either an alive member of ours has the address now,
+ * and would be the one to receive a ping there, or the address is not allowed and has another ring's fence.
  */
 function supersededRows(evidence: readonly Evidence[]): ReadonlySet<Evidence> {
   const living = new Set(
@@ -365,7 +399,10 @@ function upNotes(
   return notes;
 }
 
-/** For the step that puts the label on the wire of an app that cannot speak it. Empty without members. */
+/**
+ * Returns the note about missing DSCP marks, for the step that puts the label on the wire although the app does not
+ * support it. Empty if `members` is empty.
+ */
 export function unmarkedNote(members: readonly Evidence[]): string[] {
   if (members.length === 0) return [];
   const them = members.length === 1 ? 'that member' : 'those members';
@@ -383,7 +420,7 @@ function few(lines: readonly string[]): string[] {
 const UPPER_STAGES = ['accept', 'label', 'enforce'] as const satisfies readonly Stage[];
 type UpperStage = (typeof UPPER_STAGES)[number];
 
-/** What stands against entering `to` from the stage below it, by member. */
+/** Returns each member's objection to entering `to` from the stage below it. */
 function upAgainst(to: UpperStage, rows: readonly Evidence[], situation: Situation): Objection[] {
   const find = UP[to];
   const judged = isFullyFenced(situation) ? rows.map((row) => withoutEarlierFrames(row, situation)) : rows;
@@ -393,14 +430,14 @@ function upAgainst(to: UpperStage, rows: readonly Evidence[], situation: Situati
   });
 }
 
-/** A stage that may no longer apply still blocks a step up, but as missing evidence. */
+/** If the stage of the member's fence is outdated, it still blocks a step up, but only as missing evidence. */
 function outdatedFence(row: Evidence, situation: Situation): Objection | undefined {
   const { fence } = row;
   if (fence?.outcome !== 'fence' || !fence.isOutdated) return undefined;
   return endingWithAnswer(against(row, 'fence_unknown', false, outdatedText(fence)), situation);
 }
 
-/** What stands against going down to `to`, by member. */
+/** Returns each member's objection to stepping down to `to`. */
 function downAgainst(to: Stage, rows: readonly Evidence[], situation: Situation): Objection[] {
   return rows.filter(isMember).flatMap((row) => downRow(to, row, situation) ?? []);
 }
@@ -418,7 +455,7 @@ function against(row: Evidence, code: ObjectionCode, cuts: boolean, text: string
   return { code, cuts, name, address, port, text };
 }
 
-/** Whether gossip or DNS names it. Other rows are addresses that sent unlabelled frames. */
+/** Whether gossip or DNS lists the peer. The other rows are addresses that only sent unlabelled frames. */
 function isMember({ state, listed }: Evidence): boolean {
   return state !== undefined || listed;
 }
@@ -439,7 +476,8 @@ function namedByRules(row: Evidence, situation: Situation): Objection | undefine
   if (row.admitted || !isMember(row)) return undefined;
   const text =
     'is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that it belongs to this ring';
-  // The label that it showed admits a member while that is remembered.
+  // A member that has sent our label is allowed for as long as that is remembered, so the step does not cut it off at
+  // once.
   return against(row, 'not_admitted', !lately(row.ownMs, situation), text);
 }
 
@@ -451,7 +489,7 @@ function takesLabelled(row: Evidence, situation: Situation): Objection | undefin
     leg.silentSinceMs === 0 && leg.answeredMs > 0 && situation.nowMs - leg.answeredMs <= situation.answerLifeMs;
   if (legs.length > 0 && legs.every(answered)) return farBehind(row, situation);
   if (!isLiving(row)) return notThere(row, situation);
-  // One objection for the whole ring says it.
+  // `ringAgainst` reports this once for the whole ring.
   if (situation.sealedWithoutKeys) return undefined;
   const silent = legs.filter(({ silentSinceMs }) => silentSinceMs > 0);
   const suffix = fenceSuffix(row, situation.nowMs);
@@ -481,8 +519,9 @@ function legsOf({ probe }: Evidence): readonly ProbeLeg[] {
 }
 
 /**
- * Whether a ping would tell nothing new: the member's fence is at observe, in a ring whose apps take no label. A memberlist that predates labels
- * logs an error for each such ping.
+ * Whether the member is known to drop labelled pings without being pinged: its fence is at `observe`, in a ring whose
+ * apps accept no label. Skipping the ping matters, because a memberlist version that predates labels logs an error for
+ * each one.
  */
 export function dropsUnasked({ fence }: Evidence, { labelModes }: Pick<Situation, 'labelModes'>): boolean {
   return (
@@ -494,7 +533,10 @@ export function dropsUnasked({ fence }: Evidence, { labelModes }: Pick<Situation
   );
 }
 
-/** A fence at observe translates nothing, so its app itself answers labelled pings. Still, fences may be one stage apart at most. */
+/**
+ * A fence at `observe` translates nothing, so if the member responds to labelled pings, its app supports the label. The
+ * step is still blocked, because fences may be at most one stage apart.
+ */
 function farBehind(row: Evidence, { nowMs }: Situation): Objection | undefined {
   const { fence } = row;
   if (fence?.outcome !== 'fence' || fence.stage !== 'observe' || fence.starting) return undefined;
@@ -502,7 +544,7 @@ function farBehind(row: Evidence, { nowMs }: Situation): Objection | undefined {
   return against(row, 'fence_behind', false, withAge(text, fence, nowMs));
 }
 
-/** For a member that should be there and is not, as far as gossip knows. */
+/** Returns the objection for a member that is expected, but that gossip does not show as alive. */
 function notThere(row: Evidence, situation: Situation): Objection {
   const { listed } = listingWords(situation);
   const unused = unusedFenceOf(row);
@@ -524,14 +566,17 @@ function sendsLabelled(row: Evidence, situation: Situation): Objection | undefin
   const { fence } = row;
   if (fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] < STAGE_INDEX.label) {
     const text = withAge(`its fence is at ${fence.stage}`, fence, situation.nowMs);
-    // If the ring's wire carries the label already, a lower fence sends it too.
+    // If the ring already uses the label on the wire, a fence at a lower stage sends it too.
     return against(row, 'fence_behind', situation.labelModes.wire === 'none', text);
   }
   if (!lately(row.ownMs, situation)) return notHeard(row, situation);
   return changedSince(row) ?? fenceUnknown(row);
 }
 
-/** A member that was rolled back, or lost its fence, may be silent for long. What it sent before proves nothing then. */
+/**
+ * A member that was rolled back or lost its fence may send nothing for a long time. If it now drops labelled pings, its
+ * earlier labelled frames are no longer evidence.
+ */
 function changedSince(row: Evidence): Objection | undefined {
   const silent = legsOf(row).map(({ silentSinceMs }) => silentSinceMs);
   if (!isLiving(row) || silent.includes(0) || Math.max(0, ...silent) <= row.ownMs) return undefined;
@@ -575,12 +620,15 @@ function notHeard(row: Evidence, situation: Situation): Objection {
     );
   }
   const objection = against(row, 'not_heard', false, `${text}${fenceSuffix(row, nowMs)}`);
-  // A member whose fence has just begun to add the label shows it with its next frame.
+  // If the member's fence has just begun to add the label, the member's next frame will carry it.
   const labellingSinceMs = situation.labellingSinceMs?.get(row.address);
   return labellingSinceMs === undefined ? objection : endingAt(labellingSinceMs + PUSH_PULL_MS, objection, situation);
 }
 
-/** For a member whose fence is starting, cannot be asked, or does not prove to be its fence. */
+/**
+ * Returns the objection for a member whose fence is starting, cannot be queried, or cannot be verified as that member's
+ * fence.
+ */
 function fenceUnknown(row: Evidence): Objection | undefined {
   const { fence, admitted } = row;
   if (fence?.outcome === 'none' || (fence?.outcome === 'fence' && !fence.starting)) return undefined;
@@ -603,17 +651,21 @@ function downRow(to: Stage, row: Evidence, situation: Situation): Objection | un
     const text = `its fence is at ${fence.stage}, more than one stage above ${to}`;
     return against(row, 'fence_ahead', cuts, withAge(text, fence, nowMs));
   }
-  // At label, and in a ring whose wire carries the label, neither side loses a frame of the other.
+  // At `label`, and in a ring that uses the label on the wire, neither side drops the other's frames.
   if (to === 'label' || labelModes.wire === 'own') return undefined;
   return fence?.outcome === 'none' ? bareRow(row, situation) : fenceUnknown(row);
 }
 
-/** For a member at whose address no fence answers: it has none, or one whose admin API cannot be reached. */
+/**
+ * Evaluates a step down for a member at whose address no fence responds. Either it has no fence, or the fence's admin
+ * API is unreachable.
+ */
 function bareRow(row: Evidence, situation: Situation): Objection | undefined {
   const { stage, labelModes, windowMs } = situation;
   if (row.fenced)
     return against(row, 'fence_unknown', false, 'cannot verify its fence: its admin API cannot be reached');
-  // At accept the fence sends no label yet, and an app that takes both kinds loses nothing at observe.
+  // At `accept` the fence adds no label yet, and an app that accepts both labelled and unlabelled frames loses nothing
+  // at `observe`.
   if (stage === 'accept' && labelModes.takes === 'any') return undefined;
   if (lately(row.ownMs, situation)) {
     const text =
@@ -629,20 +681,26 @@ function bareRow(row: Evidence, situation: Situation): Objection | undefined {
   );
 }
 
-/** Whether two fences that admit each other, ours and theirs, would lose frames at these stages. */
+/**
+ * Whether our fence and theirs would drop each other's frames at these stages, even though each allows the other's
+ * address.
+ */
 export function wouldCut(ours: Stage, theirs: Stage, { sends, takes, wire }: LabelModes): boolean {
   const weSend = ours === 'observe' ? sends : wireLabelMode(ours, wire);
   const theySend = theirs === 'observe' ? wire : wireLabelMode(theirs, wire);
   return (weSend === 'none' && theirs === 'enforce') || (theySend === 'own' && ours === 'observe' && takes === 'none');
 }
-/** Whether the fence could be taken away without anybody noticing, because every member speaks the label itself. */
+/** Whether the fence could be removed without affecting gossip, because every member uses the label natively. */
 export interface Removable {
   readonly yes: boolean;
   /** One line, escaped. */
   readonly why: string;
 }
 
-/** Judged as a step to enforce: without the fence the app sends what it sends itself, and takes whatever comes. */
+/**
+ * Evaluates removing the fence like a step to `enforce`. Without the fence, the app sends its own frames unchanged and
+ * receives all frames unfiltered.
+ */
 export function removable(situation: Situation): Removable {
   const { stage, labelModes } = situation;
   const no = (why: string) => ({ yes: false, why });
@@ -652,8 +710,8 @@ export function removable(situation: Situation): Removable {
     return no('another ring may use the same cluster label, and only the fences keep the two apart');
   if (labelModes.takes === 'none') return no('the app does not accept the cluster label itself (app.takes)');
   if (stage !== 'enforce' && labelModes.wire !== 'own') return no(`the fence is at ${stage}, and not at enforce yet`);
-  // A fence that goes from accept to enforce meets what the bare app would meet: its own label out, and nothing else in.
-  // The other fences may be taken away too, so that the ring does not count as fully fenced.
+  // A step from `accept` to `enforce` has the same conditions as running without a fence: our label goes out, and only
+  // our label is accepted. The other fences may be removed too, so the ring is not treated as fully fenced.
   const bare = { ...situation, stage: 'accept', rejected: [], joins: [], admitsOnlyPods: false } as const;
   const { against, againstTotal } = readiness('enforce', bare);
   const [first] = against;
@@ -667,7 +725,7 @@ export function removable(situation: Situation): Removable {
   };
 }
 
-/** The whole line: "tempo-ingester-3 10.0.3.7: drops labelled pings". Escaped. */
+/** Formats the objection as one escaped line: "tempo-ingester-3 10.0.3.7: drops labelled pings". */
 export function objectionText({ name, address, text }: Objection): string {
   return address === undefined ? text : `${whoText({ name, address })}: ${text}`;
 }

@@ -1,8 +1,14 @@
 /**
- * The members' traffic that the stages from `accept` on would have rejected lately. It stands against those stages, whatever the reason. A datagram
- * that the label would push over the MTU counts as rejected by `label`, until its fragments are known to arrive. Pure.
+ * Finds recent traffic of members that `accept` and higher stages would have rejected. Such traffic blocks those
+ * stages, whatever the reason for the rejection. A datagram that the label would push over the MTU counts as rejected
+ * by `label`, until its fragments are known to arrive. No I/O.
  *
- * RejectionMemory keeps what the data path reports. `rejectedTraffic` picks what was a member's and would be rejected again by the present rules.
+ * RejectionMemory stores what the data path reports. `rejectedTraffic` selects the entries that belong to a member and
+ * that the current rules would still reject.
+ *
+ * The fence cannot predict fragmentation if the app has sent no full-size datagram recently, if a later link has a
+ * lower MTU that the kernel has not learned, or in listen mode. A datagram that is fragmented even without the label
+ * blocks nothing.
  */
 
 import { BoundedTable } from '../../../core/gossip/bounded.ts';
@@ -25,27 +31,30 @@ import type { Evidence, PeerShown } from './evidence.ts';
 import { isForeigner } from './standing.ts';
 import { trafficText } from './texts.ts';
 
-/** `label_over_mtu`: the fence would pass the datagram, in fragments, which many networks drop. */
+/**
+ * `label_over_mtu` is not a real rejection: the fence would forward the datagram in fragments, which many networks
+ * drop.
+ */
 type Reason = RejectReason | 'label_over_mtu';
 
 const NO_SHIELD = 'set shield: false';
 const FIX_SENDER = 'fix the sender, because no setting allows this traffic';
 const raise = (limit: string): string => `raise limits.${limit}, or ${NO_SHIELD}`;
 
-/** The limits behind the shield's reasons, as far as a reload can change them. */
+/** The limit that causes each of the shield's reasons, for the limits that a reload can change. */
 const LIVE_LIMITS: Partial<Record<Reason, keyof StreamShieldLimits>> = {
   shield_bad_length: 'userStateBytes',
   shield_bomb: 'decompressedBytes',
   shield_push_pull_size: 'pushPullNodes',
 };
 
-/** The value of that limit; 0 where the reason has none. */
+/** Returns the value of the limit that causes `reason`, or 0 if there is none. */
 function limitOf(reason: Reason, limits: StreamShieldLimits | undefined): number {
   const name = LIVE_LIMITS[reason];
   return name === undefined || limits === undefined ? 0 : limits[name];
 }
 
-/** The remedy for each reason. Undefined where a rejection says nothing about what a later stage does to a member. */
+/** The fix for each reason. Undefined if the rejection does not indicate that a later stage would harm a member. */
 export const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
   label_over_mtu: "shorten the cluster label, lower the app's packet size, raise the MTU, or force the stage change",
   peer_not_admitted: 'add that address to admit.cidrs',
@@ -67,19 +76,22 @@ export const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
   shield_empty_plaintext: NO_SHIELD,
   shield_bad_incarnation: NO_SHIELD,
   shield_disguised: NO_SHIELD,
-  // The label says that the frame is another cluster's. A wrong label of our own app has an objection of its own.
+  // The label shows that the frame belongs to another ring. A wrong label on our own app's frames has a separate
+  // objection.
   label_foreign: undefined,
-  // The memory of peers counts unlabelled frames against enforce, and no stage comes after it.
+  // The peer table already counts unlabelled frames against `enforce`, and there is no higher stage.
   label_missing: undefined,
   // The member is no longer at the address.
   peer_changed: undefined,
-  // This is about the third address that the ping names. If a member lives there, it has an objection of its own.
+  // This concerns the third address that the ping specifies. If a member has that address, it gets a separate
+  // objection.
   shield_reflection: undefined,
-  // The sender broke off or stalled, as a member does when it is killed. The app would not get the frame either.
+  // The sender disconnected or stalled, as a member does when it is killed. The app would not have received the frame
+  // either.
   label_truncated: undefined,
   dskit_truncated: undefined,
   hold_timeout: undefined,
-  // These are the same at every stage.
+  // These rejections are the same at every stage.
   header_timeout: undefined,
   idle_timeout: undefined,
   streams_limit: undefined,
@@ -88,32 +100,35 @@ export const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
   tls_handshake_failed: undefined,
 };
 
-/** What is read of the data path's report of one frame. */
+/** The fields that this file uses from the data path's report about one frame. */
 export interface NotedFrame {
   readonly peer: { readonly address: string };
   readonly direction: Direction;
   readonly labelState: LabelState;
   readonly reason: Reason;
   readonly atMs: number;
-  /** Given with `label_over_mtu`. */
+  /** Set for `label_over_mtu`. */
   readonly sizes?: DatagramSizes | undefined;
 }
 
-/** The frames of one peer address that were, or would have been, rejected for one reason. Times in ms. */
+/** The frames of one peer address that were, or would have been, rejected for one reason. */
 export interface RejectedFrames extends Pick<NotedFrame, 'direction' | 'labelState' | 'reason'> {
   readonly address: string;
   readonly count: number;
   readonly lastMs: number;
-  /** The limit that the last of them exceeded (`limitOf`). */
+  /** The limit that the last of these frames exceeded (`limitOf`). */
   readonly limit: number;
-  /** Of the largest of them, with `label_over_mtu`. */
+  /** For `label_over_mtu`: the sizes of the largest datagram. */
   readonly sizes?: DatagramSizes;
 }
 
-/** The most rows that are remembered: as many as the member table can hold. */
+/** The maximum number of rows that are stored. It equals the capacity of the member table. */
 export const REJECTED_ROWS_MAX = 10_000;
 
-/** Remembers rejections for one window. A row about a member is evicted only by another such row, so that a flood of foreign frames displaces none. */
+/**
+ * Stores rejections for one window. A member's row can only be evicted by another member's row, so a flood of foreign
+ * frames cannot displace it.
+ */
 export class RejectionMemory {
   readonly #table = new BoundedTable<RejectedFrames>(REJECTED_ROWS_MAX);
 
@@ -144,7 +159,10 @@ export class RejectionMemory {
     );
   }
 
-  /** Forgets what is older than `sinceMs` and returns the rest. Protects the rows of peers that have turned out to be members. */
+  /**
+   * Deletes the rows that are older than `sinceMs` and returns the rest. It also protects from eviction the rows of
+   * peers that have turned out to be members.
+   */
   since(sinceMs: number, isMember: (address: string) => boolean): RejectedFrames[] {
     this.#table.prune(({ lastMs }) => lastMs < sinceMs);
     const rows = this.#table.values();
@@ -157,9 +175,9 @@ function keyOf({ address, direction, reason }: Pick<RejectedFrames, 'address' | 
   return `${address} ${direction} ${reason}`;
 }
 
-/** Rejected frames, and the member whose traffic they are. */
+/** Rejected frames, and the member that they belong to. */
 export interface RejectedTraffic {
-  /** Without a name where no frame gave one; then the address is the one that the frames came from. */
+  /** `name` is undefined if no frame contained one. `address` is then the source address of the frames. */
   readonly member: Pick<Evidence, 'name' | 'address'> &
     Partial<Pick<Evidence, 'probe'>> & { readonly port: number | undefined };
   readonly frames: RejectedFrames;
@@ -170,7 +188,7 @@ export interface TrafficSources {
   readonly windowMs: number;
   readonly rejected: readonly RejectedFrames[];
   readonly evidence: readonly Evidence[];
-  /** Everybody that gossip names, also the dead. */
+  /** All members that gossip lists, including dead ones. */
   readonly members: readonly Pick<MemberView, 'name' | 'address' | 'addressSinceMs'>[];
   readonly records: readonly Pick<PeerShown, 'address' | 'lastOwnMs'>[];
   readonly admission: Admission;
@@ -178,13 +196,19 @@ export interface TrafficSources {
   secondAddress(address: string): SecondAddress | undefined;
 }
 
-/** A member's join is judged before gossip names the member, by at most this long, ms: memberlist's TCPTimeout. */
+/**
+ * The longest time between evaluating a member's join and seeing that member in gossip. It equals memberlist's
+ * TCPTimeout.
+ */
 const JOIN_MS = 10_000;
 
-/** How long a `peer_foreign` counts, ms. It ends by itself once the other cluster has left the address; else it recurs with every push/pull. */
+/**
+ * How long a `peer_foreign` rejection blocks a step. Such rejections stop once the other ring has left the address.
+ * Otherwise they recur with every push/pull.
+ */
 export const SHARED_ADDRESS_MS = 60_000;
 
-/** The usual cause of `peer_foreign` is a recycled address, which needs no remedy. */
+/** The usual cause of `peer_foreign` is a recycled address, which needs no fix. */
 const RECYCLED_ADDRESS_TEXT = `another cluster used the address. This clears ${SHARED_ADDRESS_MS / 1_000} s after the last occurrence; if it keeps recurring,`;
 
 export function rejectedTraffic(sources: TrafficSources): RejectedTraffic[] {
@@ -197,7 +221,10 @@ export function rejectedTraffic(sources: TrafficSources): RejectedTraffic[] {
   });
 }
 
-/** Judges the frames again by the present rules, so that a reload which mends the setting ends the objection. `ownMs`: when their address last showed the own label. */
+/**
+ * Evaluates the frames again under the current rules, so that a reload that fixes the setting clears the objection.
+ * `ownMs` is when their address last sent our label.
+ */
 function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, policy, nowMs }: TrafficSources): boolean {
   const { address, direction, labelState, reason, lastMs } = frames;
   if (reason === 'label_over_mtu') return STAGE_INDEX[policy.stage] < STAGE_INDEX.label;
@@ -205,12 +232,13 @@ function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, pol
   const state: FrameState =
     MALFORMED_REASONS.find((malformed) => malformed === reason) ??
     (labelState === 'opaque' ? 'opaque' : labelState === 'own' || labelsNow ? 'own' : 'none');
-  // The shield rejects only what the label and the peer let pass, and it is the shield that holds a stream.
+  // The shield only sees frames that passed the label and peer checks. `hold_limit` belongs here because the shield is
+  // what buffers a stream.
   if (reason === 'hold_limit' || SHIELD_REASONS.some((one) => one === reason)) {
-    // If a raised limit is still too low, the next push/pull shows that.
+    // If a raised limit is still too low, the next push/pull will record a new rejection.
     return policy.shield && limitOf(reason, policy.shieldLimits) <= frames.limit;
   }
-  // The gateway has learned since that the app dialled a Service of the ring.
+  // The gateway has since learned that the address that the app dialled is one of the ring's Services.
   if (direction === 'outbound' && admission.services.some((service) => service.address === address)) return false;
   const view = {
     admitted: admission.admits(address),
@@ -221,7 +249,10 @@ function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, pol
   return again.verdict === 'reject' && again.reason === reason;
 }
 
-/** Returns a function that finds the living member of ours that sent some frames: by the name that frames from that address gave, or else by the address. */
+/**
+ * Returns a function that finds the alive member of ours that sent some frames. It matches by the member name in frames
+ * from that address, or else by the address.
+ */
 function createOwnerLookup(sources: TrafficSources): (frames: RejectedFrames) => RejectedTraffic['member'] | undefined {
   const { evidence, members, nowMs, windowMs } = sources;
   const ours = evidence.filter(
@@ -239,17 +270,20 @@ function createOwnerLookup(sources: TrafficSources): (frames: RejectedFrames) =>
     if (named !== undefined && named.address === second?.member?.address) return named;
     const resident = byAddress.get(address);
     if (resident !== undefined) {
-      // Readiness objects to a member outside of the admission rules before any of its frames is rejected.
+      // `peer_not_admitted` is skipped, because readiness.ts already objects to a member that is not on the allowlist.
       const isOwn = reason !== 'peer_not_admitted' && lastMs >= (sinceMs.get(resident.name) ?? 0) - JOIN_MS;
       return isOwn ? resident : undefined;
     }
-    // In a merged ring, a table without a writer's name may as well be a foreigner's.
+    // In a merged ring, a member table that does not identify its sender could also come from a foreign member.
     const isUnnamed = second !== undefined && second.member === undefined && !advertised.has(address) && !isMerged;
     return isUnnamed ? { name: undefined, address, port: undefined } : undefined;
   };
 }
 
-/** The size of the ping that shows whether fragments arrive, by the member's address: the largest that the label can make of a datagram that fits. */
+/**
+ * Returns, by member address, the size of the padded ping that tests whether fragments arrive. It is the largest
+ * unfragmented datagram plus the label.
+ */
 export function paddedPingBytes(rejected: readonly RejectedTraffic[]): ReadonlyMap<string, number> {
   return new Map(
     rejected.flatMap(({ member, frames: { sizes } }) =>
@@ -258,7 +292,10 @@ export function paddedPingBytes(rejected: readonly RejectedTraffic[]): ReadonlyM
   );
 }
 
-/** Whether the traffic would be lost at the stage `to`. For fragments that is `unknown` until a padded ping has shown it. */
+/**
+ * Whether the traffic would be lost at stage `to`. For fragments, the result is `unknown` until a padded ping has been
+ * tried.
+ */
 export function lossAt(to: Stage, { member, frames }: RejectedTraffic): 'lost' | 'unknown' | 'none' {
   if (frames.reason !== 'label_over_mtu') return 'lost';
   if (STAGE_INDEX[to] < STAGE_INDEX.label) return 'none';
@@ -266,7 +303,10 @@ export function lossAt(to: Stage, { member, frames }: RejectedTraffic): 'lost' |
   return silentSinceMs > 0 ? 'lost' : answeredMs > 0 ? 'none' : 'unknown';
 }
 
-/** One line without the member's name: what would be rejected, and the remedy. `ago` is the age of the last such frame, as text. */
+/**
+ * Describes what would be rejected and how to fix it, in one line without the member's name. `ago` is the formatted age
+ * of the last such frame.
+ */
 export function rejectedText(traffic: RejectedTraffic, ago: string): string {
   const { member, frames } = traffic;
   const { address, direction, reason, count, sizes } = frames;

@@ -1,51 +1,52 @@
 /**
- * What outlives a restart of the fence: the members' addresses and names, and when each was last certain. With that the fence admits them while DNS is
- * silent, and finds out whether an address has a new owner.
+ * The member data that survives a restart of the fence: addresses, names, and when each was last confirmed. The fence
+ * uses it to allow members while DNS is unavailable, and to detect that an address has a new owner.
  */
 
 import { isLiving } from '../../../core/gossip/members.ts';
 import { canonicalAddress } from '../../../core/policy/admission.ts';
 import type { Evidence } from './evidence.ts';
 
-/** Names that are kept of one address. */
+/** The maximum number of member names that are kept for one address. */
 const MEMBERS_MAX = 4;
 
-/** One address. Times in ms, 0 = never. */
+/** The stored data for one address. A time of 0 means never. */
 export interface Remembered {
   readonly address: string;
-  /** When a member of ours was last certainly there. */
+  /** When one of our members was last confirmed at the address. */
   readonly atMs: number;
-  /** When it last showed the own label; 0 also where it showed a foreign one later. */
+  /** When the address last sent our label. Also 0 if it sent a foreign label afterwards. */
   readonly ownMs: number;
-  /** When several members, or a member and a foreigner, were last known to share it. */
+  /** When the address was last known to be shared by several members, or by a member and a foreign member. */
   readonly sharedMs: number;
-  /** By gossip; empty where it named nobody. */
+  /** The members that gossip listed at the address, if any. */
   readonly members: readonly { readonly name: string; readonly port: number }[];
 }
 
 export interface RingNow {
   readonly nowMs: number;
-  /** How long anything is remembered, ms. */
+  /** How long entries are kept. */
   readonly windowMs: number;
-  /** What was remembered until now. */
+  /** The previous result of `remember`. */
   readonly before: ReadonlyMap<string, Remembered>;
   readonly evidence: readonly Pick<Evidence, 'address' | 'name' | 'port' | 'state' | 'admitted' | 'foreignLabel'>[];
-  /** Whether the address is admitted by what was learned since the start. A memory must not confirm itself. */
+  /** Whether the address is allowed based on data received since startup. A stored entry must not renew itself. */
   isCertain(address: string): boolean;
   isShared(address: string): boolean;
-  /** When it last showed the own label, as in Remembered. */
+  /** When the address last sent our label. Also 0 if it sent a foreign label afterwards. */
   ownMs(address: string): number;
 }
 
-/** What to remember from now on, by address. No time gets later without new evidence. */
+/** Returns the updated entries, by address. A timestamp only advances when there is new evidence. */
 export function remember(ring: RingNow): Map<string, Remembered> {
   const { nowMs, windowMs, before } = ring;
   const members = new Map<string, { readonly name: string; readonly port: number }[]>();
   const certain = new Set<string>();
-  // An app that restarts in place often leaves many names behind, and only a few are kept.
+  // An app that often restarts in place leaves many old names behind. Only a few names are kept, so alive members come
+  // first.
   const livingFirst = [...ring.evidence].sort((a, b) => Number(isLiving(b)) - Number(isLiving(a)));
   for (const { address, name, port, state, admitted, foreignLabel } of livingFirst) {
-    // Gossip may give any bytes as an address.
+    // An address from gossip can contain arbitrary bytes.
     if (foreignLabel !== undefined || state === 'left' || canonicalAddress(address) !== address) continue;
     if (admitted && ring.isCertain(address)) certain.add(address);
     const named = members.get(address) ?? [];
@@ -60,13 +61,13 @@ export function remember(ring: RingNow): Map<string, Remembered> {
     const atMs = certain.has(address) ? nowMs : Math.max(ownMs, old?.atMs ?? 0);
     if (nowMs - atMs > windowMs) continue;
     const sharedMs = ring.isShared(address) ? nowMs : (old?.sharedMs ?? 0);
-    // Gossip names nobody for a while after a start.
+    // For a while after startup, gossip lists no members, so the old names are kept.
     kept.set(address, { address, atMs, ownMs, sharedMs, members: named.length > 0 ? named : (old?.members ?? []) });
   }
   return kept;
 }
 
-/** Whether both have the same members at the same addresses. Times do not count. */
+/** Whether both maps have the same members at the same addresses. Timestamps are ignored. */
 export function sameMembers(a: ReadonlyMap<string, Remembered>, b: ReadonlyMap<string, Remembered>): boolean {
   if (a.size !== b.size) return false;
   for (const [address, { members }] of a) {

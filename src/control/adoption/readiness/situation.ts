@@ -1,4 +1,4 @@
-/** Everything that a step to another stage is judged by. */
+/** The inputs for deciding whether a stage change is safe. */
 
 import type { AppLabel } from '../../../core/gossip/app-label.ts';
 import type { LargeState } from '../../../core/gossip/app-state-size.ts';
@@ -9,29 +9,29 @@ import type { Stage, WhenDown } from '../../../core/policy/stage.ts';
 import type { Evidence } from './evidence.ts';
 import type { RejectedTraffic } from './rejected-traffic.ts';
 
-/** What readiness is judged by. Times in ms, 0 = never. */
+/** A snapshot of the facts that `readiness` evaluates. A time of 0 means never. */
 export interface Situation {
   readonly nowMs: number;
-  /** The present stage of the fence. */
+  /** The current stage of the fence. */
   readonly stage: Stage;
   readonly labelModes: AppModes;
-  /** As in PolicySettings. */
+  /** Whether another ring may use the same cluster label. */
   readonly isLabelShared?: boolean | undefined;
-  /** Undefined until a frame of the app was seen. */
+  /** Undefined until a frame from the app has been seen. */
   readonly appLabel?: AppLabel | undefined;
   readonly hasRules: boolean;
   /** memory.window: how long evidence stays valid. */
   readonly windowMs: number;
   readonly answerLifeMs: number;
-  /** How long a round of questions to the members takes. */
+  /** How long one round of queries to the members takes. */
   readonly roundMs: number;
   readonly evidence: readonly Evidence[];
   /** The listed pods that do not gossip (idle.ts). They are not part of `evidence`. */
   readonly idle?: readonly Evidence[];
-  /** Set if the fence's own gossip port is unused: the stages of the fences whose apps gossip. */
+  /** The stages of the fences whose apps gossip. Set only if this fence's own gossip port is unused. */
   readonly followedStages?: readonly Stage[] | undefined;
   readonly rejected: readonly RejectedTraffic[];
-  /** The joins that would be rejected when they are repeated (joins.ts). */
+  /** The joins that would be rejected if they were repeated (joins.ts). */
   readonly joins?: readonly IndirectJoin[] | undefined;
   /** Set if the app's state exceeds a limit of the shield. */
   readonly oversizeState?: LargeState | undefined;
@@ -39,50 +39,65 @@ export interface Situation {
   readonly inspects: boolean;
   /** When a full member table was last seen. */
   readonly tableMs: number;
-  /** The app is known to be a ring of one (alone.ts), so that no table will come. */
+  /** Whether the app is known to be a single-member ring (alone.ts), in which case no member table will ever arrive. */
   readonly alone: boolean;
-  /** When the memory of peers, or the table of members, was last full and forgot something. */
+  /** When the peer table was last full and evicted an entry. `membersEvictedMs` is the same for the member table. */
   readonly peersEvictedMs: number;
   readonly membersEvictedMs: number;
-  /** Gossip is encrypted, and there are no keys. */
+  /** Whether gossip is encrypted and the fence has no keys. */
   readonly sealedWithoutKeys: boolean;
-  /** There are keys, and none of them decrypts the gossip. */
+  /** Whether the fence has keys, but none of them decrypts the gossip. */
   readonly hasWrongKeys?: boolean | undefined;
-  /** The app dials with TLS, and there are no certificates. It is a function because it reads all counters. */
+  /**
+   * Whether the app dials with TLS and the fence has no certificates. It is a function because it has to read all
+   * counters.
+   */
   readonly tlsWithoutCertificates?: (() => boolean) | undefined;
   /** The kinds of sources that list the members. The default is DNS. */
   readonly listing?: Listing;
-  /** Whether only the ring's pods are admitted, by a current list, and gossip with them uses no other port than the app's own. Default: no. */
+  /**
+   * Whether the allowlist contains only the ring's pods, that pod list is current, and they all gossip on the app's own
+   * port. Defaults to false.
+   */
   readonly admitsOnlyPods?: boolean;
   /** The result of `labellingSince` in fully-fenced.ts. */
   readonly labellingSinceMs?: ReadonlyMap<string, number>;
-  /** The sources that have never answered, with escaped names. */
+  /** The sources that have never responded, with escaped names. */
   readonly dnsUnknown: readonly Source[];
-  /** Undefined without the hold, and until it has found out whose marks arrive. */
+  /** Undefined without the kernel fallback, and until it has determined whose DSCP marks arrive. */
   readonly marks?: MarksReport | undefined;
 }
 
-/** How old the answer to a labelled ping may be, ms: a few rounds, so that one lost ping changes nothing. */
+/**
+ * Returns how long the response to a labelled ping stays valid. It spans a few rounds, so that one lost ping changes
+ * nothing.
+ */
 export function answerLifeMs(probeIntervalMs: number): number {
   return Math.max(3 * probeIntervalMs, 30_000);
 }
 
-/** Whether something happened within the window, so that it still proves something. */
+/** Whether `atMs` is within memory.window, so that the event still counts as evidence. */
 export function lately(atMs: number, { nowMs, windowMs }: Situation): boolean {
   return atMs > 0 && nowMs - atMs <= windowMs;
 }
 
-/** Whether the app gossips under a label that the fence takes for another ring's. The fence then learns nothing of the app's ring. */
+/**
+ * Whether the app gossips with a label that the fence treats as foreign. The fence then learns nothing about the app's
+ * ring.
+ */
 export function hasOtherLabel({ appLabel }: Pick<Situation, 'appLabel'>): boolean {
   return appLabel?.labelState === 'foreign';
 }
 
-/** Whether the fence's members are still those of its app. */
+/** Whether the fence's view of the members still matches its app's. */
 export function knowsMembers(situation: Situation): boolean {
   return lately(situation.tableMs, situation) && !hasOtherLabel(situation);
 }
 
-/** Why no member table can be read however long the fence waits, and what it needs. Undefined if nothing is known to hide the table. */
+/**
+ * Returns why the fence cannot read a member table however long it waits, and what it needs. Undefined if there is no
+ * known obstacle.
+ */
 export function whyUnreadable({
   sealedWithoutKeys,
   hasWrongKeys,
@@ -97,10 +112,10 @@ export function whyUnreadable({
     : undefined;
 }
 
-/** What the kernel has found out about marks. */
+/** The kernel's observations of DSCP marks. */
 export interface MarksReport {
-  /** As written in the configuration. */
+  /** The configured value. */
   readonly whenDown: WhenDown | undefined;
-  /** The addresses from which no marks have come. */
+  /** The addresses from which no marks have arrived. */
   readonly unmarked: ReadonlySet<string>;
 }

@@ -1,21 +1,28 @@
-/** A dual-stack member is listed with two addresses and gossips at one. The other is spare: no member is expected, pinged or missed there. Pure. */
+/**
+ * A dual-stack member is listed with two addresses, but gossips at only one. The other is its spare address: the fence
+ * does not expect a member there, ping it, or report it as missing. No I/O.
+ */
 import { isLiving, type MemberView } from '../../../core/gossip/members.ts';
 
 interface ListedRing {
   readonly listed: readonly string[];
-  /** The addresses of each host that is known to have several. The API server says that of pods, and DNS does not. */
+  /**
+   * The addresses of each host that is known to have several. The API server provides this for pods, but DNS does not.
+   */
   readonly hosts: readonly (readonly string[])[];
   readonly members: readonly Pick<MemberView, 'address' | 'state' | 'outside'>[];
   readonly local: { has(address: string): boolean };
-  /** The last result. */
+  /** The previous result. */
   readonly before: ReadonlySet<string>;
 }
 
 const isV6 = (address: string) => address.includes(':');
 
 /**
- * DNS does not say which A and AAAA records belong together. Its addresses of the family in which no member gossips are spare if it lists our own host in
- * both families, and there are no more of them than of the other. A surplus may be a member with one address, so it makes no further address spare.
+ * Returns the spare addresses. DNS does not show which A and AAAA records belong together. So the addresses in the
+ * family that no member gossips in count as spare only if DNS lists our own host in both families, and that family has
+ * no more addresses than the other. If it has more, one of them may be a single-stack member, so no further address
+ * becomes spare.
  */
 export function spareAddresses({ listed, hosts, members, local, before }: ListedRing): ReadonlySet<string> {
   if (listed.every(isV6) || !listed.some(isV6)) return new Set();

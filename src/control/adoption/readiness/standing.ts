@@ -1,4 +1,7 @@
-/** Whose is this member, or this dskit instance? `standingOf` is the one answer. Readers differ only in how much proof they demand of it. Pure. */
+/**
+ * Classifies a member or dskit instance as ours, foreign or unknown. All code uses `standingOf` for this, and callers
+ * differ only in how much proof they require. No I/O.
+ */
 
 import { instanceIds } from '../../../core/gossip/gossip.ts';
 import { type GossipSigns, isLiving } from '../../../core/gossip/members.ts';
@@ -8,28 +11,40 @@ import type { Evidence } from './evidence.ts';
 
 type Whose =
   | { readonly is: 'own'; readonly by: 'app' | 'fence' | 'label' }
-  /** It is proven to be another ring's. Of another ring's pod, only the gateway can name the ring. */
+  /**
+   * Proven to belong to another ring. For another ring's pod there is no label, and only the gateway can identify the
+   * ring.
+   */
   | { readonly is: 'foreign'; readonly by: 'label' | 'fence'; readonly label: Uint8Array }
   | { readonly is: 'foreign'; readonly by: 'pod'; readonly label?: undefined }
-  /** It was ours, and died. Its address may be anybody's by now. */
+  /** A member of ours that died. Its address may have been reassigned. */
   | { readonly is: 'former' }
-  /** Only a rule speaks against it, as against a new pod that DNS does not list yet. */
+  /**
+   * It fails an allowlist rule, but nothing proves that it is foreign. It could be a new pod that DNS does not list
+   * yet.
+   */
   | { readonly is: 'outside'; readonly by: Outside }
   | { readonly is: 'unknown'; readonly why: 'unseen' | 'unproven' | 'shared_address' | 'other_fence' };
 
 export type Standing = Whose & {
   /** Whether quarantine is meant to remove this member (quarantined.ts). */
   readonly isStripped: boolean;
-  /** Whether its name matches none of admit.names, whatever else is known of it. */
+  /** Whether its name matches nothing in admit.names, regardless of the other facts. */
   readonly isMisnamed: boolean;
 };
 
-/** The standing of any name at any address. The address is undefined for an instance that has a host name. With a port, it is of that very member. */
+/**
+ * Classifies any name at any address. The address is undefined for an instance that has a host name. If a port is
+ * given, only the member with exactly that name and port matches.
+ */
 export type StandingOf = (name: string, address: string | undefined, port?: number) => Standing;
 
 type Shown = Pick<Evidence, 'fence' | 'showsLabel' | 'ambiguous' | 'quarantined'>;
 
-/** `signs` is what gossip says of it, and `shown` what it has shown itself. A row of evidence holds both. */
+/**
+ * `signs` is what gossip reports about the member, and `shown` is what was observed directly. An `Evidence` row
+ * contains both.
+ */
 export function standingOf(signs: GossipSigns, shown: Shown | undefined): Standing {
   return Object.assign(whose(signs, shown), {
     isStripped: shown?.quarantined === true,
@@ -37,7 +52,10 @@ export function standingOf(signs: GossipSigns, shown: Shown | undefined): Standi
   });
 }
 
-/** Matching the admission rules proves nothing: clusters share networks, and DNS lists an address for a while after it has changed hands. */
+/**
+ * Being on the allowlist is no proof of ownership: rings share networks, and DNS keeps listing an address for a while
+ * after it has been reassigned.
+ */
 function whose({ app, foreignLabel, isOtherPod, isFormer, outside }: GossipSigns, shown: Shown | undefined): Whose {
   const hasOwnFence = shown?.fence?.outcome === 'fence';
   if (foreignLabel !== undefined)
@@ -45,7 +63,8 @@ function whose({ app, foreignLabel, isOtherPod, isFormer, outside }: GossipSigns
   if (app) return { is: 'own', by: 'app' };
   if (isOtherPod && !hasOwnFence) return { is: 'foreign', by: 'pod' };
   if (isFormer) return { is: 'former' };
-  // That fence did not name the member: a member of ours may have died, and lost its address.
+  // The other ring's fence did not report this member's name, so it may be a member of ours that died and lost its
+  // address.
   if (hasForeignFence(shown)) return { is: 'unknown', why: 'other_fence' };
   if (outside !== undefined) return { is: 'outside', by: outside };
   if (shown === undefined) return { is: 'unknown', why: 'unseen' };
@@ -54,7 +73,7 @@ function whose({ app, foreignLabel, isOtherPod, isFormer, outside }: GossipSigns
   return { is: 'unknown', why: shown.ambiguous ? 'shared_address' : 'unproven' };
 }
 
-/** What a living member has shown counts for its dskit instances too. */
+/** Returns a classifier that applies the evidence about an alive member to its dskit instances too. */
 export function standingsOf(
   signsOf: (name: string, address: string | undefined) => GossipSigns,
   evidence: readonly Evidence[],
@@ -71,26 +90,29 @@ export function standingsOf(
   };
 }
 
-/** Whether the fence at a member's address guards another cluster. */
+/** Whether the fence at a member's address belongs to another ring. */
 export function hasForeignFence(shown: Pick<Evidence, 'fence'> | undefined): boolean {
   return shown?.fence?.outcome === 'unknown' && shown.fence.problem === 'other_cluster';
 }
 
-/** Whether cutting the member off is what a step is for. Another ring's pod is spared wherever quarantined.ts spares it. */
+/**
+ * Whether the member is foreign, so that cutting it off is the purpose of a stage change. Another ring's pod counts
+ * only if quarantined.ts has marked it.
+ */
 export function isForeigner(row: Evidence): boolean {
   const standing = standingOf(row, row);
   return standing.isStripped || (standing.is === 'foreign' && standing.by !== 'pod');
 }
 
-/** Whether the member's address is another ring's, even if the member itself may have been ours. */
+/** Whether the member's address belongs to another ring, even if the member itself may have been ours. */
 export function isAtForeignAddress(row: Evidence): boolean {
   return isForeigner(row) || hasForeignFence(row);
 }
 
-/** A standing as the API and the metrics show it. */
+/** The classification in the form that the API and the metrics use. */
 export interface Belonging {
   readonly belongs: 'own' | 'foreign' | 'unknown';
-  /** Why, as a sentence, escaped. */
+  /** The reason, as an escaped sentence. */
   readonly evidence: string;
 }
 
@@ -108,7 +130,7 @@ const SENTENCES = {
   other_fence: 'The fence at its address belongs to another cluster.',
 } as const;
 
-/** `belongs` is `foreign` only by the signs that raise the merge alarm. */
+/** `belongs` is `foreign` only for the evidence that raises a merge alarm. */
 export function belongingOf(standing: Standing): Belonging {
   switch (standing.is) {
     case 'own':

@@ -1,4 +1,4 @@
-/** Words for members, their fences and lengths of time, as messages use them. */
+/** Formats members, their fences and durations for messages. */
 import type { Stage } from '../../../core/policy/stage.ts';
 import { escapeBytes, escapeText } from '../../../core/protocol/codec/text.ts';
 import type { Evidence, FenceProblem } from './evidence.ts';
@@ -7,7 +7,7 @@ const SECOND_MS = 1_000;
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 
-/** A length of time for people, rounded up: "40 s", "10 min", "3 h". */
+/** Formats a duration, rounded up: "40 s", "10 min", "3 h". */
 export function spanText(ms: number): string {
   if (ms >= 2 * HOUR_MS) return `${Math.ceil(ms / HOUR_MS)} h`;
   if (ms >= 2 * MINUTE_MS) return `${Math.ceil(ms / MINUTE_MS)} min`;
@@ -19,7 +19,7 @@ export function waitText(waitMs: number): string {
   return `wait about ${spanText(waitMs)}`;
 }
 
-/** A number of frames, in words for users: "1 packet or connection", "3 packets or connections". */
+/** Formats a number of frames for users: "1 packet or connection", "3 packets or connections". */
 export function trafficText(count: number, figure: (count: number) => string = String): string {
   return `${figure(count)} ${count === 1 ? 'packet or connection' : 'packets or connections'}`;
 }
@@ -29,7 +29,7 @@ export function whoText({ name, address }: Pick<Evidence, 'name' | 'address'>): 
   return name === undefined ? address : `${escapeText(name)} ${address}`;
 }
 
-/** Members that one sentence names. */
+/** The maximum number of members that one sentence lists. */
 const NAMED_MAX = 3;
 
 /** "a 10.0.0.1, b 10.0.0.2, c 10.0.0.3 and 4 more". Escaped. */
@@ -43,7 +43,7 @@ export function quotedLabel(label: Uint8Array): string {
   return `label "${escapeBytes(label)}"`;
 }
 
-/** Why nothing is known of a fence; stands after "cannot verify its fence: ". */
+/** Why a member's fence is unknown. Each text follows "cannot verify its fence: ". */
 export const FENCE_PROBLEM_TEXTS = {
   timeout: 'its admin API timed out',
   unreachable: 'its admin API cannot be reached',
@@ -57,15 +57,15 @@ export const FENCE_PROBLEM_TEXTS = {
   member_unknown: 'the fence at its address has not identified its member yet',
 } as const satisfies Record<FenceProblem, string>;
 
-/** For so long, ms, what a fence said is told without its age. */
+/** A fence's response is shown without its age until it is this old. */
 const SAID_FRESH_MS = 5 * SECOND_MS;
 
-/** "reported 40 s ago"; undefined for what was said just now. */
+/** Returns "reported 40 s ago", or undefined for a recent response. */
 function saidText({ atMs }: { readonly atMs: number }, nowMs: number): string | undefined {
   return nowMs - atMs > SAID_FRESH_MS ? `reported ${spanText(nowMs - atMs)} ago` : undefined;
 }
 
-/** `text` tells what a fence said. */
+/** Appends the age of a fence's response to `text`, which describes that response. */
 export function withAge(text: string, fence: { readonly atMs: number }, nowMs: number): string {
   const said = saidText(fence, nowMs);
   return said === undefined ? text : `${text} (${said})`;
@@ -75,7 +75,7 @@ export function outdatedText({ stage }: { readonly stage: Stage }): string {
   return `its fence was at ${stage} before this fence last changed stage, and has not reported since`;
 }
 
-/** " (its fence is at accept, reported 40 s ago)"; empty where the stage is not known. */
+/** Returns " (its fence is at accept, reported 40 s ago)", or an empty string if the stage is unknown. */
 export function fenceSuffix({ fence }: Pick<Evidence, 'fence'>, nowMs: number): string {
   if (fence?.outcome !== 'fence') return '';
   if (fence.isOutdated) return ` (${outdatedText(fence)})`;

@@ -1,16 +1,22 @@
-/** Logs that fences were away, in one line for all that report it at about the same time. */
+/** Logs fence downtime, with one line for all fences that report it at about the same time. */
 import type { Clock } from '../../../base/process/clock.ts';
 import { sumAbsences } from '../../../proxy/absences.ts';
 import type { Absence } from '../../../proxy/contract.ts';
 import { awayText, joinAbsences } from '../away.ts';
 import type { Log } from './log.ts';
 
-/** A gateway that is back starts its fences one after another. So the line waits until none has reported for a while, but not for ever, ms. */
+/**
+ * A restarted gateway starts its fences one after another. So the log line is delayed until no fence has reported for
+ * `quiet`, but by no more than `max`.
+ */
 export const GATHER_MS = { quiet: 2_000, max: 30_000 } as const;
-/** From this length on the line is a warning, ms. A fence that stays late reports as often (lease.ts). */
+/**
+ * Downtime of at least this length is logged as a warning. A fence that keeps missing its lease reports at this
+ * interval too (lease.ts).
+ */
 export const WARN_FROM_MS = 10_000;
 
-/** Returns the function that takes each report. */
+/** Returns the function that receives each report. */
 export function createAwayLog(
   log: Pick<Log, 'info' | 'warn'>,
   clock: Clock,

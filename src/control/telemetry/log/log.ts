@@ -1,4 +1,4 @@
-/** The log, on standard output. Rejections and faults that repeat are summed up, and text from the network is escaped. */
+/** The log, on standard output. Repeated rejections and faults are summarised, and text from the network is escaped. */
 
 import { type DestinationStream, type Logger, pino } from 'pino';
 import type { Clock } from '../../../base/process/clock.ts';
@@ -11,10 +11,10 @@ import { otelLine } from './otel.ts';
 import type { LogLevel, LogRecord } from './record.ts';
 import { textLine } from './text.ts';
 
-/** How often rejections and faults that repeat are summed up, ms. */
+/** How often repeated rejections and faults are summarised. */
 const SUMMARY_INTERVAL_MS = 10_000;
 
-/** Log text that is kept for a slow reader. More than that is dropped, because a log must not delay gossip. */
+/** The buffer size for a slow reader. Further output is dropped, because logging must not delay gossip. */
 const LOG_BUFFER_MAX_BYTES = 1024 * 1024;
 
 interface LogSettings {
@@ -29,21 +29,21 @@ export interface Log {
   error(fields: object, message: string): void;
   rejection(fence: string, rejection: Rejection): void;
   fault(fence: string, fault: Fault): void;
-  /** From now on writes only lines of this level and above. */
+  /** Sets the minimum level of the lines that are written. */
   setLevel(level: LogSettings['level']): void;
-  /** Writes the summaries that are due, and then the buffer. */
+  /** Writes the pending summaries, and flushes the buffer. */
   close(): void;
 }
 
 export interface LogOptions extends LogSettings {
   readonly clock: Clock;
-  /** The own label of a fence, for the lines about its rejections. */
+  /** Returns a fence's own label, for the lines about its rejections. */
   ownLabel(fence: string): Uint8Array | undefined;
-  /** What a fence's lines about rejections say of the peer; dnsText unless given. */
+  /** Returns how a fence's rejection lines describe the peer. Defaults to dnsText. */
   readonly peerText?: (fence: string) => PeerText;
   /** The Kubernetes node of a gateway. */
   readonly nodeName?: string;
-  /** Instead of standard output. */
+  /** Replaces standard output. */
   readonly destination?: Terminal;
   readonly summaryIntervalMs?: number;
 }
@@ -55,7 +55,7 @@ export function createLog(options: LogOptions): Log {
     options.destination === undefined
       ? pino.destination({ dest: 1, sync: false, maxLength: LOG_BUFFER_MAX_BYTES })
       : undefined;
-  // A reader that went away (EPIPE) is no reason to stop guarding.
+  // If the reader has gone (EPIPE), the fence must keep running.
   stdout?.on('error', () => {});
   const sink = options.destination ?? (stdout as DestinationStream);
   const logger = pino(
@@ -99,13 +99,13 @@ export function createLog(options: LogOptions): Log {
       try {
         stdout?.flushSync();
       } catch {
-        // Nobody reads any more, or the stream is not open yet: there is nowhere left to say it.
+        // The reader has gone, or the stream is not open yet. There is nowhere left to report this.
       }
     },
   };
 }
 
-/** Takes pino's lines of JSON, and writes them to `sink` in the format of the options. */
+/** Returns a stream that converts pino's JSON lines to the configured format, and writes them to `sink`. */
 function formatted(sink: DestinationStream, options: LogOptions): DestinationStream {
   const { format, nodeName, destination: out = process.stdout } = options;
   if (format === 'json' || (format === 'auto' && out.isTTY !== true)) return sink;
@@ -145,7 +145,10 @@ function writeSample(logger: Logger, line: SampleLine, ownLabel: Uint8Array | un
   );
 }
 
-/** Faults that are told apart. Fences, codes and what faults are about are all few, so this is never reached. */
+/**
+ * The maximum number of distinct faults per interval. There are few fences, codes and subjects, so it is not reached in
+ * practice.
+ */
 const FAULT_KEYS_MAX = 10_000;
 
 interface FaultLog {
@@ -154,7 +157,7 @@ interface FaultLog {
   flush(): void;
 }
 
-/** Logs the first fault of a kind at once, and its repetitions as one line for each interval. */
+/** Logs the first fault of each kind immediately, and summarises repeats in one line per interval. */
 function createFaultLog(logger: Pick<Logger, 'warn'>): FaultLog {
   const faults = new Map<string, Fault & { readonly fence: string; readonly count: number }>();
   return {
@@ -176,16 +179,24 @@ function createFaultLog(logger: Pick<Logger, 'warn'>): FaultLog {
   };
 }
 
-/** Combinations of fence, reason and peer that are told apart. Rejections of further peers are counted together by fence and reason. */
+/**
+ * The maximum number of tracked combinations of fence, reason and peer. Rejections of further peers are aggregated by
+ * fence and reason.
+ */
 export const SAMPLED_KEYS_MAX = 4_096;
 
-/** How many first rejections, and how many summaries, are logged in an interval. Those beyond are counted together. */
+/** How many first rejections, and how many summaries, are logged per interval. The rest are aggregated. */
 export const SAMPLED_LINES_MAX = 100;
 
-/** Lines of each kind that a fence has in an interval even when the others have used up SAMPLED_LINES_MAX. */
+/**
+ * How many lines of each kind a fence is guaranteed per interval, even if other fences have used up SAMPLED_LINES_MAX.
+ */
 const FENCE_LINES_MIN = 3;
 
-/** Returns a function that takes one of an interval's lines for a fence, and tells whether there was one. `isFull`: only the fence's own are left. */
+/**
+ * Returns a function that takes one line from the interval's budget for a fence, and returns whether one was available.
+ * With `isFull`, only the fence's guaranteed lines are available.
+ */
 function createLineBudget(): (fence: string, isFull?: boolean) => boolean {
   const used = new Map<string, number>();
   let total = 0;
@@ -201,11 +212,11 @@ function createLineBudget(): (fence: string, isFull?: boolean) => boolean {
 /** One line for the log. */
 interface SampleLine {
   readonly fence: string;
-  /** The latest rejection; undefined when many peers are counted together. */
+  /** The latest rejection. Undefined if the line aggregates many peers. */
   readonly rejection: Rejection | undefined;
   readonly reason: Rejection['reason'];
   readonly wouldRejectAt: Rejection['wouldRejectAt'] | undefined;
-  /** Rejections since the previous line about the same. */
+  /** The number of rejections since the previous line for the same key. */
   readonly count: number;
   readonly first: boolean;
 }
@@ -213,20 +224,24 @@ interface SampleLine {
 interface Entry {
   readonly fence: string;
   last: Rejection;
-  /** Rejections that are not logged yet. */
+  /** The number of rejections that have not been logged yet. */
   pending: number;
 }
 
 interface Sampler {
-  /** The line to log now, if it is the first of its kind. */
+  /** Records a rejection. Returns the line to log now, if it is the first of its kind. */
   note(fence: string, rejection: Rejection): SampleLine | undefined;
-  /** Ends an interval and returns its summaries. Peers without a rejection in it are forgotten, so that their next one is logged at once. */
+  /**
+   * Ends an interval and returns its summaries. Peers without a rejection in it are forgotten, so that their next one
+   * is logged at once.
+   */
   flush(): SampleLine[];
 }
 
 /**
- * Samples rejections for the log: the first of a (fence, peer, reason) at once, then a summary with the count at the end of each interval in
- * which there were more. Memory and lines are bounded, because the sender chooses how many addresses it has.
+ * Samples rejections for the log. The first rejection for each fence, peer and reason is logged immediately. Further
+ * ones are summarised with a count at the end of each interval. Memory and lines are limited, because a sender can use
+ * any number of addresses.
  */
 export function createSampler(): Sampler {
   const entries = new Map<string, Entry>();

@@ -1,6 +1,7 @@
 /**
- * A line of the log for OpenTelemetry: one LogsData in OTLP's JSON encoding, which a collector reads without parsing rules. Fields take their
- * names from the semantic conventions where those have one, and are under `ringfence.` otherwise.
+ * Formats a log line for OpenTelemetry, as one LogsData in OTLP's JSON encoding, which a collector reads without
+ * parsing rules. Fields use the names from the semantic conventions if there are any, and the prefix `ringfence.`
+ * otherwise.
  */
 import { VERSION } from '../../../base/process/version.ts';
 import type { LogRecord } from './record.ts';
@@ -10,7 +11,7 @@ type Attributes = Readonly<Record<string, unknown>>;
 /** The lowest number of each range in the log data model. */
 const SEVERITY: Readonly<Record<LogRecord['level'], number>> = { debug: 5, info: 9, warn: 13, error: 17 };
 
-/** `nodeName`: the Kubernetes node of a gateway. */
+/** `nodeName` is the Kubernetes node of a gateway. */
 export function otelLine({ time, level, msg, ...fields }: LogRecord, nodeName: string | undefined): string {
   const resource = keyValues({
     'service.name': 'ringfence',
@@ -47,7 +48,7 @@ function attributesOf(key: string, value: unknown): Attributes {
   }
 }
 
-/** `peer`: an address, with or without a port. */
+/** `peer` is an address, with or without a port. */
 function peerAttributes(peer: string): Attributes {
   const [, v6, v4, port] = /^(?:\[(.+)\]|([^:]+)):(\d+)$/.exec(peer) ?? [];
   return { 'network.peer.address': v6 ?? v4 ?? peer, 'network.peer.port': port === undefined ? port : Number(port) };
@@ -62,7 +63,7 @@ function keyValues(attributes: object): object[] {
 function anyValue(value: unknown): object {
   if (typeof value === 'string') return { stringValue: value };
   if (typeof value === 'boolean') return { boolValue: value };
-  // OTLP writes integers of 64 bits as strings.
+  // OTLP encodes 64-bit integers as strings.
   if (typeof value === 'number') return Number.isSafeInteger(value) ? { intValue: `${value}` } : { doubleValue: value };
   if (Array.isArray(value)) return { arrayValue: { values: value.map(anyValue) } };
   return typeof value === 'object' && value !== null ? { kvlistValue: { values: keyValues(value) } } : {};

@@ -1,6 +1,6 @@
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error';
 
-/** A line in the format `json`, from which the other formats are made. */
+/** A log line in the `json` format, from which the other formats are derived. */
 export interface LogRecord {
   readonly time: string;
   readonly level: LogLevel;

@@ -1,6 +1,7 @@
 /**
- * Logs what is wrong with the ring: merge findings when they appear and when they are gone, and peers that fell back or left DNS. The number of lines is
- * bounded, and what is beyond is counted in one line. The whole lists are at /api/v1/members and /api/v1/adoption.
+ * Logs ring problems: merge findings when they appear and clear, and peers that stopped sending the label or left DNS.
+ * The number of lines is limited, and the remainder is counted in one line. The full lists are at /api/v1/members and
+ * /api/v1/adoption.
  */
 
 import type { MergeAlarm } from '../../../core/gossip/merge/alarms.ts';
@@ -10,24 +11,27 @@ import type { Listing } from '../../../core/policy/source.ts';
 import { whoText } from '../../adoption/readiness/texts.ts';
 import type { Log } from './log.ts';
 
-/** New findings of one kind that are logged at a time. If a whole cluster merges at once, its first members show who brought it. */
+/**
+ * How many new findings of one kind are logged at a time. If a whole ring merges at once, its first members are enough
+ * to show which peer caused it.
+ */
 export const FINDING_LINES_MAX = 5;
 
-/** The present findings of a fence. */
+/** The current findings of a fence. */
 export interface MergeFindings {
   alarms(nowMs: number): readonly MergeAlarm[];
   warnings(nowMs: number): readonly MergeWarning[];
 }
 
 export interface MergeLog {
-  /** Logs what changed since the fence's last look. */
+  /** Logs the changes since the previous call for this fence. */
   look(fence: string, findings: MergeFindings, nowMs: number): void;
 }
 
-/** A fence that has not looked for so long has gone with its pod, ms. */
+/** A fence that has not reported for this long is assumed to have been removed with its pod. */
 export const FENCE_GONE_MS = 60_000;
 
-/** What a fence found at its last look, by alarmKey and warningKey. */
+/** A fence's findings at its last report, keyed by alarmKey and warningKey. */
 interface Look {
   readonly ring: string;
   readonly atMs: number;
@@ -36,7 +40,7 @@ interface Look {
   readonly isMerged: boolean;
 }
 
-/** What tells one alarm from another, whichever fence found it. */
+/** Returns a key that identifies an alarm, whichever fence raised it. */
 export function alarmKey({ name, address, port }: MergeAlarm): string {
   return JSON.stringify([name, address, port]);
 }
@@ -47,7 +51,10 @@ export function warningKey({ kind, name, address, key }: MergeWarning): string {
 
 type Levels = Pick<Log, 'info' | 'warn' | 'error'>;
 
-/** The log of a process's findings. Among fences with the same `ringOf`, a finding is logged when the first has it and when the last has lost it. */
+/**
+ * Logs the findings of a process's fences. Among fences with the same `ringOf`, a finding is logged when the first
+ * fence reports it, and when the last fence stops reporting it.
+ */
 export function createMergeLog(log: Levels, ringOf = (fence: string) => fence): MergeLog {
   const looks = new Map<string, Look>();
   return {
@@ -76,13 +83,13 @@ export function createMergeLog(log: Levels, ringOf = (fence: string) => fence): 
           others.map(({ warnings }) => warnings),
         ),
       );
-      // This line has no field `finding`, because people count merged members by that field.
+      // This line has no `finding` field, because users count merged members by that field.
       if (now.isMerged && ![before, ...others].some((one) => one?.isMerged)) log.error({ fence }, PART_RINGS_TEXT);
     },
   };
 }
 
-/** The ring bounds its findings, and so what is kept here. */
+/** The number of findings is already limited, so these maps need no limit of their own. */
 function takeLook(ring: string, findings: MergeFindings, atMs: number): Look {
   const [alarms, warnings] = [findings.alarms(atMs), findings.warnings(atMs)];
   const isFromOtherRing = ({ broughtBy, fromOtherRing }: MergeWarning) =>
@@ -103,7 +110,7 @@ interface Changes<Finding> {
   readonly gone: number;
 }
 
-/** What a fence has gained and lost, apart from what `others` have. */
+/** Returns the findings that a fence has gained and lost, ignoring those that `others` also have. */
 function compare<Finding>(
   now: ReadonlyMap<string, Finding>,
   before: typeof now | undefined,
@@ -130,26 +137,26 @@ function logWarnings(log: Levels, fence: string, { shown, more, gone }: Changes<
   if (gone > 0) log.info({ fence, gone }, `${gone} merge ${gone === 1 ? 'warning' : 'warnings'} cleared`);
 }
 
-/** Peers that are logged at a time. If a whole cluster is rolled back, its first members show it. */
+/** How many peers are logged at a time. If a whole ring is rolled back, its first members are enough to show that. */
 export const PEER_LINES_MAX = 5;
-/** The least time between two lines about one peer, ms. */
+/** The minimum time between two lines about one peer. */
 export const PEER_LINE_EVERY_MS = 60_000;
-/** Peers that are remembered as logged: more than fall back at once in any known ring. */
+/** The maximum number of peers that are tracked as logged. It exceeds the size of any known ring. */
 const REMEMBERED_MAX = 10_000;
 
 interface PeerLog {
-  /** Logs the `peers` that are new, and again those that go on. */
+  /** Logs the `peers` that are new, and repeats those whose problem continues. */
   look(peers: readonly LoggedPeer[], nowMs: number): void;
 }
 
 interface LoggedPeer {
   readonly name: string | undefined;
   readonly address: string;
-  /** When it was last seen to do it. */
+  /** When the problem was last seen. */
   readonly lastMs: number;
 }
 
-/** The words of the line, `LABEL LOST: WHO stopped sending …`, for one peer and for several. */
+/** The texts for a line such as `LABEL LOST: WHO stopped sending …`, for one peer and for several. */
 interface PeerWords {
   readonly title: string;
   readonly one: string;
@@ -181,13 +188,13 @@ export const LEFT: Readonly<Record<Listing, PeerWords>> = {
   },
 };
 
-/** When a peer was last logged, and when its latest frame at that time had come. */
+/** When a peer was last logged, and its `lastMs` at that time. */
 interface Told {
   readonly atMs: number;
   readonly lastMs: number;
 }
 
-/** Logs peers that fell back or left DNS: each at most once a minute. */
+/** Logs peers that stopped sending the label or left DNS, each at most once a minute. */
 export function createPeerLog(fence: string, words: () => PeerWords, say: Log['warn']): PeerLog {
   const told = new Map<string, Told>();
   return {
@@ -211,7 +218,10 @@ export function createPeerLog(fence: string, words: () => PeerWords, say: Log['w
   };
 }
 
-/** Forgets peers that are no longer reported, a minute after their line. If there are too many, forgets those that were logged longest ago. */
+/**
+ * Forgets peers that are no longer reported, a minute after they were last logged. If there are too many, it also
+ * forgets the oldest entries.
+ */
 function forget(told: Map<string, Told>, current: ReadonlySet<string>, nowMs: number): void {
   for (const [address, { atMs }] of told) {
     const over = !current.has(address) && nowMs - atMs >= PEER_LINE_EVERY_MS;

@@ -1,4 +1,4 @@
-/** A line of the log for people: time, level, message, then the fields. */
+/** Formats a human-readable log line: time, level, message, then the fields. */
 
 import { paragraph, render } from '../../../base/terminal/layout.ts';
 import type { Style } from '../../../base/terminal/style.ts';
@@ -12,7 +12,9 @@ const LEVEL_TONES: Readonly<Record<LogRecord['level'], Tone>> = {
   error: 'bad',
 };
 
-/** On a terminal it has the local time of day and is wrapped. Elsewhere it is one line, with the whole time in UTC. */
+/**
+ * On a terminal, the line has the local time of day and is wrapped. Otherwise it is one line with a full UTC timestamp.
+ */
 export function textLine({ time, level, msg, ...fields }: LogRecord, style: Style): string {
   const when = Number.isFinite(style.columns) ? timeOfDay(time) : time;
   const head = [toned('dim', when), ' ', toned(LEVEL_TONES[level], level.toUpperCase().padEnd(5)), ' '];
