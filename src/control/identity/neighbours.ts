@@ -3,6 +3,8 @@
  * requires two proofs: the member responds to its name at an address, and the gateway on that node confirms that the
  * other ring's pod has the address, according to the results of the network plugin. The API server alone is not enough,
  * because it lists old addresses after a power cut.
+ *
+ * An instance that is not named after its pod cannot be identified once no running member has its name.
  */
 
 import { Backoff } from '../../base/process/backoff.ts';
