@@ -1,9 +1,9 @@
-# A listen fence on one machine, unprivileged: peers reach the member at 127.0.0.1:7946, the member itself listens on 7947 and
-# advertises 7946. It guards what comes in; what the member dials does not pass it. For both directions see sidecar.yaml.
+# An unprivileged fence in listen mode, on one machine. Peers connect to the fence at 127.0.0.1:7946. The app listens on 7947 and
+# advertises 7946. Only inbound gossip is filtered. To filter both directions, see sidecar.yaml.
 #
 #   ringfence check-config config/quickstart.yaml
 #   ringfence run -c config/quickstart.yaml
-#   ringfence status          # it starts at observe, and only counts
+#   ringfence status          # it starts at observe, and only monitors
 #   ringfence stage accept
 fences:
   - name: traces
@@ -18,6 +18,6 @@ fences:
       cidrs: [127.0.0.0/8]
 admin:
   address: "127.0.0.1:9746"
-stateFile: "${HOME:-.}/.ringfence-quickstart.json" # the stage outlives a restart; delete the file to begin at observe again
+stateFile: "${HOME:-.}/.ringfence-quickstart.json" # keeps the stage across restarts; delete the file to start at observe again
 log:
   format: text

@@ -1,10 +1,11 @@
-# Selects the member pods, names their rings, and configures their fences. It takes every setting of `gateway` in docs/reference/settings.md, for example
+# Selects the member pods, names their rings, and configures their fences. It accepts every `gateway` setting in
+# docs/reference/settings.md, for example:
 #   gateway:
-#     stage: auto                                     # advance by itself; without a stage: observe, until a ring's spec or `ringfence stage` changes it
-#     selector: app.kubernetes.io/part-of=memberlist  # only these pods; without a selector also known apps, and members without the label
+#     stage: auto                                     # advance automatically (default: observe, until a GossipRing or `ringfence stage` changes it)
+#     selector: app.kubernetes.io/part-of=memberlist  # only these pods (default: also known apps, and members that lack this pod label)
 #     cluster: "{app.kubernetes.io/instance}.{namespace}"
 #     namespaces: []                                  # all
-#     transparent: { whenDown: hold }                 # while a gateway is away, also pass members whose DSCP marks do not arrive
+#     transparent: { whenDown: hold }                 # while a gateway is down, also allow members whose DSCP marks do not arrive
 #     rings: [{ ring: loki.logs, stage: observe }]
 # `enabled: false` installs no gateway, for clusters that allow only the webhook.
 gateway: { enabled: true }
@@ -12,22 +13,24 @@ gateway: { enabled: true }
 # Adds a fence as a sidecar to new pods that opt in: docs/install/webhook.md.
 webhook:
   enabled: false
-  # Holds the apps of new members back until the gateway has given their pods a fence: docs/install/kubernetes.md. It works without `enabled`.
+  # Makes the app in a new member pod wait until the gateway has fenced the pod: docs/install/kubernetes.md.
+  # Restart existing members to apply it. It does not need `enabled`.
   awaitGateway: false
-  # What happens while no replica answers. Fail: pods that opted in wait. Ignore: they start without a fence, and their ring may reject them.
+  # What happens while the webhook is down. Fail: pods that opted in are not created. Ignore: they start without a fence, and their ring may reject them.
   failurePolicy: Fail
   # What happens to a pod that cannot have a fence. skip: it starts without one, with the reason in an annotation. deny: it is not created.
   unfit: skip
-  # An ordinary container in place of a native sidecar, for nodes before Kubernetes 1.29.
+  # Inject an ordinary container instead of a native sidecar, for nodes before Kubernetes 1.29.
   plainContainer: false
-  # Sidecars also get NET_ADMIN. Without it they do not start on nodes with Linux before 5.17.
+  # Also give sidecars NET_ADMIN, which they need on nodes with Linux before 5.17.
   # netAdmin: true
-  # Pods without an admission rule admit the pods of their ring. Their accounts need a Role to list and watch pods.
+  # If a pod has no allowlist, allow the pods of its ring. Its ServiceAccount needs a Role to list and watch pods.
   admitPods: false
-  # Without cert-manager the chart makes a certificate, and keeps it across upgrades. Without an issuerRef, cert-manager makes a CA for the webhook.
+  # Without cert-manager, the chart generates a certificate and keeps it across upgrades.
+  # With cert-manager but no issuerRef, cert-manager creates a CA for the webhook.
   certManager: { enabled: false, issuerRef: {} }
   replicas: 2
-  # The API server must reach the pods at this port.
+  # The API server must be able to reach the webhook's pods on this port.
   port: 9443
   resources:
     requests: { cpu: 20m, memory: 96Mi }
@@ -42,19 +45,20 @@ image:
   # Prepended to the repository. global.imageRegistry is ignored.
   # registry: registry.example
   repository: ringfence
-  # By default the chart's appVersion.
+  # Defaults to the chart's appVersion.
   tag: ""
-  # It takes the place of the tag.
+  # Overrides the tag.
   # digest: sha256:…
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The Secret whose token signs the gateways' reports to each other, and lets them change each other's stages. Without a name the chart makes one, and a new one whenever it cannot read the old
-# one. Running gateways take a changed token within seconds.
+# The Secret with the token that gateways use to sign their reports and to change each other's stages.
+# If `secret` is empty, the chart generates a token, and regenerates it whenever it cannot read the existing Secret.
+# Running gateways pick up a changed token within seconds.
 writeToken: { secret: "", key: token }
 
-# For 10 dskit pods or 60 quiet serf pods on a node (docs/operate/sizing.md).
-# No limit on CPU: a throttled gateway delays the gossip of its whole node.
+# Sized for 10 Loki, Tempo or Mimir pods, or 60 quiet Serf pods, per node (docs/operate/sizing.md).
+# There is no CPU limit, because a throttled gateway delays the gossip of its whole node.
 resources:
   requests: { cpu: 200m, memory: 256Mi }
   limits: { memory: 1Gi }
@@ -68,7 +72,8 @@ tolerations: [{ operator: Exists }]
 # updateStrategy: { rollingUpdate: { maxSurge: 1 } }
 # minReadySeconds: 30
 
-# By default the chart makes a high class that never evicts a pod: on a full node a new gateway waits. "" is no class.
+# By default the chart creates a high PriorityClass that never preempts pods, so a new gateway stays Pending on a full node.
+# Set "" for no class.
 # priorityClassName: system-node-critical
 
 # Where the container runtime keeps the network namespaces of pods, if not in /run/netns: docs/install/platforms.md.
@@ -83,7 +88,8 @@ tolerations: [{ operator: Exists }]
 # With `create: false`, you provide the roles and bindings: docs/reference/chart.md#service-accounts-and-rbac.
 # rbac: { create: true }
 
-# For the gateways and the pods that remove them. The chart adds what keeps meshes out, and keeps these pods off Fargate and virtual nodes.
+# For the gateways and the uninstall hook's pods. The chart also disables service mesh injection for these pods,
+# and keeps them off Fargate and virtual nodes.
 # podLabels: { team: sre }
 # podAnnotations: { prometheus.io/scrape: "true" }
 # affinity: {}
@@ -93,23 +99,23 @@ tolerations: [{ operator: Exists }]
 # extraVolumeMounts: [{ name: gossip, mountPath: /etc/ringfence/gossip, readOnly: true }]
 # extraEnv: [{ name: TZ, value: UTC }]
 
-# The name of the chart's objects, by default that of the release. Set it in a subchart, before the first install.
+# The name of the chart's objects, by default the release name. If this is a subchart, set it before the first install.
 # fullnameOverride: ringfence
 
 # For the Prometheus operator.
 podMonitor: { enabled: false, interval: 30s, labels: {} }
 
-# The Grafana dashboard, as a ConfigMap that Grafana's sidecar finds by this label. Without a namespace: that of the release.
+# The Grafana dashboard, as a ConfigMap that Grafana's sidecar finds by this label. The namespace defaults to the release's.
 dashboard: { enabled: false, namespace: "", labels: { grafana_dashboard: "1" }, annotations: {} }
 
 alerts:
   enabled: false
-  # ConfigMap holds a rule file; PrometheusRule is for the Prometheus operator.
+  # ConfigMap (with a rule file), or PrometheusRule for the Prometheus operator.
   kind: ConfigMap
   namespace: ""
   labels: {}
   # The URL of your copy of docs/, for each alert's runbook_url. Without it, runbook_url is a path in the repository.
   docsUrl: ""
 
-# Who may reach the gateways' port for metrics and status. `from` takes NetworkPolicy peers; an empty list allows everyone.
+# Restricts access to the gateways' metrics and status port. `from` takes NetworkPolicy peers; an empty list allows everyone.
 networkPolicy: { enabled: false, from: [] }

@@ -1,4 +1,4 @@
-# Helm 4 takes a post-renderer only as a plugin. `ringfence` must be on the PATH.
+# Helm 4 accepts a post-renderer only as a plugin. `ringfence` must be on the PATH.
 apiVersion: v1
 type: postrenderer/v1
 name: ringfence

@@ -1,5 +1,5 @@
-# The chart's objects with its default values. In a kustomization of your own:
-#   resources: [FOLDER]
+# The chart's objects with its default values. To use them in your own kustomization:
+#   resources: [DIRECTORY]
 #   images: [{ name: ringfence, newName: registry.example/ringfence }]
 #   configMapGenerator: [{ name: ringfence, namespace: ringfence, behavior: replace, files: [ringfence.yaml] }]
 apiVersion: kustomize.config.k8s.io/v1beta1
@@ -9,6 +9,6 @@ resources: [namespace.yaml, gateway.yaml]
 configMapGenerator:
   - name: ringfence
     files: [ringfence.yaml]
-    # A changed file replaces no pod: running gateways read it. After a setting that needs a restart, run
+    # Running gateways reload a changed file without restarting. If you change a setting that needs a restart, run
     #   kubectl rollout restart -n ringfence ds/ringfence
     options: { disableNameSuffixHash: true }

@@ -1,9 +1,10 @@
 # Values for the chart alertmanager of prometheus-community, with `ringfence inject` or the webhook (docs/install/sidecars.md).
+# These values were rendered with alertmanager 1.42.0.
 podAnnotations:
   # The chart does not label its pods as members. They gossip when replicaCount is 2 or more.
   ringfence.dev/inject: enabled
   ringfence.dev/port: "9094"
-  # The ring's headless Service. Where the release's name lacks "alertmanager", the chart calls it RELEASE-alertmanager-headless.
+  # The ring's headless Service. If the release name lacks "alertmanager", the chart calls it RELEASE-alertmanager-headless.
   ringfence.dev/admit-dns: "{app.kubernetes.io/instance}-headless.{namespace}.svc"
-  # The fences only observe until you set this.
+  # The fences stay at observe until you set this.
   # ringfence.dev/stage: auto

@@ -1,9 +1,10 @@
 # Values for the chart loki, with `ringfence inject` or the webhook (docs/install/sidecars.md).
+# These values were rendered with loki 18.11.0.
 loki:
   podAnnotations:
-    # The ring's headless Service. Where the release's name lacks "loki", the chart calls it RELEASE-loki-memberlist.
+    # The ring's headless Service. If the release name lacks "loki", the chart calls it RELEASE-loki-memberlist.
     ringfence.dev/admit-dns: "{app.kubernetes.io/instance}-memberlist.{namespace}.svc"
-    # The fences only observe until you set this.
+    # The fences stay at observe until you set this.
     # ringfence.dev/stage: auto
 memberlist:
   service:

@@ -1,7 +1,8 @@
 # Values for the chart mimir-distributed, with `ringfence inject` or the webhook (docs/install/sidecars.md).
+# These values were rendered with mimir-distributed 2.0.14, which does not have `global.podAnnotations` yet.
 global:
   podAnnotations:
-    # The ring's headless Service. Where the release's name lacks "mimir", the chart calls it RELEASE-mimir-gossip-ring.
+    # The ring's headless Service. If the release name lacks "mimir", the chart calls it RELEASE-mimir-gossip-ring.
     ringfence.dev/admit-dns: "{app.kubernetes.io/instance}-gossip-ring.{namespace}.svc"
-    # The fences only observe until you set this.
+    # The fences stay at observe until you set this.
     # ringfence.dev/stage: auto

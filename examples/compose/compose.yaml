@@ -1,4 +1,4 @@
-# Two Alertmanagers, each behind a fence. docs/install/compose.md has the steps. No Docker engine has run this file.
+# Two Alertmanagers, each behind a fence. docs/install/compose.md has the steps. This file has not been tested with Docker itself.
 name: alerts
 
 x-container: &container
@@ -6,8 +6,8 @@ x-container: &container
   read_only: true
   cap_drop: [ALL]
 
-# This container owns a member's network namespace, so that the app and the fence can each restart alone.
-# Docker makes a new namespace whenever the owner starts, so the owner installs the kernel rules at every start.
+# This container owns a member's network namespace, so that the app and the fence can restart independently.
+# Docker creates a new namespace whenever the owner starts, so the owner installs the nftables rules at every start.
 x-network: &network
   <<: *container
   image: ringfence
@@ -25,7 +25,7 @@ x-network: &network
       sleep infinity &
       wait
 
-# Do not add no-new-privileges: the image gives NET_RAW to this user by a file capability.
+# Do not add no-new-privileges: the image gives NET_RAW to this user through a file capability.
 x-fence: &fence
   <<: *container
   image: ringfence
@@ -36,7 +36,7 @@ x-fence: &fence
   environment:
     RINGFENCE_TOKEN: ${RINGFENCE_TOKEN:?write a random token into .env}
 
-# Docker ignores depends_on when the host boots, so the app itself waits until its fence forwards.
+# Docker ignores depends_on when the host boots, so the app itself waits until its fence is ready.
 x-alertmanager: &alertmanager
   <<: *container
   image: prom/alertmanager:v0.25.0
@@ -98,7 +98,7 @@ services:
 networks:
   default:
     ipam:
-      # Other containers get their addresses from ip_range, so none of them takes a member's.
+      # Other containers get their addresses from ip_range, so none of them takes a member's address.
       config: [{ subnet: 10.79.46.0/24, ip_range: 10.79.46.128/25 }]
 
 volumes:

@@ -26,7 +26,7 @@ metadata:
   namespace: ringfence
 spec:
   interval: 10m
-  # It must cover the update of all nodes.
+  # This must be long enough to update all nodes.
   timeout: 15m
   releaseName: ringfence
   chart:

@@ -1,5 +1,5 @@
-// Runs before `helm uninstall` takes the gateways away. Has them let go of all pods, waits until the kernel rules are gone on every node that has a gateway, and
-// names the nodes where they are not: there they would keep rings closed.
+// Runs before `helm uninstall` deletes the gateways. It tells them to release all pods, and waits until the nftables
+// rules are gone on every gateway's node. It lists the nodes where rules remain, because those would block new members.
 import { readFileSync } from 'node:fs';
 
 const { KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT, NAMESPACE, RELEASE, NAME, IMAGE, NETNS_DIR, SECONDS, RINGFENCE_TOKEN } =
@@ -11,7 +11,7 @@ const inUrl = (address) => (address.includes(':') ? `[${address}]` : address);
 async function ask(url, token, options) {
   const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' };
   const answer = await fetch(url, { ...options, headers, signal: AbortSignal.timeout(ANSWER_MAX_MS) });
-  if (!answer.ok) throw new Error(`${url} answers ${answer.status}`);
+  if (!answer.ok) throw new Error(`${url} returned HTTP ${answer.status}`);
   return answer.json();
 }
 
@@ -30,7 +30,7 @@ const isReady = ({ metadata, status }) =>
   metadata.deletionTimestamp === undefined &&
   status.conditions?.some(({ type, status }) => type === 'Ready' && status === 'True');
 
-/** A gateway that waits for room names its node only in its affinity. An earlier gateway may have left rules there. */
+/** A Pending gateway has its node's name only in its affinity. An earlier gateway may have left rules there. */
 const nodeOf = ({ spec }) =>
   spec.nodeName ??
   spec.affinity?.nodeAffinity?.requiredDuringSchedulingIgnoredDuringExecution?.nodeSelectorTerms[0].matchFields?.[0].values[0];
@@ -42,7 +42,7 @@ async function findLeft() {
   return [...nodes].filter((node) => !done.has(node));
 }
 
-/** Otherwise a gateway would install rules in pods that start from now on. A gateway that does not answer is usually down. */
+/** Stops the gateways from installing rules in new pods. A gateway that does not respond is usually down. */
 async function retireGateways() {
   const addresses = (await podsOf('ringfence')).flatMap(({ status }) => status.podIP ?? []);
   const urls = addresses.map((address) => `http://${inUrl(address)}:9746/api/v1/retire`);
@@ -65,7 +65,7 @@ async function awaitRemoval() {
   }
 }
 
-/** Nobody keeps their verdicts true any more. An object with a spec is people's own, and only loses its status. */
+/** Deletes the GossipRings, whose status would go stale. If a user has set a spec, only the status is cleared. */
 async function clearRingObjects() {
   const lease = await askApi(`/apis/coordination.k8s.io/v1/namespaces/${NAMESPACE}/leases/${NAME}`);
   const api = '/apis/ringfence.dev/v1alpha1';
@@ -80,11 +80,11 @@ async function clearRingObjects() {
 
 const left = await awaitRemoval();
 if (left.length === 0) {
-  console.log('The rules are gone on every node.');
-  await clearRingObjects().catch((error) => console.log(`GossipRing objects keep their last status: ${error.message}`));
+  console.log('The nftables rules were removed on every node.');
+  await clearRingObjects().catch((error) => console.log(`Could not clear the GossipRings, so they keep their last status: ${error.message}`));
 } else {
   process.exitCode = 1;
-  console.log('Rules are left on these nodes, and keep gossip closed there. Run for each, unless it is gone for good:');
+  console.log('These nodes still have nftables rules, which can block gossip. Run the command for each node that still exists:');
   const remove = `ringfence gateway --remove --netns /host${NETNS_DIR}`;
   for (const node of left) console.log(`kubectl debug node/${node} -n ${NAMESPACE} -it --profile=sysadmin --image=${IMAGE} -- ${remove}`);
   console.log(`Then: helm uninstall ${RELEASE} -n ${NAMESPACE} --no-hooks`);

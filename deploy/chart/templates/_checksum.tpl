@@ -1,4 +1,4 @@
-{{/* The checksum of the settings that need a restart. A running gateway reads the others from its mounted file, so they must replace no pod. */}}
+{{/* The checksum of the settings that need a restart. A running gateway reloads the other settings from its mounted file, so changing them must not restart pods. */}}
 {{- define "ringfence.restart-checksum" -}}
 {{- $config := include "ringfence.config" . | fromYaml }}
 {{- $live := .Files.Get "files/live-settings.yaml" | fromYamlArray }}
@@ -12,7 +12,7 @@
 {{- toJson $config | sha256sum }}
 {{- end }}
 
-{{/* Deletes from `settings` each key whose path is in `live`, and each map that is empty then. It prints nothing. */}}
+{{/* Deletes from `settings` each key whose path is in `live`, and each map that this leaves empty. It prints nothing. */}}
 {{- define "ringfence.drop-live" -}}
 {{- range $key, $value := .settings }}
   {{- $path := print $.prefix $key }}

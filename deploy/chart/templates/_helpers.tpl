@@ -1,4 +1,4 @@
-{{/* The name of the installation: that of its objects, and its pods' instance label. */}}
+{{/* The installation's name, used for its objects and for its pods' instance label. */}}
 {{- define "ringfence.name" -}}
 {{ .Values.fullnameOverride | default .Release.Name }}
 {{- end }}
@@ -68,7 +68,7 @@ app.kubernetes.io/instance: {{ include "ringfence.name" . }}
 { maxSurge: {{ $surge }}, maxUnavailable: 0 }
 {{- end }}
 
-{{/* The program's configuration. The program fills in the variables from its environment. */}}
+{{/* Ringfence's configuration file. Ringfence expands the variables from its environment. */}}
 {{- define "ringfence.config" -}}
 {{- $admin := dict "address" "[::]:9746" "writeToken" "${RINGFENCE_TOKEN:-}" }}
 {{- dict "gateway" (omit .Values.gateway "enabled") "log" .Values.log "admin" $admin "stateFile" "/var/lib/ringfence/state.json" | toYaml }}
@@ -105,7 +105,7 @@ securityContext:
   fsGroup: 7946
 {{- end }}
 
-{{/* Empty where priorityClassName is written, also as "". */}}
+{{/* Empty if priorityClassName is set, even to "". */}}
 {{- define "ringfence.has-own-class" -}}
 {{ if not (kindIs "string" .Values.priorityClassName) }}true{{ end }}
 {{- end }}
@@ -114,7 +114,7 @@ securityContext:
 {{ if include "ringfence.has-own-class" . }}gateways-of-{{ include "ringfence.name" . }}{{ else }}{{ .Values.priorityClassName }}{{ end }}
 {{- end }}
 
-{{/* A pod on every node that may have members. */}}
+{{/* Schedules a pod on every node that may have members. */}}
 {{- define "ringfence.everywhere" -}}
 {{ include "ringfence.pod" . }}
 priorityClassName: {{ include "ringfence.priority-class" . | quote }}
@@ -122,24 +122,24 @@ tolerations: {{- toYaml .Values.tolerations | nindent 2 }}
 {{- end }}
 
 {{- define "ringfence.rights" -}}
-# The kernel rules in the pods let this user's traffic through.
+# The nftables rules in the pods do not intercept this user's traffic.
 runAsUser: 7946
 runAsGroup: 7946
 readOnlyRootFilesystem: true
 # The non-root user gets its capabilities from file capabilities in the image.
 allowPrivilegeEscalation: true
-# SYS_ADMIN enters the network namespaces of pods, NET_RAW opens the fences' sockets there, NET_ADMIN installs the kernel rules, and DAC_READ_SEARCH reads the
-# results of network plugins.
+# SYS_ADMIN enters the network namespaces of pods, NET_RAW opens the fences' sockets there, NET_ADMIN installs the nftables rules, and DAC_READ_SEARCH reads the
+# CNI results.
 capabilities: { drop: [ALL], add: [SYS_ADMIN, NET_RAW, NET_ADMIN, DAC_READ_SEARCH] }
 {{ include "ringfence.selinux" . }}
 {{- end }}
 
 {{- define "ringfence.selinux" -}}
-# Where SELinux is on, a container's usual type may neither use the node's folders nor enter the namespaces of pods.
+# With SELinux, the default container type cannot use the node's directories or enter the namespaces of pods.
 seLinuxOptions: { type: spc_t }
 {{- end }}
 
-{{/* Empty on other clusters. */}}
+{{/* Empty unless the cluster is OpenShift. */}}
 {{- define "ringfence.is-openshift" -}}
 {{ if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}true{{ end }}
 {{- end }}
@@ -152,7 +152,7 @@ allowPrivilegeEscalation: false
 capabilities: { drop: [ALL] }
 {{- end }}
 
-{{/* Namespaces of later pods appear in it too. */}}
+{{/* With mount propagation, the network namespaces of pods that start later are visible too. */}}
 {{- define "ringfence.netns-mount" -}}
 - { name: netns, mountPath: /run/netns, readOnly: true, mountPropagation: HostToContainer }
 {{- end }}
@@ -162,7 +162,7 @@ capabilities: { drop: [ALL] }
 {{- end }}
 
 {{- define "ringfence.netns-volume" -}}
-# containerd makes this folder with the first pod that is not on the host's network, and that may be this pod.
+# containerd creates this directory for the first pod without hostNetwork, which may be this pod.
 - name: netns
   hostPath: { path: {{ include "ringfence.netns-dir" . | quote }}, type: DirectoryOrCreate }
 {{- end }}

@@ -1,5 +1,9 @@
 {{- if include "ringfence.has-gateway" . }}
 {{- include "ringfence.check-extras" . }}
+{{- /*
+The default AppArmor profiles of containerd and CRI-O deny mounts, writes under /proc/sys, and tracing other profiles,
+so a gateway must do none of these.
+*/}}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -7,13 +11,13 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "ringfence.labels" . | nindent 4 }}
   annotations:
-    # Argo CD prunes without the pre-delete hook, and before version 3.3 also deletes without it. The kernel rules would stay in the pods, so it must ask first.
+    # Argo CD prunes without the pre-delete hook, and before version 3.3 also deletes without it. The nftables rules would stay in the pods, so Argo CD must ask for confirmation.
     argocd.argoproj.io/sync-options: Prune=confirm,Delete=confirm
 spec:
   selector:
     matchLabels: {{- include "ringfence.selector" . | nindent 6 }}
-  # The new gateway opens the same ports in the same pods before the old one ends, so that no frame is lost. A share of the nodes is rounded up, so an
-  # update takes some ten rounds at most, however large the cluster is. Where the new gateway finds no room, the old one stays and the update waits.
+  # The new gateway opens the same ports in the same pods before the old one stops, so no gossip is lost. A percentage is rounded up, so an
+  # update takes about ten rounds at most, in any cluster. If the new gateway cannot be scheduled, the old one stays and the update waits.
   updateStrategy:
     rollingUpdate: {{ include "ringfence.rolling-update" . }}
   {{- with .Values.minReadySeconds }}
@@ -22,7 +26,7 @@ spec:
   template:
     metadata:
       labels: {{- include "ringfence.own-labels" . | nindent 8 }}
-        # The gateways tell an upgrade or a rollback by pods that lack these labels, or have a lower number.
+        # Gateways detect an upgrade or a rollback from gateway pods that lack these labels, or have a lower number.
         ringfence.dev/finds-members: "true"
         ringfence.dev/known-apps: "2"
         {{- include "ringfence.pod-labels" . | nindent 8 }}
@@ -38,7 +42,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       initContainers:
-        # The kubelet makes the folder, for root.
+        # The kubelet creates the directory with root as its owner.
         - name: state
           {{- include "ringfence.container" . | nindent 10 }}
           command: [chown, "7946:7946", /var/lib/ringfence]
@@ -62,7 +66,7 @@ spec:
             - { name: TOKEN_SECRET_NAME, value: {{ .Values.writeToken.secret | default (include "ringfence.name" .) | quote }} }
             - { name: TOKEN_SECRET_KEY, value: {{ .Values.writeToken.key | quote }} }
             - { name: GATEWAY_TOKENS_FILE, value: /run/ringfence-tokens/valid }
-            # For the election: the Lease has this name.
+            # The name of the Lease for leader election.
             - { name: RELEASE_NAME, value: {{ include "ringfence.name" . | quote }} }
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }

@@ -1,5 +1,5 @@
 {{- if include "ringfence.has-gateway" . }}
-# The gateways elect their leader by this Lease. It goes with the release, so a new installation follows no step of an earlier one.
+# The gateways use this Lease for leader election. It is deleted with the release, so a new installation ignores the stage changes of an earlier one.
 apiVersion: coordination.k8s.io/v1
 kind: Lease
 metadata:
@@ -19,7 +19,7 @@ rules:
     resources: [leases]
     resourceNames: [{{ include "ringfence.name" . | quote }}]
     verbs: [get, list, watch, patch]
-  # Argo CD never applies a Lease, so a gateway makes it then. Kubernetes cannot limit this verb to a name.
+  # Argo CD never applies a Lease, so a gateway must be able to create it. RBAC cannot restrict `create` to one name.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create]

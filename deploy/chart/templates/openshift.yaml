@@ -1,5 +1,5 @@
 {{- if and (include "ringfence.is-openshift" .) (include "ringfence.creates-rbac" .) }}
-{{- /* The security context constraint (SCC) of each account. The default one allows no capabilities, no folders of the node, and no fixed user. */}}
+{{- /* The security context constraint (SCC) of each account. The default one allows no capabilities, no hostPath volumes, and no fixed user. */}}
 {{- $constraints := dict }}
 {{- if include "ringfence.has-gateway" . }}{{ $_ := set $constraints (include "ringfence.service-account" .) "privileged" }}{{ end }}
 {{- if include "ringfence.has-webhook" . }}{{ $_ := set $constraints (include "ringfence.webhook.service-account" .) "nonroot-v2" }}{{ end }}

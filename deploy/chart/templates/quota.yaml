@@ -4,7 +4,7 @@
 {{- $critical := list }}
 {{- range uniq $classes }}{{ if hasPrefix "system-" . }}{{ $critical = append $critical . }}{{ end }}{{ end }}
 {{- if $critical }}
-# GKE admits a pod of a critical priority class only in a namespace that has a quota for that class. This quota limits nothing.
+# GKE allows a pod of a critical priority class only in a namespace that has a quota for that class. This quota limits nothing.
 apiVersion: v1
 kind: ResourceQuota
 metadata:

@@ -22,11 +22,11 @@ rules:
   - apiGroups: [""]
     resources: [pods, namespaces, services]
     verbs: [get, list, watch]
-  # The pods of rings that the selector does not fit, so that gossip about them can be taken out.
+  # To find the pods of rings outside the selector, so that fences can remove them from gossip.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, watch]
-  # The elected gateway keeps an object for each ring. It may not change a spec.
+  # The leader maintains a GossipRing for each ring. It has no permission to change a spec.
   - apiGroups: [ringfence.dev]
     resources: [gossiprings]
     verbs: [list, watch, create, delete]
@@ -43,7 +43,7 @@ metadata:
   name: {{ include "ringfence.name" . }}
   labels: {{- include "ringfence.labels" . | nindent 4 }}
   annotations:
-    # This object outlives a deleted namespace. `ringfence check` then needs these to print the removal of the kernel rules.
+    # This object survives the deletion of the namespace. `ringfence check` then uses these values to print the commands that remove the nftables rules.
     ringfence.dev/netns-dir: {{ include "ringfence.netns-dir" . | quote }}
     ringfence.dev/image: {{ include "ringfence.image" . | quote }}
     ringfence.dev/pull-secrets: "{{ range .Values.imagePullSecrets }}{{ .name }} {{ end }}"

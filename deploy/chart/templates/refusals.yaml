@@ -2,7 +2,7 @@
 {{- fail "enabled=false has an effect only as the `condition` of this dependency in a parent's Chart.yaml" }}
 {{- end }}
 
-{{- /* The gateways that this release runs now. */}}
+{{- /* The gateways that this release currently runs. */}}
 {{- $running := list }}
 {{- range (lookup "apps/v1" "DaemonSet" .Release.Namespace "").items }}
   {{- $isOurs := eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name }}
@@ -11,7 +11,7 @@
 {{- $isRunning := has (include "ringfence.name" .) $running }}
 {{- $hasGateway := include "ringfence.has-gateway" . }}
 {{- if and $isRunning (not $hasGateway) }}
-{{- fail "gateway.enabled=false would stop the gateways and leave their kernel rules in the pods, which cuts gossip. `helm uninstall` removes the rules: run it, then install again" }}
+{{- fail "gateway.enabled=false would stop the gateways and leave their nftables rules in the pods, which blocks gossip. Run `helm uninstall`, which removes the rules, then install again" }}
 {{- else if and $running (not $isRunning) }}
 {{- fail (printf "fullnameOverride must stay %q: a new name would stop all gateways at once. To rename them, run `helm uninstall`, then install again" (first $running)) }}
 {{- end }}

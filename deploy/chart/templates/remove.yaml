@@ -1,5 +1,5 @@
 {{- if include "ringfence.has-gateway" . }}
-# Before `helm uninstall` takes the gateways away, this job tells them to install no new rules, and waits until remover.yaml is done on all nodes.
+# Before `helm uninstall` deletes the gateways, this Job tells them to stop installing rules, and waits until remover.yaml is done on all nodes.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -28,7 +28,7 @@ spec:
       {{- if include "ringfence.has-own-class" . }}
       priorityClassName: {{ include "ringfence.priority-class" . }}
       {{- end }}
-      # Not on a node that is down.
+      # Do not run on a node that is down.
       tolerations: [{ operator: Exists, effect: NoSchedule }]
       containers:
         - name: wait

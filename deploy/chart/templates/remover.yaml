@@ -1,6 +1,6 @@
 {{- if include "ringfence.has-gateway" . }}
-# The kernel rules in the pods outlive the gateways, and would keep rings closed. So before `helm uninstall` takes the gateways away, a pod on each node removes
-# the rules, also where no gateway runs. This file also works alone, for rules that deleted gateways have left behind (docs/operate/remove.md).
+# The nftables rules in the pods outlive the gateways, and would block new members. So before `helm uninstall` deletes the gateways, a pod on each node removes
+# the rules, even if no gateway runs there. You can also apply this file alone, for rules that deleted gateways have left behind (docs/operate/remove.md).
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -31,15 +31,15 @@ spec:
       initContainers:
         - name: remove
           {{- include "ringfence.container" . | nindent 10 }}
-          # The job asks running gateways to release all pods at once. A ring in which only some members still send the label would lose members.
-          # The saved stages are removed with the rules, also where no gateway runs, so a later installation starts at observe.
+          # The Job tells running gateways to release all pods at once. A ring in which only some members still send the label would lose members.
+          # The saved stages are removed with the rules, even if no gateway runs, so a later installation starts at observe.
           command: [sh, -c, sleep 10; rm -f /var/lib/ringfence/state.json /var/lib/ringfence/state.json.pods; exec ringfence gateway --remove]
           securityContext: {{- include "ringfence.rights" . | nindent 12 }}
           volumeMounts:
             - { name: state, mountPath: /var/lib/ringfence }
             {{- include "ringfence.netns-mount" . | nindent 12 }}
       containers:
-        # Once it runs, the node is done.
+        # When this container is running, the node's rules have been removed.
         - name: done
           {{- include "ringfence.container" . | nindent 10 }}
           command: [sleep, infinity]

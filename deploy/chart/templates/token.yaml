@@ -12,7 +12,7 @@ data:
 {{- end }}
 {{- if and (include "ringfence.has-gateway" .) (include "ringfence.creates-rbac" .) }}
 ---
-# The gateways watch this one Secret, so that all of them take a new token at the same moment.
+# The gateways watch this one Secret, so that all of them switch to a new token at the same time.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

@@ -1,4 +1,4 @@
-{{/* Empty where the webhook has nothing to do. */}}
+{{/* Empty if the webhook has nothing to do. */}}
 {{- define "ringfence.has-webhook" -}}
 {{ if or .Values.webhook.enabled .Values.webhook.awaitGateway }}true{{ end }}
 {{- end }}
@@ -36,7 +36,7 @@ namespace: {{ .Release.Namespace | quote }}
 labels: {{- include "ringfence.webhook.labels" . | nindent 2 }}
 {{- end }}
 
-{{/* Turns a label selector into a CEL expression about the new pod. An objectSelector cannot say "one of these selectors". */}}
+{{/* Turns a label selector into a CEL expression about the new pod. An objectSelector cannot express "one of these selectors". */}}
 {{- define "ringfence.webhook.fits" -}}
 {{- $terms := list }}
 {{- range regexFindAll `([^,(]|\([^)]*\))+` . -1 }}
@@ -50,7 +50,7 @@ labels: {{- include "ringfence.webhook.labels" . | nindent 2 }}
 {{- join " && " $terms }}
 {{- end }}
 
-{{/* A CEL expression for the pods whose labels can make them members. Only the program can read a selector with a variable, so every pod fits that one. */}}
+{{/* A CEL expression for the pods whose labels can make them members. Helm cannot expand a selector that contains a variable, so such a selector matches every pod. */}}
 {{- define "ringfence.webhook.may-be-member" -}}
 {{- $selectors := .Values.gateway.selector | default (.Files.Get "files/member-selectors.yaml" | fromYamlArray) }}
 {{- range $index, $selector := ternary (list $selectors) $selectors (kindIs "string" $selectors) }}
@@ -60,7 +60,7 @@ labels: {{- include "ringfence.webhook.labels" . | nindent 2 }}
 
 {{/*
 A CEL expression for the pods that may use an image which needs the chart's pull secrets. Before Kubernetes 1.35 every pod may use the node's copy, unless
-AlwaysPullImages is on. That plugin runs before the webhooks, and leaves no container with another policy than Always.
+AlwaysPullImages is on. That plugin runs before the webhooks, and leaves no container with a pull policy other than Always.
 */}}
 {{- define "ringfence.webhook.may-pull" -}}
 has(object.spec.imagePullSecrets) && {{ toJson .Values.imagePullSecrets }}.all(needed, object.spec.imagePullSecrets.exists(own, has(own.name) && own.name == needed.name))

@@ -23,7 +23,7 @@ spec:
     matchLabels: {{- include "ringfence.webhook.selector" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
-    # Open to everyone, because no selector names the API server.
+    # Open to everyone, because no selector can match the API server.
     - ports: [{ port: https }]
     - ports: [{ port: admin }]
       {{- with .Values.networkPolicy.from }}

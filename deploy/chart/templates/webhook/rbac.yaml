@@ -13,7 +13,7 @@ metadata:
 {{- end }}
 {{- if include "ringfence.creates-rbac" . }}
 ---
-# A review lacks the labels and annotations of the pod's namespace.
+# The webhook watches namespaces, because an AdmissionReview lacks their labels and annotations.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

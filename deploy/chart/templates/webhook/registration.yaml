@@ -1,6 +1,6 @@
 {{- if (include "ringfence.has-webhook" .) }}
 {{- if lt (regexFind "[0-9]+" .Capabilities.KubeVersion.Minor | int) 28 }}
-{{- fail "the webhook needs Kubernetes 1.28 or newer: an older API server ignores matchConditions, and every pod of the cluster would depend on the webhook. Use `ringfence inject`, or give `helm template` a --kube-version" }}
+{{- fail "the webhook needs Kubernetes 1.28 or newer: an older API server ignores matchConditions, and every pod of the cluster would depend on the webhook. Use `ringfence inject`, or pass --kube-version to `helm template`" }}
 {{- end }}
 {{- $webhook := .Values.webhook }}
 {{- $name := include "ringfence.webhook.name" . }}
@@ -18,7 +18,7 @@
     {{- $bundle = (first .).clientConfig.caBundle | default "" | b64dec }}
   {{- end }}
 {{- end }}
-{{- $bundle = print (get $data "ca.crt" | required (printf "the Secret %s has no ca.crt: delete it, and the chart makes a new one" $secret) | b64dec) $bundle }}
+{{- $bundle = print (get $data "ca.crt" | required (printf "the Secret %s has no ca.crt: delete it, and the chart generates a new one" $secret) | b64dec) $bundle }}
 apiVersion: v1
 kind: Secret
 type: kubernetes.io/tls
@@ -74,9 +74,9 @@ webhooks:
   {{- end }}
   {{- if $webhook.awaitGateway }}
   {{- if not (include "ringfence.has-gateway" .) }}
-  {{- fail "webhook.awaitGateway waits for gateways, and gateway.enabled=false installs none" }}
+  {{- fail "webhook.awaitGateway needs gateways, but gateway.enabled is false" }}
   {{- end }}
-  # It comes last, because a pod that got a sidecar above has no gateway to wait for. No pod depends on it.
+  # This entry comes last, because a pod that got a sidecar above has no gateway to wait for. Its failure never blocks a pod.
   - name: await-gateway.ringfence.dev
     admissionReviewVersions: [v1]
     sideEffects: None
