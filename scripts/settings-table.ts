@@ -46,7 +46,11 @@ function settingsTables(): string {
       name: '',
       path: 'gateway.rings.*.',
     }),
-    annotationsTable(),
+    '### Annotations',
+    'For gateways and sidecars:',
+    annotationsTable((key) => !(key in SIDECAR_ANNOTATIONS)),
+    'For sidecars only:',
+    annotationsTable((key) => key in SIDECAR_ANNOTATIONS),
   ].join('\n\n');
 }
 
@@ -64,13 +68,13 @@ function without(parent: Field = {}, fence: Field = {}): Field {
   return { ...parent, properties: Object.fromEntries(own) };
 }
 
-function annotationsTable(): string {
-  const rows = Object.entries(ANNOTATIONS).map(([key, value]) => {
+function annotationsTable(includes: (key: string) => boolean): string {
+  const annotations = Object.entries(ANNOTATIONS).filter(([key]) => includes(key));
+  const rows = annotations.map(([key, value]) => {
     const field = z.toJSONSchema(value, { io: 'input' }) as Field;
-    const reader = key in SIDECAR_ANNOTATIONS ? 'sidecar' : 'gateway, sidecar';
-    return `| \`${ANNOTATION_PREFIX}${key}\` | ${reader} | ${valuesOf(field)} | ${asMarkdown(field.description ?? '')} |`;
+    return `| \`${ANNOTATION_PREFIX}${key}\` | ${valuesOf(field)} | ${asMarkdown(field.description ?? '')} |`;
   });
-  return ['### Annotations', '', '| annotation | for | values | meaning |', '|---|---|---|---|', ...rows].join('\n');
+  return ['| annotation | values | meaning |', '|---|---|---|', ...rows].join('\n');
 }
 
 /** The table of what `parent` holds itself, then those of its parts. */
@@ -102,9 +106,9 @@ function rowOf(field: Field, { name, path }: Place, required: boolean): string {
 
 function valuesOf({ type, enum: words, pattern, minimum, maximum, items, maxItems }: Field): string {
   if (words !== undefined) return words.map((word) => `\`${word}\``).join(', ');
-  if (items !== undefined) return `list, at most ${maxItems}`;
-  if (type === 'boolean') return '`true`, `false`';
-  if (type === 'integer') return `${minimum} to ${maximum}`;
+  if (items !== undefined) return `list (max ${maxItems})`;
+  if (type === 'boolean') return 'boolean';
+  if (type === 'integer') return `${minimum}–${maximum}`;
   return pattern === DURATION_PATTERN.source ? 'duration' : 'text';
 }
 

@@ -204,7 +204,7 @@ const CASES: Readonly<Record<string, Case>> = {
     third: IDLE,
     fires: { AppWithoutFence: TEMPO },
   },
-  'a member has no fence': {
+  'a member has no reachable fence': {
     minutes: 16,
     all: { inspection: { gossip: gossipOf([1, 2, 3, 4]) } },
     fires: { AppWithoutFence: TEMPO },

@@ -142,7 +142,7 @@ export async function liveAsOneRing(t: Test, name: string, quietMs: number): Pro
   const mark = fence.process().mark();
   writeFileSync(keyFile, `${base64(NEXT).slice(0, 9)}\n`);
   await t.resolves(
-    fence.process().waitFor(/key_files_unreadable.*the last good keys stay in use/, KEYS_TIMEOUT_MS, mark),
+    fence.process().waitFor(/key_files_unreadable.*still using the last valid keys/, KEYS_TIMEOUT_MS, mark),
     'a broken file is said',
   );
   const ping = await native[0].command('ping old1');

@@ -40,12 +40,12 @@ t.test('apps that set a label themselves', { skip }, async (t) => {
     });
 
   await annotate({ 'ringfence.dev/sends': 'none' }, 'tempo.default', 'none');
-  await climbSays('tempo.default', /2 of 2 fences did not go.*the app sends the cluster label itself/);
+  await climbSays('tempo.default', /2 of 2 fences did not change.*the app sends the cluster label itself/);
   const { rings } = (await gateway.get('/api/v1/overview')) as Overview;
   matches(t, JSON.stringify(rings[0]?.ladder), containing('Advancing would cut off the app behind the fence.'));
 
   await annotate({ 'ringfence.dev/cluster': 'traces' }, 'traces', 'own');
-  await climbSays('traces', /2 of 2 fences did not go.*the app sends the cluster label "tempo.default"/);
+  await climbSays('traces', /2 of 2 fences did not change.*the app sends the cluster label "tempo.default"/);
 
   await annotate({}, 'tempo.default', 'own');
   await climbSays('tempo.default', /accept, 2 of 2 fences/);

@@ -45,9 +45,9 @@ for (const { name, isSelected, quarantine, isLate, hasNoPushPull } of SCENES) {
     };
     if (!isSelected) {
       // The gateway tells that it has the list only after it was refused once.
-      await gateway.process().waitFor(/EndpointSlices.* answers 403/);
+      await gateway.process().waitFor(/EndpointSlices.* returned HTTP 403/);
       await gateway.setEndpointSlices([sliceOf(hosts[2] as Host, isLate ? OLD_ADDRESS : undefined)]);
-      await gateway.process().waitFor(/EndpointSlices.*all is well again/, 40_000);
+      await gateway.process().waitFor(/EndpointSlices.*recovered/, 40_000);
     }
     await giveFences(1);
     const peers = await Promise.all(

@@ -34,7 +34,7 @@ t.test('the stage of running pods', { skip }, async (t) => {
       .process()
       .lines()
       .filter((line) => line.includes('fence started')).length;
-  const refusal = /^has new settings that are not in force yet: default\/(one|two): enforce is 3 stages from observe/;
+  const refusal = /^has new settings that are not applied yet: default\/(one|two): enforce is 3 stages from observe/;
 
   await annotate({ stage: 'observe' });
   await until('two fences', async () => (await stages()) === 'observe,observe');

@@ -42,7 +42,7 @@ async function startUntil(t: Test, entry: string, args: readonly string[], line:
 
 async function quickStart(t: Test, modules: string): Promise<void> {
   const entry = join(modules, '.bin/ringfence');
-  await startUntil(t, entry, ['demo', '--port', '0', '--net', '127.2.71'], /was turned away: remote error/);
+  await startUntil(t, entry, ['demo', '--port', '0', '--net', '127.2.71'], /was rejected: remote error/);
   const [gossip, app, admin] = [await freePort(), await freePort(), await freePort()];
   const example = readFileSync(join(modules, 'ringfence/config/quickstart.yaml'), 'utf8');
   const file = join(modules, '../ringfence.yaml');

@@ -95,7 +95,7 @@ for (const [name, start] of Object.entries({ serf, dskit })) {
     apps.push(await start(lab, hosts[4]));
     matches(t, await rejoin(), { ok: true, output: /^m5 \S+ joined$/ }, 'a member that started without a seed');
     await until('all have it', async () => (await views()).every((view) => view === 'm1,m2,m3,m4,m5'));
-    matches(t, await rejoin(), { ok: true, output: containing('every listed member is in the ring') });
+    matches(t, await rejoin(), { ok: true, output: containing('nothing to do') });
   });
 }
 

@@ -130,7 +130,7 @@ t.test('ringfence check', { skip }, async (t) => {
     const { code, output } = await check(cluster, '--context', 'viewer', '-n', 'rings');
     t.comment(output);
     t.equal(code, 4);
-    matches(t, output, /^6 of 6 rings in viewer need attention.*pods\/proxy.*The nodes could not be read/ms);
+    matches(t, output, /^6 of 6 rings in viewer need attention.*pods\/proxy.*Could not list the nodes/ms);
   });
 
   await t.test('with port-forwards in place of pods/proxy, it reads the same', async (t) => {

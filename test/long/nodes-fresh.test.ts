@@ -6,7 +6,7 @@ import { requireNodes } from '../lab/tools.ts';
 import { lacks, matches } from '../matches.ts';
 
 const skip = requireNodes();
-const ADVICE = /name it in the chart's value netnsDir/;
+const ADVICE = /set the chart's netnsDir/;
 
 t.test('the directory of network namespaces', { skip }, async (t) => {
   const cluster = await startCluster(t);

@@ -81,7 +81,8 @@ t.test('full nodes', { skip }, async (t) => {
     for (const node of NODES) await cluster.onNode(node, 'ctr', '-n', 'k8s.io', 'images', 'tag', version.image, next);
     t.strictSame(await podsLostBy(cluster, () => upgrade('image.tag=next')), []);
     await gateways.reachStage(cluster, 'accept');
-    const waits = /The gateway for the node node\d waits for room.* An older gateway still guards that node. Free room/;
+    const waits =
+      /The gateway for node node\d is Pending, because the node lacks capacity.* An older gateway still protects that node\. Free up capacity/;
     await untilObjectSays(waits);
     const checked = await cluster.run('sh', '-c', '"$@" || true', 'sh', process.execPath, DIST, 'check');
     matches(t, checked.replace(/\s+/g, ' '), waits, 'the check names the node too');

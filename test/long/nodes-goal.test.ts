@@ -103,7 +103,7 @@ function missOpening(t: Test, cluster: Cluster, hasApi: boolean): Promise<unknow
     const restore = await cutApi(cluster, hasApi ? [] : NODES, 'forward');
     const said = await missEmergencyCommand(cluster, other, away);
     t.ok(
-      said.every((text) => text.includes('NOT OPENED')),
+      said.every((text) => text.includes('FAILED')),
       'the command has missed a gateway',
       { said },
     );

@@ -87,7 +87,7 @@ async function commandFromBothNodes(t: Test, cluster: Cluster): Promise<void> {
     await withdraw(cluster, asked);
     const outputs = await missEmergencyCommand(cluster, asked, late);
     t.ok(
-      outputs.every((text) => text.includes('NOT OPENED')),
+      outputs.every((text) => text.includes('FAILED')),
       `node ${late.node} has missed the command`,
       { outputs },
     );

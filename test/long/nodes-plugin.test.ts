@@ -116,7 +116,7 @@ async function expectReports(t: Test, user: User): Promise<void> {
   matches(t, JSON.parse(json.stdout), { fences: including({ cluster: ringName(SERF), stage: 'observe' }) });
   const check = await user.run('check', '--context=kc', '-n', NAMESPACE, '--json');
   matches(t, JSON.parse(check.stdout), { context: 'kc', rings: including({ ring: ringName(DSKIT) }) });
-  matches(t, await user.run('rejoin', '--ring', ringName(SERF)), { code: 0, stdout: /every listed member/ });
+  matches(t, await user.run('rejoin', '--ring', ringName(SERF)), { code: 0, stdout: /nothing to do/ });
 }
 
 async function expectErrors(t: Test, user: User): Promise<void> {
@@ -178,7 +178,7 @@ async function loseGateway(t: Test, cluster: Cluster, user: User, image: string)
     cluster.onNode(down.node, 'ctr', '-n', 'k8s.io', 'tasks', 'kill', '-s', name, id.replace('containerd://', ''));
   const turnOffFiltering = async (ring: Ring) => {
     const result = await user.run('stage', 'observe', '--force', '--ring', ringName(ring));
-    const stderr = RegExp(`^Using context oncall, .*/${other.name} [^]*NOT OPENED`);
+    const stderr = RegExp(`^Using context oncall, .*/${other.name} [^]*FAILED`);
     matches(t, result, { code: 1, stdout: /enforce -> observe/, stderr }, `${ring.name}: the other gateway is used`);
   };
 

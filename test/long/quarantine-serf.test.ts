@@ -70,7 +70,7 @@ async function atLabel({ fences, ours }: Merged, quarantine: boolean): Promise<v
     Object.assign(config.fences[0], { quarantine, admit: { cidrs: ['0.0.0.0/0'], names: ['a*'] } });
     writeFileSync(fence.configFile, JSON.stringify(config));
     process.kill(fence.process().pid, 'SIGHUP');
-    await fence.process().waitFor(/was read again and is in force/);
+    await fence.process().waitFor(/was reloaded and applied/);
   }
   for (const stage of ['accept', 'label'] as const) {
     for (const { ok, text } of await Promise.all(ours.map(({ host }) => askStage(host, stage, true))))

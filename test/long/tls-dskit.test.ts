@@ -177,11 +177,11 @@ async function assertRotation(
   writeFileSync(fenceFiles.keyFile, broken);
   const names = [SERVER_NAME, ...hosts.map(({ ipv4 }) => ipv4)];
   await Promise.all(
-    fences.map((fence, i) => fence.process().waitFor(/the last good certificate stays in use/, 10_000, marks[i])),
+    fences.map((fence, i) => fence.process().waitFor(/still using the last valid certificate/, 10_000, marks[i])),
   );
   await shares(t, one, two, 'ingester-while-broken');
   replace(fenceFiles, authority.issue('rotated', names));
-  await Promise.all(fences.map((fence, i) => fence.process().waitFor(/new certificates are in use/, 10_000, marks[i])));
+  await Promise.all(fences.map((fence, i) => fence.process().waitFor(/loaded new certificates/, 10_000, marks[i])));
   matches(t, await shown(), /CN ?= ?rotated$/, 'the new certificate is shown');
   await shares(t, two, one, 'ingester-rotated');
   lacks(t, fences.map((fence) => fence.lines().join()).join(), broken.slice(30), 'no key in the log');

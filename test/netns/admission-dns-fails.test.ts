@@ -16,7 +16,7 @@ t.test('while DNS is dead the last good answer stays, said once', { skip }, asyn
   matches(t, await ours.gets(/^udp/, () => friend.udp(us, 100)), containing(plain(friend.host, 'ipv4')));
   const mark = fence.process().mark();
   dns.answer(false);
-  await fence.process().waitFor(/DNS name ring\.test\.: .*no answer in time; its last good answer stays/);
+  await fence.process().waitFor(/DNS name ring\.test\.: .*timed out; still using its last good answer/);
   await sleep(3_000);
   matches(
     t,
@@ -28,12 +28,12 @@ t.test('while DNS is dead the last good answer stays, said once', { skip }, asyn
   t.equal(await rejected(), 0);
   matches(t, (await late.tcp(us, 100)).text ?? '', /is not accepted|not admitted/, 'nobody new comes in');
   matches(t, await fence.status(), {
-    fences: [{ notes: including(/DNS name ring\.test\. cannot be resolved \(A of ring\.test: no answer in time\)/) }],
+    fences: [{ notes: including(/DNS name ring\.test\. cannot be resolved \(A of ring\.test: timed out\)/) }],
   });
   t.equal(fence.lines(mark).filter((line) => line.includes('"code":"dns_failing"')).length, 1, 'one line');
   list(friend, late);
   dns.answer(true);
-  await fence.process().waitFor(/DNS answers for ring\.test\. again/, PATIENCE_MS, mark);
+  await fence.process().waitFor(/DNS name ring\.test\. resolves again/, PATIENCE_MS, mark);
   matches(t, await ours.gets(/^udp/, () => late.udp(us, 100)), containing(plain(late.host, 'ipv4')));
 });
 

@@ -55,7 +55,7 @@ t.test('a kernel without nft_tproxy', { skip }, async (t) => {
   matches(t, await pods(), [
     { state: 'waiting', why: /^has no fence, because the kernel lacks the module nft_tproxy: / },
   ]);
-  t.equal(logged(/cannot guard default\/member: .*nft_tproxy/), 1, 'the problem is logged once');
+  t.equal(logged(/cannot fence default\/member: .*nft_tproxy/), 1, 'the problem is logged once');
   t.equal(logged(/fence started/), 1, 'retries are not logged');
 
   rmSync(nft);

@@ -24,25 +24,25 @@ const routing = (rule: string) => (host: Host) => host.exec('ip', rule.split(' '
 
 /** Each leaves the gossip of a pod without a fence alone. */
 const FAULTS: Readonly<Record<string, { readonly cause: string; apply(host: Host): void }>> = {
-  'main-first': { apply: routing('rule add pref 50 lookup main'), cause: 'IPv4: what the app sends' },
+  'main-first': { apply: routing('rule add pref 50 lookup main'), cause: "IPv4: the app's traffic" },
   'udp-in': {
     apply: firewall('input', 'meta l4proto udp meta mark 0x1 drop'),
     cause: 'IPv4: intercepted traffic does not arrive',
   },
   'tcp-in': {
     apply: firewall('input', 'meta mark 0x1 tcp dport 7946 reject with tcp reset'),
-    cause: 'IPv4: streams do not reach the fence',
+    cause: 'IPv4: TCP connections do not reach the fence',
   },
   'udp-on': {
     apply: firewall('output', 'meta l4proto udp meta mark 0x4 drop'),
-    cause: "IPv4: the fence's datagrams do not get through",
+    cause: "IPv4: the fence's UDP packets are blocked",
   },
   'tcp-on': {
     apply: firewall('output', 'meta mark 0x4 tcp dport 7946 drop'),
-    cause: "IPv4: the fence's streams do not get through",
+    cause: "IPv4: the fence's TCP connections are blocked",
   },
   // As in a user namespace, where the rules did not know the fence's connections.
-  'ct-mark': { apply: firewall('output', 'ct mark set 0'), cause: "IPv4: the app's answers to streams" },
+  'ct-mark': { apply: firewall('output', 'ct mark set 0'), cause: "IPv4: the app's TCP replies" },
 };
 
 async function setUp(t: Test, name: string, settings: object = { stage: 'observe' }) {
@@ -97,19 +97,21 @@ t.test('pods whose own rules clash with those of the gateway', { skip }, async (
 
   for (const { host, member, cause } of broken) {
     await t.test(host.name, async (t) => {
-      await gateway.process().waitFor(new RegExp(`cannot guard default/${host.name}: gossips without a fence`));
+      await gateway.process().waitFor(new RegExp(`cannot fence default/${host.name}: gossips without a fence`));
       matches(t, await whyUnfenced(host), containing(cause));
       await until('the rules are gone', () => !hasRules(host));
       await assertGossip(t, member, peer);
     });
   }
-  await until('a fault is found before the app listens', async () => /app's answers/.test(await whyUnfenced(noApp)));
+  await until('a fault is found before the app listens', async () =>
+    /app's TCP replies/.test(await whyUnfenced(noApp)),
+  );
   t.equal(hasRules(strict), true, 'at accept the rules stay');
   t.equal(await whyUnfenced(strict), '');
   t.equal(await gateway.isReady(), true, 'an update does not wait for these pods');
   const { output } = await node.run(dist.node, [dist.entry, 'status', '--verbose']);
   matches(t, output, /default\/udp-in: gossips without a fence/);
-  t.equal(log().match(/cannot guard default\/ct-mark/g)?.length, 1, 'the log names a pod once');
+  t.equal(log().match(/cannot fence default\/ct-mark/g)?.length, 1, 'the log names a pod once');
 });
 
 t.test('a pod that breaks later is tried again without harm, until it is mended', { skip }, async (t) => {
@@ -126,8 +128,8 @@ t.test('a pod that breaks later is tried again without harm, until it is mended'
   firewall('input', `ip saddr ${peer.host.ipv4} socket transparent 1 counter drop`)(host);
   firewall('input', `ip daddr ${peer.host.ipv4} counter drop`)(host);
   firewall('input', 'meta mark 0x1 drop')(host);
-  await gateway.process().waitFor(/cannot guard default\/pod/);
-  await gateway.process().waitFor(/cannot guard default\/swallowed: .*IPv6: what the fence sends/);
+  await gateway.process().waitFor(/cannot fence default\/pod/);
+  await gateway.process().waitFor(/cannot fence default\/swallowed: .*IPv6: the fence's traffic/);
   await until('the rules are gone', () => !hasRules(host) && !hasRules(swallowed.host));
   await assertGossip(t, swallowed, peer, 'ipv6');
 
@@ -158,12 +160,12 @@ t.test('later rules that block only the way to or from other members', { skip },
   firewall('output', `meta skuid ${FENCE_UID} ip daddr ${egress.host.ipv4} drop`)(peer.host);
   firewall('output', `meta skuid ${FENCE_UID} oif != "lo" drop`)(egress.host);
   firewall('input', 'iif "lo" fib saddr type != local drop')(spoofing.host);
-  await gateway.process().waitFor(/cannot guard default\/egress: .*do not leave the pod/);
-  await gateway.process().waitFor(/cannot guard default\/spoofing: .*with a member's address/);
+  await gateway.process().waitFor(/cannot fence default\/egress: .*do not leave the pod/);
+  await gateway.process().waitFor(/cannot fence default\/spoofing: .*with a member's source address/);
   await until('the rules are gone', () => !hasRules(egress.host) && !hasRules(spoofing.host));
   await assertGossip(t, egress, spoofing);
   await sleep(VERDICT_MS);
-  lacks(t, log(), /cannot guard default\/peer/, 'a rule about one member costs no fence');
+  lacks(t, log(), /cannot fence default\/peer/, 'a rule about one member costs no fence');
   t.equal(log().match(/guards default\//g)?.length, all.length, 'trials find the same');
 });
 
@@ -198,10 +200,8 @@ t.test('healthy pods keep their rules, and notice nothing', { skip }, async (t) 
   }
   await sleep(VERDICT_MS);
 
-  lacks(t, log(), /cannot guard/);
-  t.strictSame(log().match(/cannot be tested now: [\w ]+/g), [
-    'cannot be tested now: a queue of new connections is full',
-  ]);
+  lacks(t, log(), /cannot fence/);
+  t.strictSame(log().match(/cannot be tested now: [\w ]+/g), ['cannot be tested now: a listen backlog is full']);
   for (const host of hosts) {
     t.equal(hasRules(host), true, host.name);
     matches(t, host.exec('nft', ['list', 'table', 'inet', 'other']), /counter packets 0 /, 'nothing left the pod');
@@ -226,7 +226,7 @@ t.test("during an update, the old gateway's trial leaves the new gateway's rules
   FAULTS['ct-mark']?.apply(host);
   await gateway.setPods([pod(host)]);
   const old = gateway.process();
-  await old.waitFor(/cannot guard default\/pod/);
+  await old.waitFor(/cannot fence default\/pod/);
   // The old gateway logs its reason once, and may do so before the new one has finished.
   const mark = old.mark();
   gateway.start({ stage: 'accept' });
@@ -248,12 +248,12 @@ t.test('a pod keeps its rules in a ring that enforces, and for a family that it 
   firewall('input', 'meta nfproto ipv6 drop')(closed);
   const inRing = (host: Host) => ({ ...pod(host), release: 'ring' });
   await gateway.setPods([inRing(early), inRing(peer), pod(closed)]);
-  await gateway.process().waitFor(/cannot guard default\/early/);
+  await gateway.process().waitFor(/cannot fence default\/early/);
   await gateway.post('/api/v1/stage', { fence: 'default/peer', stage: 'enforce', force: true });
   await gateway.setPods([inRing(early), inRing(peer), pod(closed), inRing(fresh)]);
   await until('the pod without rules has them again', async () => (await whyUnfenced(early)) === '');
   await sleep(VERDICT_MS);
-  lacks(t, log(), /cannot guard default\/fresh/);
-  lacks(t, log(), /cannot guard default\/closed/);
+  lacks(t, log(), /cannot fence default\/fresh/);
+  lacks(t, log(), /cannot fence default\/closed/);
   for (const host of [fresh, early, closed]) t.equal(hasRules(host), true, host.name);
 });

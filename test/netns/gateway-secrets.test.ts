@@ -60,13 +60,13 @@ for (const kind of ['gossip key', 'TLS key']) {
       return { app: { transport: 'dskit-tls' }, tls: { keyFile, certFile, caFile: certFile } };
     });
     const says = (line: RegExp) => gateway.process().waitFor(line);
-    await says(/cannot guard default\/ours: .*secret: no such file/);
+    await says(/cannot fence default\/ours: .*secret: no such file/);
     t.equal(await gateway.isReady(), false);
     writeFileSync(join(folder, 'secret'), content);
     await says(/guards default\/ours/);
     t.equal(await gateway.isReady(), true);
     rmSync(join(folder, 'secret'));
-    await says(/the last good .* in use: .*secret: no such file/);
+    await says(/still using the last valid \w+: .*secret: no such file/);
 
     // Another ring's name replaces the first pod's fence, and the second pod is new on this node.
     await setPods('node', 'blue');

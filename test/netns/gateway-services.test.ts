@@ -57,7 +57,7 @@ t.test('joins through a ClusterIP', { skip }, async (t) => {
 
   await t.test('without the right to list Services the gateway is ready, and says so once', async (t) => {
     await until('ready', gateway.isReady);
-    await gateway.process().waitFor(/the Services of the API server: .* answers 403/);
+    await gateway.process().waitFor(/watching Services: .* returned HTTP 403/);
     await foreign.gets(stream(), () => join(BOTH_RINGS));
     await until('it would be rejected', async () => (await rejections()).includes(BOTH_RINGS));
     await gateway.setServices([
@@ -70,7 +70,7 @@ t.test('joins through a ClusterIP', { skip }, async (t) => {
       gateway
         .process()
         .lines()
-        .filter((line) => /the Services of .* answers 403/.test(line)).length,
+        .filter((line) => /watching Services: .* returned HTTP 403/.test(line)).length,
       1,
     );
   });

@@ -62,19 +62,19 @@ t.test('two rings on a node', { skip }, async (t) => {
 
   await t.test('starts while the API server is away', async (t) => {
     await gateway.process().kill('SIGTERM');
-    lacks(t, gateway.process().lines().join('\n'), /well again/, 'it kept the pods, and nothing had been wrong');
+    lacks(t, gateway.process().lines().join('\n'), /recovered/, 'it kept the pods, and nothing had been wrong');
     await gateway.endApi();
     gateway.start();
     await gateway.process().waitFor(/admin API on/);
     await until('three fences again', async () => (await guarded()).length === 3);
-    await gateway.process().waitFor(/using the 4 pods that the previous gateway knew/);
+    await gateway.process().waitFor(/using the 4 pods that the previous gateway cached/);
     await a2.gets(/^udp /, () => a1.udp(a2.host.ipv4, 100));
     t.strictSame(await b1.during(() => a1.udp(b1.host.ipv4, 100)), []);
   });
 
   await t.test('--remove takes away the rules of a gateway that is gone', async (t) => {
     await gateway.process().kill('SIGTERM');
-    await gateway.process().waitFor(/the kernel rules stay in the pods.*ringfence gateway --remove/);
+    await gateway.process().waitFor(/leaving the nftables rules in the pods.*ringfence gateway --remove/);
     matches(t, await gateway.removeRules(), { ok: true, output: /from 3 of 3 network namespaces/ });
     t.equal(a1.host.exec('nft', ['list', 'ruleset']), '');
     await b1.gets(/^udp /, () => a1.udp(b1.host.ipv4, 100));

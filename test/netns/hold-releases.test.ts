@@ -55,7 +55,7 @@ t.test("behind the released rules today's fence works, and its orders reach nobo
   t.strictSame(await foreignFrames(ours, peer), []);
   await sleep(2_000);
   matches(t, peer.host.exec('nft', ['list', 'table', 'inet', 'spy']), /counter packets 0 /);
-  await t.resolves(fence.process().waitFor(/the kernel rules have no hold/));
+  await t.resolves(fence.process().waitFor(/the nftables rules have no kernel fallback/));
   fence.cli('intercept', '-c', fence.configFile);
   await t.resolves(until('new rules are told of the member', () => lists(ours.host, 'members', peer.host.ipv4)));
   lacks(t, ours.host.exec('nft', ['list', 'tables']), /ringfence_open/);

@@ -196,7 +196,7 @@ for (const stage of ['observe', 'enforce']) {
     };
     const againstSpoofing = 'type filter hook input priority filter; iif "lo" fib saddr type != local drop;';
     host.exec('nft', [`table inet strict { chain input { ${againstSpoofing} }; }`]);
-    await isHeld(/firewall drops packets on lo that have a member's address/, () =>
+    await isHeld(/firewall drops packets on lo that have a member's source address/, () =>
       host.exec('nft', ['delete table inet strict']),
     );
     if (!hasBridgeFilter) return t.comment('NOTE: this kernel has no br_netfilter, so a filtered bridge is not tested');
@@ -232,7 +232,7 @@ t.test('refusals', { skip }, async (t) => {
   });
   const routingRule = ['rule', 'add', 'pref', '7', 'fwmark', '0x10/0x10', 'lookup', '5'];
   host.exec('ip', routingRule);
-  matches(t, intercept(), { ok: false, output: /tests fwmark 0x10\/0x10.*preference 7/ });
+  matches(t, intercept(), { ok: false, output: /matches fwmark 0x10\/0x10.*preference 7/ });
   host.exec('ip', ['rule', 'del', 'pref', '7']);
   for (const [rule, why] of [
     ['tcp dport 80 meta mark set 0x70', /uses the fence's mark 0x70 \(table ip balancer, chain post: /],
@@ -281,11 +281,14 @@ t.test('refusals', { skip }, async (t) => {
   matches(
     t,
     intercept(),
-    { ok: true, output: /WARNING: .*tests fwmark/ },
+    { ok: true, output: /WARNING: .*matches fwmark/ },
     'a later clash does not keep the fence from restarting',
   );
 
   await startMember(host, 7946, 9100, OTHER_UID);
   const fence = await host.fence(config('observe', ON_HOST));
-  await t.resolves(notReady(fence, /has uid 1234.*name its user in transparent\.host\.user/), 'an app of another user');
+  await t.resolves(
+    notReady(fence, /has uid 1234.*set transparent\.host\.user to that program's user/),
+    'an app of another user',
+  );
 });

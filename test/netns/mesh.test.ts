@@ -12,7 +12,7 @@ import { config, type Member, pair, startMember, until } from './transparent-kit
 
 const skip = requireTools([...LAB_TOOLS, 'setcap', 'iptables-legacy']);
 
-const TAKEN = /takes the connections of gossip port 7946: exclude the port from the mesh/;
+const TAKEN = /intercepts connections on gossip port 7946: exclude the port from the mesh/;
 
 async function setUp(t: Test, settings: object) {
   const lab = createLab({ name: 'mesh' });
@@ -68,11 +68,11 @@ t.test('meshes that were there first are judged before any gossip', { skip }, as
   await fenced(spared.host);
   await assertStreams(t, spared, peer);
   t.equal(await gateway.isReady(), true, 'an update does not wait for these pods');
-  lacks(t, gateway.process().lines().join('\n'), /cannot guard default\/spared/);
+  lacks(t, gateway.process().lines().join('\n'), /cannot fence default\/spared/);
 
   await gateway.process().kill('SIGKILL');
   gateway.start();
-  for (const { name } of hosts) await gateway.process().waitFor(new RegExp(`cannot guard default/${name}:`));
+  for (const { name } of hosts) await gateway.process().waitFor(new RegExp(`cannot fence default/${name}:`));
   lacks(t, gateway.process().lines().join('\n'), /guards default\/(?!spared)/, 'the next gateway opens no fence there');
 
   await fenced(spared.host);

@@ -141,7 +141,7 @@ t.test('a packet worker that dies ends the fence, closed', { skip }, async (t) =
   writeFileSync(signal, '');
   t.equal(await running.exited(), 1);
   const line = running.lines().find((text) => text.includes('worker_died')) ?? '';
-  matches(t, line, /the engine's thread died \(told to die\): the process ends/);
+  matches(t, line, /the engine thread died \(told to die\), so the process is exiting/);
   t.strictSame(await bare.during(() => ours.udp(bare.host.ipv4, 10)), []);
   matches(t, await bare.tcp(ours.host.ipv4, 10, { timeout: '300' }), { error: 'TIMEOUT' });
 });

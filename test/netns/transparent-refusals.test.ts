@@ -48,7 +48,10 @@ t.test('readiness names what is missing', { skip }, async (t) => {
   const fence = await host.fence(config('observe'), { intercept: false });
   const missing = /rules for IPv4 are not in place.*rules for IPv6 are not in place.*does not listen on TCP port 7946/s;
   await t.resolves(notReady(fence, missing));
-  t.throws(() => fence.cli('await', '--timeout', '0s'), /not forwarding; one: the kernel rules for IPv4 are not/);
+  t.throws(
+    () => fence.cli('await', '--timeout', '0s'),
+    /not forwarding; one: the nftables or routing rules for IPv4 are not/,
+  );
   fence.cli('intercept', '-c', fence.configFile);
   t.equal(fence.cli('await'), '', 'the app may start');
   await t.resolves(notReady(fence, /^(?!.*not in place).*does not listen on TCP port 7946/s), 'the app alone');
@@ -106,7 +109,7 @@ t.test('interception', { skip }, async (t) => {
     host.exec(undo[0] as string, undo.slice(1));
   };
   const other = ['nft', 'add', 'table', 'inet', 'ringfence', '{ comment "ringfence fence=two" ; }'];
-  refusal(other, ['nft', 'delete', 'table', 'inet', 'ringfence'], /\(1\).*rules of the fence "two"/s);
+  refusal(other, ['nft', 'delete', 'table', 'inet', 'ringfence'], /\(1\).*rules for the fence "two"/s);
   refusal(
     ['nft', 'add', 'table', 'inet', 'ringfence'],
     ['nft', 'delete', 'table', 'inet', 'ringfence'],
@@ -120,19 +123,19 @@ t.test('interception', { skip }, async (t) => {
     'nat',
     '{ chain any { type nat hook output priority -100; tcp dport 7946 redirect to 15001; } ; }',
   ];
-  refusal(mesh, ['nft', 'delete', 'table', 'ip', 'nat'], /takes the connections of gossip port 7946/);
+  refusal(mesh, ['nft', 'delete', 'table', 'ip', 'nat'], /intercepts connections on gossip port 7946/);
   t.strictSame([ruleset(), routing()], clean, 'a refusal leaves nothing');
   if (existsSync(LEGACY)) {
     const rule = (verb: string) => [
       LEGACY,
       ...`-t nat ${verb} PREROUTING -p tcp -j REDIRECT --to-ports 15006`.split(' '),
     ];
-    refusal(rule('-A'), rule('-D'), /takes the connections of gossip port 7946/);
+    refusal(rule('-A'), rule('-D'), /intercepts connections on gossip port 7946/);
   }
   const fwmark = ['rule', 'add', 'fwmark', '0x4/0x4', 'lookup', '133'];
   refusal(['ip', ...fwmark], ['ip', 'rule', 'del', ...fwmark.slice(2)], /matches fwmark 0x4/);
   const route = ['route', 'add', 'local', '192.0.2.0/24', 'dev', 'lo', 'table', '100'];
-  refusal(['ip', ...route], ['ip', 'route', 'del', ...route.slice(2)], /table 100 holds routes of another program/);
+  refusal(['ip', ...route], ['ip', 'route', 'del', ...route.slice(2)], /table 100 contains another program's routes/);
   cli();
   t.strictSame([ruleset(), routing()], once, 'and nothing of it stuck');
 
@@ -177,11 +180,15 @@ t.test('a machine that lacks something', { skip: skip || requireTools(['busybox'
   // The kernel answers a rule with an unknown counter as it answers one with an unknown expression: ENOENT.
   const without = (words: string) =>
     withTool('nft', `sed -E '/^ *#/!s/^(.* )(${words}) /counter name absent &/' | /usr/sbin/nft "$@"`);
-  matches(t, without('tproxy'), /\(1\).*lacks the module nft_tproxy: run .*CONFIG_NFT_TPROXY.*a listen fence/s);
+  matches(t, without('tproxy'), /\(1\).*lacks the module nft_tproxy: run .*CONFIG_NFT_TPROXY.*listen mode/s);
   matches(t, without('tproxy|numgen'), /`modprobe -a nft_tproxy nft_numgen` on the host/);
   matches(t, without('notrack|reject'), /modules nft_ct, nft_reject_inet: /);
   matches(t, without('reject'), /the module nft_reject_inet: /, 'although such a rule needs nft_ct too');
-  matches(t, without('oif'), /nft does not say which: run `modprobe -a nft_tproxy nft_ct nft_numgen nft_reject_inet`/);
+  matches(
+    t,
+    without('oif'),
+    /nft does not report which: run `modprobe -a nft_tproxy nft_ct nft_numgen nft_reject_inet`/,
+  );
   lacks(t, host.exec('ip', ['rule']), /fwmark/, 'no routing rule is left');
   const fails = (tool: string, line: string) => withTool(tool, `echo '${line}' >&2; exit 1`);
   matches(t, fails('nft', 'Unable to initialize Netlink socket: Protocol not supported'), /the module nf_tables: /);
@@ -194,7 +201,7 @@ t.test('a machine that lacks something', { skip: skip || requireTools(['busybox'
   matches(t, host.exec('ip', ['rule']), /fwmark/, 'an earlier installation stays');
   writeFileSync(join(dir, 'ringfence.yaml'), JSON.stringify(config('accept')));
   command.splice(command.indexOf('--fail-open'), 1);
-  matches(t, without('numgen'), /WARNING: gossip is dropped while the fence is away, because .* nft_numgen/);
+  matches(t, without('numgen'), /WARNING: gossip is dropped while the fence is down, because .* nft_numgen/);
   matches(t, host.exec('nft', ['list', 'ruleset']), /^(?!.*lease).*tproxy/s, 'other rules do without it');
 });
 

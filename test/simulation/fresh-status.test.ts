@@ -69,8 +69,8 @@ t.test('right after a --fleet command, the status shows the new stage of all fen
   t.notOk(/NOT SAFE|lowered the ring|at observe/.test(said.advanced), said.advanced);
   t.notOk(verdicts.has('unsafe'), 'the GossipRing never calls the next step unsafe');
   matches(t, said.advanced, /label is not known to be safe yet \(wait about 20 s\)/);
-  matches(t, [...messages].join('\n'), /This only needs time: wait until about \d\d:\d\d UTC\./);
-  matches(t, [...messages].join('\n'), /is taken once it has stayed so for 10 s\./);
+  matches(t, [...messages].join('\n'), /No action is needed: wait until about \d\d:\d\d UTC\./);
+  matches(t, [...messages].join('\n'), /advances once this has held for 10 s\./);
 });
 
 t.test('after auto has stepped back, the GossipRing drops its advice once that is no longer needed', async (t) => {

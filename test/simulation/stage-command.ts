@@ -15,7 +15,7 @@ export interface StageCommand {
 
 const STEP_IN_OUTPUT = new RegExp(`(${STAGES.join('|')}) -> (?:${STAGES.join('|')})`, 'g');
 /** A request that timed out may still be carried out. */
-const TIMEOUT_IN_OUTPUT = /no answer within/;
+const TIMEOUT_IN_OUTPUT = /no response within/;
 
 export async function runStageCommand(round: RoundState, ring: SimulatedRing, command: StageCommand): Promise<void> {
   const { world } = round.cluster;

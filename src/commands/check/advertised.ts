@@ -60,12 +60,17 @@ function wrongFindings(wrong: readonly Advertiser[]): readonly Finding[] {
   if (wrong[0] === undefined) return [];
   const who = someOf([...new Set(wrong.map(({ reader, self }) => `${reader.pod.name} advertises ${self.address}`))]);
   const fix = `Set ${JOIN_SETTINGS[wrong[0].reader.app].advertise} to the pod's own address (status.podIP).`;
-  return [findingOf('wrong_address', `A member cannot be reached at an address that is not its own: ${who}. ${fix}`)];
+  return [
+    findingOf(
+      'wrong_address',
+      `A member advertises an address that is not its own, so it cannot be reached: ${who}. ${fix}`,
+    ),
+  ];
 }
 
 function unverifiedFindings(unverified: readonly Advertiser[]): readonly Finding[] {
   if (unverified.length === 0) return [];
   const who = someOf(unverified.map(({ reader, self }) => `${reader.pod.name} advertises ${formatEndpoint(self)}`));
-  const text = `${who}. That is neither the pod's address nor one of its host ports, so the check cannot verify that it leads to the pod.`;
+  const text = `${who}. That is neither the pod's address nor one of its host ports, so the check cannot verify that it reaches the pod.`;
   return [findingOf('members_unknown', text)];
 }

@@ -95,21 +95,21 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
       // A cluster without gateways does not have the GossipRing CRD.
       if (error.status === 404) return [];
       unread.push(
-        `The ${what} could not be read: ${error.status === 403 ? 'your role may not list them' : error.message}.`,
+        `Could not list the ${what}: ${error.status === 403 ? 'you lack the RBAC permission' : error.message}.`,
       );
       return undefined;
     });
   const [pods, namespaces = [], nodes, objects = [], gatewayPods] = await Promise.all([
     listMembers(api, gateway),
-    optional('namespaces, whose annotations can name a ring,', listNamespaces(api, [])),
+    optional('namespaces (their annotations can set ring names)', listNamespaces(api, [])),
     optional('nodes', listAll(api, [{ path: '/api/v1/nodes', query: {}, read: readNode }])),
-    optional('GossipRing objects, which tell of fences,', listRingObjects(api, gateway.namespaces)),
-    optional('pods of gateways', listPods(api, [GATEWAY_PODS], [])),
+    optional('GossipRings (they show which rings have fences)', listRingObjects(api, gateway.namespaces)),
+    optional('gateway pods', listPods(api, [GATEWAY_PODS], [])),
   ]);
   const gateways = gatewayPods?.filter(({ leaving, finished }) => !leaving && !finished);
   const hasNoGateway = gateways?.length === 0;
   const installations = hasNoGateway
-    ? await optional('ClusterRoleBindings, which tell of deleted gateways,', listAll(api, [INSTALLATIONS]))
+    ? await optional('ClusterRoleBindings (they reveal deleted gateways)', listAll(api, [INSTALLATIONS]))
     : [];
   const installation = installations?.[0];
   // Apps that may not gossip at all are reported as strays instead. Otherwise they would make the result permanently
@@ -121,7 +121,7 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
 
   const searching = withDeadline(clock, SEARCH_MAX_MS, (deadline) =>
     optional(
-      'pods outside of the rings',
+      'pods outside the rings',
       searchPods(api, (pod) => likelyGossipPorts(pod).length > 0, gateway.namespaces, deadline),
     ),
   );

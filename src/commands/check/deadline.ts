@@ -17,7 +17,7 @@ export async function withDeadline<T>(
   const follow = () => deadline.abort(outer?.reason);
   if (outer?.aborted) follow();
   outer?.addEventListener('abort', follow);
-  const cancel = clock.after(maxMs, () => deadline.abort(new ApiError(`that took more than ${maxMs / 1_000} s`)));
+  const cancel = clock.after(maxMs, () => deadline.abort(new ApiError(`timed out after ${maxMs / 1_000} s`)));
   try {
     return await work(deadline.signal);
   } finally {

@@ -76,7 +76,8 @@ export function judgeFit({ rings, nodes, namespaces, isInstalled, target, chart 
   const obstacles = [
     ...aboutNodes(relevant, whyUnfit),
     ...groups(skipped, ({ why }) => why).map(
-      (same) => `No fence for ${someOf(same.map(({ pod }) => nameOf(pod)))}: such a pod ${same[0].why}.`,
+      (same) =>
+        `No fence for ${someOf(same.map(({ pod }) => nameOf(pod)))}: ${same.length === 1 ? 'this pod' : 'each of these pods'} ${same[0].why}.`,
     ),
   ];
   if (isInstalled) return { fit: 'installed', obstacles, notes: [], install: null };
@@ -98,12 +99,16 @@ export function judgeFit({ rings, nodes, namespaces, isInstalled, target, chart 
     ...(isKnown ? [] : [HOW_TO_FIND_OUT]),
     ...aboutNodes(candidates, runtimeNote),
     ...(usesDocker && relevant.some((node) => runtimeOf(node) !== 'docker')
-      ? ['Docker and other runtimes keep network namespaces in different folders, and the chart names only one.']
+      ? [
+          'Docker and other runtimes keep network namespaces in different directories, and the chart supports only one (netnsDir).',
+        ]
       : []),
     ...(level === 'privileged'
       ? []
-      : [`The namespace ${NAMESPACE} enforces the Pod Security level ${level}. The command changes that.`]),
-    'A gateway needs the Pod Security level privileged, and is as good as root on its node. Kernel modules and admission policies cannot be read from here.',
+      : [
+          `The namespace ${NAMESPACE} enforces the Pod Security level ${level}. The install command changes it to privileged.`,
+        ]),
+    'A gateway needs the Pod Security level privileged, and effectively has root access to its node. This check cannot see kernel modules or admission policies.',
   ];
   const [kubectl, helm] = [commandFor('kubectl', target), commandFor('helm', target)];
   const install = [
@@ -142,7 +147,7 @@ function platformNote(node: Node): string {
 function runtimeNote(node: Node): string | undefined {
   const runtime = runtimeOf(node);
   if (['containerd', 'cri-o', 'docker'].includes(runtime)) return undefined;
-  return `the runtime ${runtime} is not known, so set netnsDir to where it keeps network namespaces`;
+  return `the container runtime ${runtime} is unknown, so set netnsDir to the directory where it keeps network namespaces`;
 }
 
 function runtimeOf({ info }: Node): string {

@@ -22,7 +22,7 @@ export interface GatewayFacts {
 
 const WITHOUT_OBJECT: Finding = findingOf(
   'protection_unknown',
-  'The chart was not uninstalled, and no gateway runs. If gateways have guarded this ring, their kernel rules stay, and may keep new members out.',
+  'No gateway is running, but the chart was not uninstalled. If gateways protected this ring, their nftables rules are still in place, and may block new members.',
 );
 
 /**
@@ -54,17 +54,17 @@ function judgeRing(
   const highest = status.stages?.at(-1) ?? status.stage;
   const isOpen = highest === 'observe';
   if (gateways === undefined) {
-    const text = `Its GossipRing object says ${highest}, and whether its gateways still run could not be read.`;
+    const text = `Its GossipRing reports stage ${highest}, but the check could not find out whether its gateways are still running.`;
     return isOpen || ring === undefined ? undefined : findingOf('protection_unknown', text);
   }
   const own = gateways.filter(({ labels }) => [undefined, labels[RELEASE_LABEL]].includes(status.release));
   if (own.length === 0) {
-    const effect = isOpen ? 'let all gossip pass' : 'keep new members out';
+    const effect = isOpen ? 'allow all gossip' : 'block new members';
     const wayOn =
       gateways.length === 0
         ? ''
-        : ` A removal would also take the rules of another installation, which runs. Install the release ${status.release} again.`;
-    const text = `Its gateways are gone, and its GossipRing object is out of date. Their kernel rules stay in the pods that they guarded at ${highest}, and ${effect}.${wayOn}`;
+        : ` Removing them would also remove the rules of another installation that is still running. Reinstall the release ${status.release} instead.`;
+    const text = `Its gateways are gone, and its GossipRing is out of date. The pods still have the nftables rules for stage ${highest}, which ${effect}.${wayOn}`;
     return findingOf('gateways_gone', text);
   }
   const served = new Set(own.map(({ node }) => node));
@@ -74,6 +74,6 @@ function judgeRing(
   return findingOf(
     // The node may never have had a gateway, which is harmless at `observe`.
     isOpen ? 'protection_unknown' : 'gateways_gone',
-    `It has members on ${someOf(left)}, where no gateway runs. Kernel rules that a gateway has left there may keep new members out, and removing them there alone can split the ring. Bring a gateway there (see the chart's nodeSelector, affinity and tolerations), or move those pods to other nodes.`,
+    `It has members on ${someOf(left)}, where no gateway is running. Leftover nftables rules there may block new members, and removing the rules from only those nodes can split the ring. Run a gateway there (see the chart's nodeSelector, affinity and tolerations), or move the pods to other nodes.`,
   );
 }

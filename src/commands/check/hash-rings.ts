@@ -121,7 +121,7 @@ async function readValues<Value>(
 ): Promise<Values<Value>> {
   const { pod } = session.server();
   const values = new Map<string, Value>();
-  let why = keys.length > KEYS_MAX ? `${pod.name} has more than ${KEYS_MAX} of them` : undefined;
+  let why = keys.length > KEYS_MAX ? `${pod.name} has more than ${KEYS_MAX} keys` : undefined;
   for (const key of keys.slice(0, KEYS_MAX)) {
     const page = await session.get(`/memberlist?${new URLSearchParams({ viewKey: key, format: 'json' })}`, LIMITS);
     const value = page instanceof ApiError ? undefined : format.read(page);

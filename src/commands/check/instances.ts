@@ -142,14 +142,14 @@ export function judgeInstances(facts: InstanceFacts): InstanceVerdict {
     awaited.length > 0 &&
       findingOf(
         'instances_without_member',
-        `Its hash rings wait for a pod that has not joined: ${listOf(awaited)}. The last heartbeat was more than ${RESTART_MAX_S / 60} minutes ago, so find out why that pod does not start.`,
+        `Its hash rings list instances whose pods have not joined: ${listOf(awaited)}. The last heartbeat was more than ${RESTART_MAX_S / 60} minutes ago, so find out why those pods do not start.`,
       ),
     unclear.length > 0 &&
       findingOf(
         'instances_without_member',
         `Its hash rings have ${countIds(unclear, 'instance')} with neither a member nor a pod: ${listOf(unclear)}. The last heartbeat is recent, so check again in a minute.`,
       ),
-    whyUnread !== undefined && findingOf('members_unknown', `Its hash rings could not all be read: ${whyUnread}.`),
+    whyUnread !== undefined && findingOf('members_unknown', `Some of its hash rings could not be read: ${whyUnread}.`),
   ];
   return {
     findings: findings.filter((one) => one !== false),
@@ -162,7 +162,7 @@ function unusedNotes(rings: readonly HashRing[]): readonly string[] {
   const keys = rings.filter(({ isUnused }) => isUnused).map(({ key }) => escapeText(key));
   if (keys.length === 0) return [];
   return [
-    `No component seems to use ${someOf(keys)} any more: no instance there has a recent heartbeat, and no known ring page shows it. Such leftovers do no harm.`,
+    `No component seems to use ${someOf(keys)} any more: no instance there has a recent heartbeat, and no known ring page shows it. Unused hash rings are harmless.`,
   ];
 }
 
@@ -170,14 +170,15 @@ function expiringNotes(expiring: readonly Placed[]): readonly string[] {
   if (expiring.length === 0) return [];
   const minutes = expiring.reduce((most, { ring }) => Math.max(most, (autoForgetS(ring) ?? 0) / 60), 0);
   return [
-    `The app may forget ${countIds(expiring, 'dead instance')} by itself within ${minutes} minutes of the last heartbeat: ${listOf(expiring)}. Check again after that time.`,
+    `The app may automatically forget ${countIds(expiring, 'dead instance')} within ${minutes} minutes of the last heartbeat: ${listOf(expiring)}. Check again after that time.`,
   ];
 }
 
 function foreignFinding(foreign: readonly Placed[], owners: string, facts: InstanceFacts): Finding {
-  const what = `Its hash rings have ${countIds(foreign, 'instance')} of ${owners}, so its data may go there: ${listOf(foreign)}.`;
+  const what = `Its hash rings have ${countIds(foreign, 'instance')} from ${owners}, which may receive this ring's data: ${listOf(foreign)}.`;
   if (facts.areMembersWrong) return findingOf('foreign_instances', what);
-  const cost = 'Data that went there stays there, and such instances come back while the rings can reach each other.';
+  const cost =
+    'Data that was already sent is not moved back, and these instances reappear as long as the rings can reach each other.';
   return withForgetting(findingOf('foreign_instances', `${what} ${cost}`), foreign, facts);
 }
 
@@ -207,8 +208,10 @@ function withForgetting(finding: Finding, instances: readonly Placed[], { kubect
   const isComplete = pageless.length === 0 && all.length <= COMMANDS_MAX;
   const text = sentences(
     finding.text,
-    pageless.length > 0 && `No page was found for ${someOf(pageless)}: use the Forget button on the app's ring page.`,
-    commands.length > 0 && (isComplete ? 'To forget, run:' : `To forget ${commands.length} of them, run:`),
+    pageless.length > 0 &&
+      `No ring page was found for ${someOf(pageless)}: use the Forget button in the app's own web UI.`,
+    commands.length > 0 &&
+      (isComplete ? 'To forget the instances, run:' : `To forget ${commands.length} of them, run:`),
   );
   return { ...finding, text, ...(commands.length > 0 && { commands }) };
 }

@@ -17,5 +17,5 @@ export const JOIN_SETTINGS: Readonly<Record<AppName, Record<'join' | 'advertise'
 export function allAloneText(members: readonly { readonly pod: Pod; readonly app: AppName }[]): string {
   const app = members[0]?.app ?? 'dskit';
   const harm = app === 'dskit' ? '' : ', so each sends its own notifications';
-  return `Its members have not found each other: ${someOf(members.map(({ pod }) => pod.name))} list only themselves${harm}. Let ${JOIN_SETTINGS[app].join} name the others, as through a headless Service that also publishes pods that are not ready, and open the gossip port for TCP and UDP. Then restart them one by one.`;
+  return `Its members have not found each other: ${someOf(members.map(({ pod }) => pod.name))} list only themselves${harm}. Set ${JOIN_SETTINGS[app].join} to the peers' addresses, for example a headless Service with publishNotReadyAddresses, and open the gossip port for TCP and UDP. Then restart the members one by one.`;
 }

@@ -62,7 +62,7 @@ async function needKubeconfig({ kubeconfig }: Target): Promise<void> {
     'read the kubeconfig',
   );
   if (listed.trim() !== ':' || settingsInPod(process.env) !== undefined) return;
-  const why = 'there is no kubeconfig that names a cluster. Give one with --kubeconfig FILE, or in KUBECONFIG';
+  const why = 'no kubeconfig with a cluster was found. Pass one with --kubeconfig FILE, or set KUBECONFIG';
   throw new CliError(EXIT.failure, [`ringfence: check: ${why}`]);
 }
 
@@ -110,7 +110,7 @@ function firstOutput(child: ChildProcess, purpose: string): Promise<string> {
     child.on('error', ({ code, message }: NodeJS.ErrnoException) =>
       fail(
         code === 'ENOENT'
-          ? 'kubectl is not on the PATH. The check reads the cluster through it: install it, and try again'
+          ? 'kubectl is not on the PATH. The check needs it to read the cluster: install it, and try again'
           : `kubectl cannot be started: ${message}`,
       ),
     );

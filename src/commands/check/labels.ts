@@ -34,20 +34,27 @@ export function labelFindings(
     return others.length === 0 ? [] : { label, others: someOf(others.map((other) => other.cluster)) };
   });
   const findings: Finding[] = sharing.map(({ label, others }) =>
-    findingOf('shared_label', `Its label '${label}' is also that of ${others}, so it does not keep them apart.`),
+    findingOf(
+      'shared_label',
+      `Its cluster label '${label}' is also used by ${others}, so the label does not keep these rings apart.`,
+    ),
   );
   const find = (code: FindingCode, text: string) => findings.push(findingOf(code, text));
   if (unlabelled)
-    find('no_label', `The cluster label is missing at ${unlabelled}, so any other ring without one can merge with it.`);
+    find('no_label', `No cluster label is set on ${unlabelled}, so any other unlabelled ring can merge with this one.`);
   if (unverified)
-    find('verification_off', `Label verification is off at ${unverified}, so other rings are not rejected.`);
+    find(
+      'verification_off',
+      `Cluster label verification is off on ${unverified}, so gossip from other rings is not rejected.`,
+    );
   if (labelsOf(readers).filter(Boolean).length > 1)
     find(
       'labels_differ',
-      'Its members have different labels. Those that verify theirs reject the others, which splits the ring.',
+      'Its members have different cluster labels. Members that verify the label reject the others, which splits the ring.',
     );
   if (unread) find('protection_unknown', `The cluster label of ${unread} could not be read.`);
   if (findings.length === 0 || !readers.every(({ pod }) => hasSidecar(pod))) return findings;
-  const text = 'Its sidecars may keep other rings out, and its own labels may not. Ask them: ringfence status --fleet.';
+  const text =
+    "Its apps' cluster labels may not keep other rings out, but its sidecars might. To check, run ringfence status --fleet in a sidecar.";
   return [findingOf('protection_unknown', text)];
 }

@@ -48,7 +48,7 @@ export function partitionVerdict(
         `Its partition rings have owners from another cluster: ${someOf(foreign)}. Forgetting their instances does not remove them, so check that each partition also has an owner of yours. ${SEE_MANUAL}`,
       ),
     whyPartitionsUnread !== undefined &&
-      findingOf('partition_ring_unread', `Its partition rings could not all be read: ${whyPartitionsUnread}.`),
+      findingOf('partition_ring_unread', `Some of its partition rings could not be read: ${whyPartitionsUnread}.`),
   ];
   const notes = [
     ...groups(inactive, ({ key }) => key).map(

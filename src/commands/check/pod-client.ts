@@ -152,7 +152,8 @@ class TunnelPool {
     try {
       deadline.throwIfAborted();
       if (!history.hasStarted && history.failures.length >= FORWARDS_MAX.failures) throw history.failures[0];
-      if (++this.#total > FORWARDS_MAX.total) throw new ApiError(`a check opens at most ${FORWARDS_MAX.total}`);
+      if (++this.#total > FORWARDS_MAX.total)
+        throw new ApiError(`the check reached its limit of ${FORWARDS_MAX.total} port-forwards`);
       const tunnel = await this.#forwarder.open(pod, port, deadline).catch((error: ApiError) => {
         history.failures.push(error);
         throw error;

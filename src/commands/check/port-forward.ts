@@ -50,7 +50,7 @@ export interface PortForwardRequest {
 export class PortForwardForbidden extends ApiError {
   readonly permission: string;
   constructor(permission: string) {
-    super(`your role needs the verb ${permission}`);
+    super(`you lack the RBAC permission ${permission}`);
     this.permission = permission;
   }
 }
@@ -153,10 +153,10 @@ async function fetchPage({ localPort, path, isTls, maxBytes, signal }: PageReque
       chunks.push(chunk);
     }
     const { statusCode: status = 0 } = response;
-    if (status !== 200) throw new ApiError(`the app answers ${status}`, { status });
+    if (status !== 200) throw new ApiError(`the app returned HTTP ${status}`, { status });
     return Buffer.concat(chunks).toString('utf8');
   } catch (cause) {
-    throw cause instanceof ApiError ? cause : new ApiError('the app does not answer', { cause });
+    throw cause instanceof ApiError ? cause : new ApiError('the app did not respond', { cause });
   } finally {
     request.destroy();
   }

@@ -206,24 +206,24 @@ function httpPortsOf({ containers, httpPorts = [] }: Pod, defaults: readonly num
   return [...new Set([...named, ...httpPorts, ...defaults])].slice(0, PORTS_MAX);
 }
 
-export const TIME_IS_OVER = 'the time for the whole check was over';
+export const TIME_IS_OVER = 'the check ran out of time';
 
 /** Explains why the response for `what` is not the `expected` page. */
 export function whyUnread(what: string, page: Page, expected: string): string {
   if (typeof page === 'string')
     return /^\s*</.test(page)
-      ? `${what} answers in HTML, as a login page or an old release does`
+      ? `${what} returned HTML, which suggests a login page or an old release`
       : `${what} is not ${expected}`;
   if (page instanceof UnreachableError) {
     const ofProxy = page.isProxyForbidden
-      ? `${what} is forbidden: your role needs the verb get on pods/proxy`
-      : `the API server cannot reach ${what}: the app is down, or a NetworkPolicy, a firewall or a mesh is in the way`;
+      ? `${what} is forbidden: you lack the RBAC permission get on pods/proxy`
+      : `the API server cannot reach ${what}: the app is down, or a NetworkPolicy, firewall or service mesh blocks the request`;
     return `${ofProxy}. A port-forward failed too: ${page.message}`;
   }
   const { status, exceededBytes } = page;
   if (exceededBytes !== undefined) return `${what} is larger than ${exceededBytes / 1024 / 1024} MiB`;
   if (status === 404) return `it has no ${what}`;
-  if (status === 401) return `${what} demands a login (401)`;
+  if (status === 401) return `${what} requires a login (401)`;
   if (status !== undefined && status >= 300 && status < 400) return `${what} redirects (${status}), perhaps to a login`;
-  return status === undefined ? `${what} does not answer` : `${what} answers ${status}`;
+  return status === undefined ? `${what} did not respond` : `${what} returned HTTP ${status}`;
 }

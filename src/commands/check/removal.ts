@@ -88,7 +88,7 @@ netns=${netnsDir ?? `\${RINGFENCE_NETNS_DIR:-/run/netns}`}
 ns=${namespace}
 refuse_beside_gateways() {
   found=$(${kubectl} get pods -A -l ${GATEWAY_PODS} --field-selector status.phase!=Failed,status.phase!=Succeeded -o name)
-  [ -z "$found" ] || { echo "No rule was removed, because these gateways have not ended:" $found >&2; exit 1; }
+  [ -z "$found" ] || { echo "No rule was removed, because these gateways are still running:" $found >&2; exit 1; }
 }
 on_every_node() { echo "$pods" | xargs -P ${LANES} -I {} ${kubectl} exec -n $ns {} -- sh -c "$1"; }
 refuse_beside_gateways
@@ -102,14 +102,14 @@ ${kubectl} create -n $ns -f - <<YAML
 ${daemonSetOf(pullSecrets, skipped)}
 YAML
 ${kubectl} rollout status -n $ns ds/${NAME} --timeout=${STEP_MAX_S}s ||
-  { echo "No rule was removed, because not all of these pods run:" >&2; ${kubectl} get pods -n $ns -o wide; exit 1; }
+  { echo "No rule was removed, because some of these pods are not running:" >&2; ${kubectl} get pods -n $ns -o wide; exit 1; }
 pods=$(${kubectl} get pods -n $ns -l app=${NAME} -o name)
 began=$(date +%s)
 on_every_node 'ls /run/netns | grep -q . || { echo "No rule was removed, because netnsDir is wrong on $NODE." >&2; exit 1; }'
 refuse_beside_gateways
 now=$(${kubectl} exec -n $ns ds/${NAME} -- date +%s)
 at=$((now + 2 * ($(date +%s) - began) + ${MARGIN_S}))
-echo "All nodes open in $((at - now)) s. If this fails from here on, run it again at once."
+echo "Removing the rules on all nodes in $((at - now)) s. If the script fails after this point, run it again immediately."
 on_every_node "echo $at >/removal/at" || on_every_node "echo $at >/removal/at"
 on_every_node 'cd /removal; timeout ${STEP_MAX_S} sh -c "until [ -s code ]; do sleep 1; done"; echo "$NODE: $(cat log)"; grep -qx 0 code'
 ${kubectl} get gossiprings -A --no-headers -o custom-columns=:metadata.namespace,:metadata.name | while read -r namespace name; do
@@ -123,11 +123,11 @@ END`;
   const notes = [
     image === undefined &&
       `The gateways' image is not known. Export it, with its tag, as RINGFENCE_IMAGE. The nodes may still list it: ${kubectl} get nodes -o yaml | grep ringfence`,
-    netnsDir === undefined && "If you had set the chart's netnsDir, export that as RINGFENCE_NETNS_DIR.",
+    netnsDir === undefined && "If you set the chart's netnsDir, export its value as RINGFENCE_NETNS_DIR.",
     pullSecrets.length > 0 &&
-      `The pods need the pull secret ${someOf(pullSecrets)}. From Kubernetes 1.35 on, that is so even on nodes that still have the image. If the namespace ${namespace} is gone, first create it and the secret again.`,
+      `The pods need the pull secret ${someOf(pullSecrets)}. On Kubernetes 1.35 or later, they need it even on nodes that still have the image. If the namespace ${namespace} is gone, recreate it and the secret first.`,
     down.length > 0 &&
-      `Nodes that are not ready are left out: ${someOf(down)}. Members that still run there are cut off until their pods are replaced.`,
+      `Nodes that are not ready are skipped: ${someOf(down)}. Members that still run there are cut off until their pods are replaced.`,
   ];
   return { notes: notes.filter((note) => note !== false), command };
 }

@@ -14,7 +14,7 @@ export function reportedProblems(status: RingStatus): readonly Finding[] {
   const problems = [...headlineOf(status), ...(status.allFindings ?? [])].filter(isRingProblem);
   return oneOfEachCode(problems).map(({ code, text }) => ({
     kind: kindOf(code),
-    text: `Its GossipRing says: ${printable(text)}`,
+    text: `Its GossipRing reports: ${printable(text)}`,
     code: printable(code),
   }));
 }

@@ -81,7 +81,7 @@ export function findStrays({ survey, watched, searched }: StrayFacts): readonly 
   }
   for (const { pod, plan } of survey.others) add(pod, 'nameless', plan.alone?.why ?? 'is in no ring');
   for (const { pod } of watched.filter((one) => one.pod.running && hasSidecar(one.pod)))
-    add(pod, 'sidecar', 'has a sidecar. Ask it: ringfence status --fleet');
+    add(pod, 'sidecar', 'has a sidecar. To check it, run ringfence status --fleet in the sidecar');
   for (const known of searched.filter(({ pod }) => !pod.leaving)) {
     const { pod } = known;
     const isExempt = knownAppOf(pod)?.mayNotGossip === true || (hasOptedOut(known) && !hasSidecar(pod));
@@ -108,10 +108,11 @@ export function sortStrays(
   const named = rest.filter(isWorthNaming);
   const sentenceOf = (app: StrayApp): string => {
     const who = someOf(app.peers.map(({ pod }) => nameOf(pod)));
-    if (!isFoundByPort(app)) return `${who}: such a pod ${app.why}.`;
-    const where = `${who}, at port ${app.peers[0].port}`;
-    if (isIdle(app)) return `${where}, where nothing gossips now.`;
-    return app.kind === 'second_port' ? `${where}: such a pod ${app.why}.` : `${where}.`;
+    const subject = app.peers.length === 1 ? 'this pod' : 'each of these pods';
+    if (!isFoundByPort(app)) return `${who}: ${subject} ${app.why}.`;
+    const where = `${who}, on port ${app.peers[0].port}`;
+    if (isIdle(app)) return `${where}, which currently carries no gossip.`;
+    return app.kind === 'second_port' ? `${where}: ${subject} ${app.why}.` : `${where}.`;
   };
   return {
     rings: joinApps(readable, readings).map(ringOf),
@@ -182,8 +183,8 @@ function ringOf(apps: readonly [StrayApp, ...StrayApp[]]): CheckedRing {
     siblings: [],
     doubt: doubtOf(members.map(({ pod }) => pod)),
     whyUnselected: [
-      ...new Set(apps.map(({ why }) => `Gateways would skip this ring because of a pod that ${why}.`)),
-      ...(names.length > 1 ? [`${someOf(names)} gossip together, and are taken for one ring.`] : []),
+      ...new Set(apps.map(({ why }) => `Gateways would skip this ring, because one of its pods ${why}.`)),
+      ...(names.length > 1 ? [`${someOf(names)} gossip with each other, and are treated as one ring.`] : []),
     ],
   };
 }

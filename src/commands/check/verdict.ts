@@ -93,7 +93,7 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
     const each = someOf(parts.map((part) => `(${someOf(part)})`));
     const doubt = ring.doubt === undefined ? '' : ` But ${ring.doubt}.`;
     if (parts.length === reachable.length) find('never_met', `${allAloneText(reachable)}${doubt}`);
-    else find('split', `It has split into ${parts.length} parts that do not list each other: ${each}.${doubt}`);
+    else find('split', `It has split into ${parts.length} groups that do not list each other: ${each}.${doubt}`);
   } else if (reachable.some((one) => reachable.some((other) => !lists(one, other)))) {
     find('members_missing', 'Not all of its members list each other. If pods are starting, check again in a minute.');
   }
@@ -108,18 +108,21 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
   // At `enforce`, fences reject other rings regardless of the app's own label.
   if (stage !== 'enforce') findings.push(...labelFindings(ring, readers, cluster.ringsWithLabel));
   if (unexplained.length > 0) {
-    const causes = 'have just died, run outside of this cluster, or lack the labels of the ring';
-    find('outside_rules', `It lists members that are none of its pods: ${someOf(unexplained)}. They ${causes}.`);
+    const causes = "have just died, run outside this Kubernetes cluster, or lack the ring's pod labels";
+    find('outside_rules', `It lists members that match none of its pods: ${someOf(unexplained)}. They ${causes}.`);
   }
   for (const same of groups(unread, ({ why }) => why)) {
     find('members_unknown', `${someOf(same.map(({ pod }) => pod.name))} could not be read: ${same[0].why}.`);
   }
   if (podsOf(ring).length === 0)
-    find('members_unknown', 'None of its pods was found. If the gateways had a selector, give it with -c FILE.');
+    find(
+      'members_unknown',
+      'None of its pods was found. If the gateways used a selector, pass their configuration with -c FILE.',
+    );
   else if (peersOf(ring).every((peer) => !cluster.readings.has(peerKey(peer))))
-    find('members_unknown', 'None of its pods runs.');
+    find('members_unknown', 'None of its pods is running.');
   else if (members === 0 && idle < ring.members.length)
-    find('members_unknown', 'None of its running pods gossips, and its other pods do not run.');
+    find('members_unknown', 'None of its running pods gossips, and its other pods are not running.');
   findings.sort((a, b) => rankOf(a.kind) - rankOf(b.kind));
   return {
     ring: ring.cluster,

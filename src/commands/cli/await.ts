@@ -24,7 +24,7 @@ export async function awaitFences({ admin, timeout }: AwaitFlags): Promise<numbe
     const why = await probeAdmin({ admin, path: '/startupz' });
     if (why === undefined) return EXIT.ok;
     if (performance.now() >= endMs) {
-      throw new CliError(EXIT.failure, [oneLine(`ringfence: gave up on ${admin} after ${timeout}: ${why}`)]);
+      throw new CliError(EXIT.failure, [oneLine(`ringfence: timed out waiting for ${admin} after ${timeout}: ${why}`)]);
     }
     await sleep(POLL_MS);
   }

@@ -56,10 +56,10 @@ const OUTCOMES: Readonly<Record<Verdict, { readonly words: string; readonly tone
 };
 
 const FIT_SENTENCES: Readonly<Record<GatewayFit['fit'], string>> = {
-  installed: 'Gateways are installed. They say more: kubectl get gossiprings -A',
+  installed: 'Gateways are installed. For more detail, run: kubectl get gossiprings -A',
   yes: 'Gateways could run on this cluster.',
-  partly: 'Gateways could run on this cluster, but would not guard every member.',
-  no: 'Gateways would guard no member of this cluster.',
+  partly: 'Gateways could run on this cluster, but would not protect every member.',
+  no: 'Gateways would not protect any member on this cluster.',
   unknown: 'It is not known whether gateways could run on this cluster.',
 };
 
@@ -104,7 +104,7 @@ function chartFolder(): string {
 function settingsOf({ config, namespace, allNamespaces }: CheckFlags): GatewayFile {
   const wrong = namespace?.find((name) => !/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(name));
   if (wrong !== undefined) {
-    const what = `"${oneLine(wrong)}" is not the name of a namespace; for several, repeat --namespace`;
+    const what = `"${oneLine(wrong)}" is not a valid namespace name; to check several namespaces, repeat --namespace`;
     throw new CliError(EXIT.usage, [`ringfence: check: ${what}`]);
   }
   const defaults = () => expectGateway('defaults', parseConfig('gateway: {}', 'defaults', {}));
@@ -118,7 +118,7 @@ function explain(error: unknown): never {
   if (!(error instanceof ApiError)) throw error;
   const why =
     error.status === 403
-      ? 'your role may not list the pods. Name the namespaces that it may read with --namespace'
+      ? 'you lack the RBAC permission to list pods. Use --namespace to select namespaces that you can read'
       : `the pods cannot be listed: ${error.message.replace(PROXY_URL, "the API server's ")}`;
   throw new CliError(EXIT.failure, [`ringfence: check: ${oneLine(why)}`], { cause: error });
 }
@@ -132,7 +132,7 @@ function showProgress(): { onProgress(read: number, total: number): void; end():
   );
   return {
     onProgress(read, total) {
-      text = `Asked ${read} of ${count(total, 'pod')}`;
+      text = `Queried ${read} of ${count(total, 'pod')}`;
     },
     end() {
       stop();
@@ -145,9 +145,9 @@ const item = (text: string): Block => paragraph('  - ', text);
 
 const UNCHECKED_HEAD = 'These pods look like members, and could not be checked:';
 
-const UNCHECKED_HINT = `To leave out an app that you do not want to fence, annotate its pods with ${ANNOTATION_PREFIX}fence=off, or use --namespace.`;
+const UNCHECKED_HINT = `To exclude an app that you do not want to fence, annotate its pods with ${ANNOTATION_PREFIX}fence=off, or use --namespace.`;
 
-const STRAYS_HEAD = 'These pods list a gossip port that is in no checked ring. They do not change the result:';
+const STRAYS_HEAD = 'These pods declare a gossip port that belongs to no checked ring. They do not affect the result:';
 
 function findingLines({ text, commands = [] }: Finding): Block[] {
   return [item(text), ...commands.map((line) => ['    ', toned('command', line)])];
@@ -173,7 +173,7 @@ export function formatReport(report: CheckReport, context: string | undefined): 
     ...(harmless.length < strays.length ? [UNCHECKED_HINT] : []),
     ...(harmless.length === 0 ? [] : ['', STRAYS_HEAD, ...harmless.map(item)]),
     ...(unread.length === 0 ? [] : ['', ...unread]),
-    ...(isHarmed ? ['', 'docs/start/check.md says what to do about each verdict.'] : []),
+    ...(isHarmed ? ['', 'docs/start/check.md explains what to do about each verdict.'] : []),
     '',
     ...(removal === null ? gatewayLines(report) : removalLines(removal)),
   ];
@@ -185,7 +185,7 @@ function scopeLines(rings: readonly RingCheck[]): Block[] {
   if (passed.length === 0) return [];
   // A ring has a stage only if its GossipRing was read and gateways fence all of its members.
   const unguarded = passed.filter(({ stage, members }) => stage === null && members > 1).map(({ ring }) => ring);
-  const ports = `Blocked gossip ports cannot be ruled out in ${someOf(unguarded)}, because no GossipRing was read that covers all members.`;
+  const ports = `Blocked gossip ports cannot be ruled out in ${someOf(unguarded)}, because the check found no GossipRing that covers all members.`;
   return ['', 'Only gossip and hash rings were checked, not the apps.', ...(unguarded.length > 0 ? [ports] : [])];
 }
 
@@ -193,7 +193,7 @@ function removalLines({ notes, command }: Removal): Block[] {
   return [
     toned(
       'strong',
-      'Install the gateways again, or remove their kernel rules from all nodes together with the commands below.',
+      'Reinstall the gateways, or use the commands below to remove their nftables rules from all nodes at once.',
     ),
     ...notes.map(item),
     '',
@@ -202,14 +202,14 @@ function removalLines({ notes, command }: Removal): Block[] {
 }
 
 function gatewayLines({ gateway, pendingGateways }: CheckReport): Block[] {
-  const waiting = `Gateways are installed, and cannot start on ${count(pendingGateways.length, 'node')}.`;
+  const waiting = `Gateways are installed, but cannot start on ${count(pendingGateways.length, 'node')}.`;
   return [
     toned('strong', pendingGateways.length > 0 ? waiting : FIT_SENTENCES[gateway.fit]),
     ...[...pendingGateways.map(({ text }) => text), ...gateway.obstacles, ...gateway.notes].map(item),
     ...(gateway.install === null
       ? []
       : [
-          'To install them at observe, where they only count, push the image as $IMAGE and run this:',
+          'To install them at stage observe, which only monitors gossip, push the image as $IMAGE and run:',
           paragraph('  ', toned('command', gateway.install)),
         ]),
   ];
@@ -217,7 +217,7 @@ function gatewayLines({ gateway, pendingGateways }: CheckReport): Block[] {
 
 function headlineOf({ rings, unchecked }: CheckReport, where: string): string {
   if (rings.length === 0)
-    return `No ring was found${where}. For an app that is not known, give a gateway.selector with -c FILE.`;
+    return `No ring was found${where}. If Ringfence does not recognise your app, set gateway.selector in a file and pass it with -c FILE.`;
   const all = `${count(rings.length, 'ring')}${where}`;
   const found = rings.filter(({ verdict }) => OUTCOMES[verdict].exit !== EXIT.ok).length;
   if (found > 0) return `${found} of ${all} ${found === 1 ? 'needs' : 'need'} attention.`;

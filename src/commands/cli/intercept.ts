@@ -26,15 +26,13 @@ export interface InterceptFlags {
  */
 export async function intercept(file: string, flags: InterceptFlags): Promise<number> {
   if (flags.print === true && flags.remove === true) {
-    throw new CliError(EXIT.usage, ['ringfence: --print and --remove exclude each other']);
+    throw new CliError(EXIT.usage, ['ringfence: --print cannot be combined with --remove']);
   }
   const config = readConfigFile(file);
   expectFences(file, config);
   const state = await readState(config);
   if (transparentFences(config).length === 0) {
-    throw new CliError(EXIT.config, [
-      `${file}:1: fences: none of them is transparent, so there is nothing to intercept`,
-    ]);
+    throw new CliError(EXIT.config, [`${file}:1: fences: no fence is transparent, so there is nothing to intercept`]);
   }
   const options = () =>
     interceptOptionsOf(config, (fence) => firstStage(fence, { stateFile: state }).stage, flags.failOpen);
@@ -79,7 +77,7 @@ async function remove(config: Config): Promise<InterceptResult> {
   if (onHost !== undefined) {
     const { listenerUids } = await import('../../proxy/transparent/transparent.ts');
     if ((await listenerUids(OWN_NETWORK, onHost.proxyPort)).includes(onHost.uid)) {
-      throw new StartError('fence_runs', 'the fence is running, and would install its rules again: stop it first');
+      throw new StartError('fence_runs', 'the fence is running, and would reinstall its rules: stop it first');
     }
   }
   const names = fences.map(({ name }) => ({ fence: name }));
@@ -91,7 +89,7 @@ function report({ done, unchecked, limit, clash }: InterceptResult): void {
   for (const warning of [limit, clash])
     if (warning !== undefined) process.stdout.write(`WARNING: ${oneLine(warning)}\n`);
   if (unchecked !== undefined) {
-    const what = 'WARNING: could not read the legacy iptables rules, so a clash with them would go unseen';
+    const what = 'WARNING: could not read the legacy iptables rules, so conflicts with them cannot be detected';
     process.stdout.write(`${what}: ${oneLine(unchecked)}. Fix that and run this again\n`);
   }
 }

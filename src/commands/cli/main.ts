@@ -66,22 +66,22 @@ const more = (value: string, before: readonly string[] = []): readonly string[] 
 
 function createProgram(finish: Finish): Command {
   const program = new Command('ringfence')
-    .description('A firewall in front of a memberlist gossip port, which keeps a ring to its own cluster.')
+    .description('A firewall for memberlist gossip that stops separate clusters (rings) from merging.')
     .exitOverride()
-    .showHelpAfterError('(ringfence --help says more)')
+    .showHelpAfterError('(see ringfence --help)')
     .version(`ringfence ${VERSION}`, '-V, --version');
   program
     .command('check')
-    .description('say which rings of a Kubernetes cluster are merged, split or unprotected; it only reads')
+    .description('find merged, split and unprotected rings in a Kubernetes cluster (read-only)')
     .option('--kubeconfig <file>', "the kubeconfig (default: kubectl's)")
-    .option('--context <name>', 'the context of the kubeconfig (default: the current one)')
+    .option('--context <name>', 'the kubeconfig context (default: the current one)')
     .option('-n, --namespace <name>', 'check only this namespace (may be repeated)', more)
-    .option('-A, --all-namespaces', 'check all namespaces (the default, unless the configuration names some)')
-    .option('-c, --config <file>', "a gateway's configuration, where the defaults do not find the rings")
+    .option('-A, --all-namespaces', 'check all namespaces (the default, unless the configuration lists some)')
+    .option('-c, --config <file>', "a gateway's configuration, if the defaults do not find the rings")
     .option('--json', 'print JSON')
     .action(async (flags: CheckFlags) => finish((await import('./check.ts')).check(flags)));
   addOffline(program, finish);
-  addConfigCommand(program, 'run', 'run the fences of a configuration', async (config: string) => {
+  addConfigCommand(program, 'run', 'run the fences defined in a configuration file', async (config: string) => {
     const engines = (await import('../../control/fence/engines.ts')).createEngines();
     await engines.prepare(config);
     try {
@@ -92,27 +92,27 @@ function createProgram(finish: Finish): Command {
   });
   program
     .command('demo')
-    .description('run two small clusters on loopback, and show what a fence does about a recycled IP')
+    .description('simulate two small clusters on loopback, and show how a fence handles a reused IP')
     .option('--no-fence', 'run the same clusters without fences, so that they merge')
-    .option('--merge', 'force the fences back to observe, and show the merge on the page')
-    .option('--no-open', 'do not open the page in a browser (or BROWSER=none)')
+    .option('--merge', 'force the fences back to observe, and show the merge in the web UI')
+    .option('--no-open', 'do not open the web UI in a browser (or BROWSER=none)')
     .option('--port <port>', 'port of the admin API on 127.0.0.1', '9746')
-    .option('--net <net>', "first three numbers of the members' addresses", '127.0.71')
+    .option('--net <net>', "first three octets of the members' addresses", '127.0.71')
     .option('--gossip-port <port>', "the members' gossip port; the next port is used too", '7946')
     .action(async (flags: DemoFlags) => finish((await import('../demo/demo.ts')).demoCommand(flags)));
   program
     .command('intercept')
-    .description('install the kernel rules of a transparent fence (needs NET_ADMIN, once)')
+    .description('install the nftables rules of a transparent fence (run once; needs NET_ADMIN)')
     .requiredOption('-c, --config <file>', 'configuration file')
     .option('--print', 'print what would be installed')
     .option('--remove', 'remove what was installed')
-    .option('--fail-open', 'let gossip pass unfenced while the fence is down')
+    .option('--fail-open', 'allow all gossip while the fence is down')
     .action(async ({ config, ...flags }: InterceptFlags & { config: string }) =>
       finish((await import('./intercept.ts')).intercept(config, flags)),
     );
   program
     .command('gateway')
-    .description('guard the memberlist pods of a Kubernetes node from outside')
+    .description('run the fences for all memberlist pods on a Kubernetes node')
     .option('-c, --config <file>', 'configuration file')
     .option('--node <name>', 'the name of this node (or NODE_NAME); with --dry-run, list only its pods')
     .option('--netns <dir>', 'where the container runtime keeps network namespaces', '/run/netns')
@@ -123,7 +123,7 @@ function createProgram(finish: Finish): Command {
     )
     .option('--dry-run', 'only list the pods that would be fenced, and why others are skipped')
     .option('--json', 'print the dry run as JSON')
-    .option('--remove', 'remove all kernel rules that gateways left on this node; needs no configuration')
+    .option('--remove', 'remove all nftables rules that gateways left on this node; needs no configuration')
     .action(async (flags: GatewayCommandFlags) => finish(gatewayCommand(flags)));
   program
     .command('network-policy')
@@ -155,11 +155,11 @@ function addConfigCommand(program: Command, name: string, summary: string, act: 
     .command(name)
     .description(summary)
     .argument('[file]', 'configuration file')
-    .option('-c, --config <file>', 'configuration file, in place of the argument')
+    .option('-c, --config <file>', 'configuration file, instead of the argument')
     .action((argument: string | undefined, { config }: { readonly config?: string }) => {
       const [file, second] = [argument, config].filter((given) => given !== undefined);
       if (file !== undefined && second === undefined) return act(file);
-      throw new CliError(EXIT.usage, [`ringfence: ${name} needs exactly one configuration: FILE or -c FILE`]);
+      throw new CliError(EXIT.usage, [`ringfence: ${name} needs exactly one configuration file: FILE or -c FILE`]);
     });
 }
 
@@ -185,7 +185,7 @@ function addOffline(program: Command, finish: Finish): void {
   addConfigCommand(
     program,
     'check-config',
-    'check a configuration file, and print what it would run',
+    'validate a configuration file, and summarise its settings',
     async (file: string) => finish(await (await import('./config.ts')).checkConfig(file)),
   );
   program
@@ -194,23 +194,23 @@ function addOffline(program: Command, finish: Finish): void {
     .action(async () => finish((await import('./config.ts')).printSchema()));
   program
     .command('inspect')
-    .description('show who talks to a ring, from a packet capture (pcap, pcapng, hex text; - for standard input)')
+    .description('analyse the gossip in a packet capture (pcap, pcapng, hex text; - for standard input)')
     .argument('<file>', 'capture, FIFO or -')
     .option('--json', 'print JSON; with --follow, one line for each event')
-    .option('--follow', 'print findings as they come, and wait for more at the end of a file')
+    .option('--follow', 'print findings as they occur, and keep reading as the file grows')
     .option('-v, --frames', 'also print every decoded packet and TCP exchange')
     .option('--label <text>', 'show only frames with this label ("" for none)')
     .option('--key-file <file>', 'gossip keys, for encrypted gossip (may be repeated)', more)
-    .option('--port <port>', 'gossip port, several, or any (default 7946)', more)
+    .option('--port <port>', 'a gossip port, a list of ports, or any (default 7946)', more)
     .action(async (file: string, flags: InspectFlags) =>
       finish((await import('../inspect/inspect.ts')).inspect(file, flags)),
     );
   addSidecarFlags(program.command('inject'), 'deny')
     .description('add the sidecar to the ring members in Kubernetes manifests, and print all manifests')
     .argument('[files...]', 'YAML or JSON (default: standard input)')
-    .option('--set <name=value>', 'an annotation for pods that lack it, such as stage=auto (may be repeated)', more)
+    .option('--set <name=value>', 'set an annotation on pods that lack it, such as stage=auto (may be repeated)', more)
     .option('--all', 'treat every pod as a ring member')
-    .option('--pod-security <level>', "the namespace's level: privileged, baseline or restricted")
+    .option('--pod-security <level>', "the namespace's Pod Security level: privileged, baseline or restricted")
     .option('--uninject', 'remove what inject added')
     .action(async (files: string[], flags: InjectFlags, command: Command) =>
       finish(
@@ -249,40 +249,44 @@ function addOnline(program: Command, finish: Finish): void {
       .option('--token <token>', 'write token (or RINGFENCE_TOKEN)');
   program
     .command('await')
-    .description('wait until the fences forward, so that the app can start')
+    .description('wait until the fences forward traffic, so that the app can start')
     .option('--admin <url>', 'admin API of the fence', DEFAULT_ADMIN)
     .option('--timeout <duration>', 'fail after this long', '2m')
     .action(async (flags: AwaitFlags) => finish((await import('./await.ts')).awaitFences(flags)));
   online('stage')
     .description('change the stage of a running fence: observe, accept, label or enforce')
-    .argument('<stage>', 'the stage to go to')
-    .option('--force', 'take a step that is not known to be safe, or several at once')
-    .option('--fleet', 'move every fence of the ring, or none; with observe --force, open all that answer')
-    .addOption(
-      new Option('--wait [duration]', 'take each step on the way as soon as it is safe; fail after this long').preset(
-        DEFAULT_WAIT,
-      ),
+    .argument('<stage>', 'the target stage')
+    .option('--force', 'skip the safety checks, and allow skipping stages')
+    .option(
+      '--fleet',
+      'change all fences of the ring, or none; with observe --force, turn off filtering on every reachable fence',
     )
-    .option('--dry-run', 'only say whether the step would be taken')
+    .addOption(
+      new Option(
+        '--wait [duration]',
+        'go through the stages one by one, as soon as each is safe; fail after this long',
+      ).preset(DEFAULT_WAIT),
+    )
+    .option('--dry-run', 'only check whether the stage change would be allowed')
     .action(async (stage: string, flags: StageFlags) =>
       finish((await import('./stage/stage.ts')).setStage(stage, withToken(flags))),
     );
   program
     .command('rejoin')
-    .description('join the halves of a split ring, unless either has a foreigner in it')
+    .description('join the halves of a split ring, unless either has a foreign member')
     .option('--ring <name>', 'the name of the ring, if the process has several')
     .option('--admin <url>', 'admin API of the fence', DEFAULT_ADMIN)
     .option('--token <token>', 'write token (or RINGFENCE_TOKEN)')
     .action(async (flags: RingChoice) => finish((await import('./rejoin.ts')).rejoin(withToken(flags))));
   online('status')
-    .description('show the verdict on each ring, what needs attention, and what to do next')
+    .description('show the health of each ring, what needs attention, and what to do next')
     .option('-v, --verbose', 'print every detail: counters, settings, and each alarm and note')
-    .option('--json', 'as JSON')
-    .option('--fleet', 'list the members and the stage of their fences; a gateway asks all nodes')
+    .option('--json', 'print JSON')
+    .option('--fleet', 'list the members and the stage of their fences; a gateway queries all nodes')
     .option('--exit-code', 'exit with 2 if a ring has a problem, and with 4 if its health is not known')
     .action(async (flags: StatusFlags) => finish(statusCommand(withToken(flags))));
   online('watch')
-    .description('show a ring live: its members, denied frames, and whether the next stage is safe')
+    .description('show a ring live: its members, rejected traffic, and whether the next stage is safe')
     .action(async (flags: WatchFlags) => finish((await import('./watch/watch.ts')).watch(withToken(flags))));
 }
 

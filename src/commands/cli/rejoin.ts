@@ -17,10 +17,11 @@ export async function rejoin(flags: RingChoice): Promise<number> {
   const { ring, fence, members } = fieldsOf(
     await callAdmin({ ...call, path: '/api/v1/rejoin', body: { ring: flags.ring } }),
   );
-  if (!Array.isArray(members)) throw new CliError(EXIT.failure, ['ringfence: the answer is not that of a fence']);
+  if (!Array.isArray(members)) throw new CliError(EXIT.failure, ['ringfence: the response did not come from a fence']);
   const rows = listOf(members).map(fieldsOf);
   const joined = rows.filter(({ outcome }) => outcome === 'joined');
-  if (rows.length === 0) print([`${textOf(ring)}: every listed member is in the ring of ${textOf(fence)} already`]);
+  if (rows.length === 0)
+    print([`${textOf(ring)}: nothing to do, because ${textOf(fence)} already sees every expected member`]);
   print(joined.map((row) => toned('good', `${whoText(row)}: joined`)));
   if (joined.length === rows.length) return EXIT.ok;
   const reasons = groupBy(
@@ -30,7 +31,7 @@ export async function rejoin(flags: RingChoice): Promise<number> {
   throw new Refusal([
     toned(
       'bad',
-      `ringfence: ${textOf(ring)}: ${joined.length} of ${rows.length} missing members joined the half of ${textOf(fence)}`,
+      `ringfence: ${textOf(ring)}: ${joined.length} of ${rows.length} missing members joined the half that contains ${textOf(fence)}`,
     ),
     ...[...reasons].map(([why, some]) => paragraph('  ', `${some.map(whoText).join(', ')}: ${why}`, 4)),
   ]);

@@ -47,7 +47,7 @@ export async function run(file: string, engines = createEngines()): Promise<numb
   const crashed = watchCrashes(log);
   const signals = takeSignals();
   try {
-    log.info({ version: VERSION, node: process.versions.node, pid: process.pid }, 'ringfence starts');
+    log.info({ version: VERSION, node: process.versions.node, pid: process.pid }, 'ringfence is starting');
     for (const { level, text } of config.notes) log[level]({}, text);
     const tooFew = openFilesWarning(config.fences);
     if (tooFew !== undefined) log.warn({}, tooFew);
@@ -137,7 +137,8 @@ function wayOut(error: StartError | AdminStartError): string {
   const { code, address = '', port } = (error.cause ?? {}) as { code?: string; address?: string; port?: number };
   if (error instanceof StartError && error.code === 'port_in_use') return '. Stop it, or change transparent.proxyPort';
   const setting = error instanceof AdminStartError ? 'admin.address' : 'listen';
-  if (code === 'EADDRINUSE') return `. Stop what \`lsof -i :${port}\` shows, or change the setting ${setting}`;
+  if (code === 'EADDRINUSE')
+    return `. Stop the process that \`lsof -i :${port}\` shows, or change the setting ${setting}`;
   if (code !== 'EADDRNOTAVAIL' || !address.startsWith('127.')) return '';
   return `. On macOS, add it: sudo ifconfig lo0 alias ${address}/32`;
 }
@@ -157,7 +158,7 @@ async function untilSignalled(
   await labels?.stop();
   const drained = fences.drain().then(() => undefined);
   const hurry = await Promise.race([drained, signals.next()]);
-  if (hurry !== undefined) log.warn({ signal: hurry }, `second signal (${hurry}): stopping at once`);
+  if (hurry !== undefined) log.warn({ signal: hurry }, `second signal (${hurry}): stopping immediately`);
   await fences.stop();
   await stateFile?.stop();
   return EXIT.ok;

@@ -13,7 +13,7 @@ export interface Chapters {
 }
 
 export function createChapters(): Chapters {
-  let story: Story = { title: 'The demo: two Tempo clusters and a recycled address', steps: [], ended: false };
+  let story: Story = { title: 'Demo: two simulated Tempo clusters and a reused IP address', steps: [], ended: false };
   const add = (text: string, ended: boolean, command?: string) => {
     const step = { at: new Date().toISOString(), text, ...(command === undefined ? {} : { command }) };
     const kept = story.steps.filter((earlier) => earlier.command === undefined);

@@ -38,7 +38,7 @@ export interface DemoFlags {
 /** Runs the demo; throws a CliError when a flag is wrong. */
 export function demoCommand({ fence, merge = false, open = false, port, net, gossipPort }: DemoFlags): Promise<number> {
   if (merge && !fence) {
-    throw new CliError(EXIT.usage, ['ringfence demo: --merge shows a merge as fences see it; leave out --no-fence']);
+    throw new CliError(EXIT.usage, ['ringfence demo: --merge needs fences, so it cannot be combined with --no-fence']);
   }
   if (!/^127\.\d{1,3}\.\d{1,3}$/.test(net) || parseAddress(`${net}.1`) === undefined) {
     throw new CliError(EXIT.usage, [`ringfence demo: --net ${oneLine(net)}: must be loopback, such as 127.0.71`]);
@@ -55,9 +55,7 @@ export function demoCommand({ fence, merge = false, open = false, port, net, gos
 
 function parsePort(flag: string, text: string, min: number, max: number): number {
   if (/^\d{1,5}$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text);
-  throw new CliError(EXIT.usage, [
-    `ringfence demo: ${flag} ${oneLine(text)}: a port is a number from ${min} to ${max}`,
-  ]);
+  throw new CliError(EXIT.usage, [`ringfence demo: ${flag} ${oneLine(text)}: must be a port from ${min} to ${max}`]);
 }
 
 interface DemoOptions extends Place {
@@ -101,10 +99,12 @@ async function playWithFences(
   const fences = await openDemoFences(specs, options.adminPort, narrator, chapters.story);
   const pods = createPods(specs, fences.connect);
   try {
-    narrator.print('Two Tempo clusters gossip side by side on this machine. Their members predate');
-    narrator.print('labels; a fence in front of each labels what leaves, and lets in only its own.');
-    narrator.print(`\n    Watch it at  ${fences.url}\n`);
-    narrator.print('Programs read /metrics, /api/v1/status and /api/v1/rejections there.\nCtrl-C ends the demo.\n');
+    narrator.print('Two simulated Tempo clusters are gossiping on this machine. Each member has a');
+    narrator.print('real fence, which adds the cluster label and rejects gossip from other rings.');
+    narrator.print(`\n    Web UI:  ${fences.url}\n`);
+    narrator.print(
+      'The same address serves /metrics, /api/v1/status and /api/v1/rejections.\nPress Ctrl-C to stop the demo.\n',
+    );
     if (options.opensBrowser) openBrowser(fences.url);
     const play = { pods, ...setting };
     const story = playOpening(play).then(() =>
@@ -117,7 +117,7 @@ async function playWithFences(
     await pods.leaveAll(LEAVE_TIMEOUT_MS);
     const { packets, streams } = fences.rejected();
     await fences.stop();
-    const what = `all members have left; the fences had rejected ${packets} packets and ${streams} connections`;
+    const what = `all members have stopped; the fences rejected ${packets} packets and ${streams} connections`;
     if (signal.aborted) narrator.say('plain', 'end', what);
   }
 }
@@ -130,13 +130,13 @@ async function playWithoutFences(specs: readonly PodSpec[], setting: Omit<Play, 
   });
   const pods = createPods(specs, connect);
   try {
-    narrator.print('The same two clusters, without fences.\n');
+    narrator.print('Two simulated Tempo clusters, without fences.\n');
     const play = { pods, ...setting };
     const merged = await Promise.race([playOpening(play).then(() => playBare(play)), aborted(signal)]);
     narrator.print(
       merged
-        ? '\nThe two rings are one: traces of one tenant now land in the store of the other. `ringfence demo` shows the same with fences.'
-        : '\nThe rings did not merge in time; run it again.',
+        ? "\nThe two rings have merged. With real Tempo, one cluster's traces would now end up in the other's storage. Run `ringfence demo` to see how fences prevent this."
+        : '\nThe rings did not merge in time. Run the demo again.',
     );
     return merged ? EXIT.ok : EXIT.failure;
   } finally {

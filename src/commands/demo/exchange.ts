@@ -120,7 +120,7 @@ function readMessage<T extends Message['type']>(
       settle();
     };
     const fail = (message: string) => finish(() => reject(new ExchangeError(message)));
-    const onEnd = () => fail(size === 0 ? 'EOF before an answer' : 'EOF inside the answer');
+    const onEnd = () => fail(size === 0 ? 'EOF before the response' : 'EOF inside the response');
     const onError = (error: Error) => fail(error.message);
     const onData = (chunk: Buffer) => {
       chunks.push(chunk);

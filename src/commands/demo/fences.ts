@@ -142,7 +142,7 @@ function configOf({ name, cluster, endpoint }: PodSpec): FenceConfig & { readonl
     ],
   });
   const [fence] = file.fences;
-  if (fence === undefined) throw new TypeError('one fence was written');
+  if (fence === undefined) throw new TypeError('the demo configuration has no fence');
   const mode = { kind: 'listen', listen: endpoint, app, appInside: true } as const;
   return { ...resolveFence(fence), stage: 'enforce', ceiling: undefined, mode };
 }

@@ -27,7 +27,7 @@ export async function expectFree(place: Place): Promise<void> {
   const error = await bindError([...members(place), ...admin(place)]);
   if (error === undefined) return;
   const wayOut = error.code === 'EADDRNOTAVAIL' ? addAliases(place) : await runElsewhere(place);
-  const guess = error.code === 'EADDRINUSE' ? ', perhaps another demo' : '';
+  const guess = error.code === 'EADDRINUSE' ? ', perhaps by another demo' : '';
   throw new CliError(EXIT.failure, [`ringfence demo: ${error.message}${guess}. ${wayOut}`]);
 }
 
@@ -68,7 +68,9 @@ async function runElsewhere(place: Place): Promise<string> {
   const adminPorts = steps.map((i) => ({ adminPort: FIRST_OTHER_ADMIN_PORT + i }));
   const moved = await firstFree(place, [...nets, ...gossipPorts], members);
   const free = moved && (await firstFree(moved, [{}, ...adminPorts], admin));
-  return free === undefined ? 'Choose others with --net, --gossip-port and --port' : `Run: ${commandFor(free)}`;
+  return free === undefined
+    ? 'Choose other addresses or ports with --net, --gossip-port and --port'
+    : `Run: ${commandFor(free)}`;
 }
 
 async function firstFree(

@@ -72,7 +72,7 @@ export const NAME_MAX_CHARS = 255;
 /** Encodes an address for gossip: 4 bytes for IPv4, or 16 for IPv6. */
 export function addressBytes(text: string): Uint8Array {
   const bytes = parseAddress(text);
-  if (bytes === undefined) throw new TypeError(`${text} is no IP address`);
+  if (bytes === undefined) throw new TypeError(`${text} is not an IP address`);
   return isV4Mapped(bytes) ? bytes.slice(12) : bytes;
 }
 

@@ -63,7 +63,9 @@ export async function playOpening({ pods, narrator, chapters, signal, speed }: P
     await until(() => pods.running(cluster).every((pod) => listOf(pod).length === names.length), signal);
     narrator.say(TONES[cluster], cluster, `the ring has formed: ${names.join(', ')}`);
   }
-  chapters.add('tempo-blue and tempo-green gossip side by side. Each member has a fence, which labels its gossip.');
+  chapters.add(
+    'tempo-blue and tempo-green are separate rings of simulated members. Each member has a fence, which labels its gossip.',
+  );
   await sleep(PACE_MS / speed, undefined, { signal });
   const [lost] = pods.running('tempo-green').filter(({ spec }) => spec.name === 'green-2');
   const address = lost?.spec.endpoint.address ?? '';
@@ -71,7 +73,7 @@ export async function playOpening({ pods, narrator, chapters, signal, speed }: P
   narrator.say('green', 'tempo-green', `green-2 crashes; its address ${address} is free again`);
   await sleep(PACE_MS / speed, undefined, { signal });
   await startAndJoin(pods, 'blue-2');
-  narrator.say('blue', 'tempo-blue', `scales up: the new pod blue-2 is given ${address}, the address that green-2 had`);
+  narrator.say('blue', 'tempo-blue', `scales up: the new pod blue-2 gets green-2's old address, ${address}`);
   chapters.add(`green-2 crashes. A new pod, blue-2, gets its address, ${address}.`);
 }
 
@@ -85,7 +87,7 @@ async function startAndJoin(pods: Pods, name: string): Promise<Pod> {
 
 async function replaceGreen2({ pods, narrator }: Play): Promise<void> {
   await startAndJoin(pods, 'green-3');
-  narrator.say('green', 'tempo-green', 'green-3 replaces green-2, at an address of its own');
+  narrator.say('green', 'tempo-green', 'green-3 replaces green-2, at a new address');
 }
 
 /** Makes a green member dial the stale address of green-2. */
@@ -98,17 +100,21 @@ async function rejoin({ pods, narrator, chapters, signal }: Play, turn: number):
   const tell = (tone: Tone, what: string) => {
     if (turn < DIALS_TOLD_MAX && !signal.aborted) narrator.say(tone, 'tempo-green', what);
   };
-  tell('green', `${dialler.spec.name} remembers a member at ${where} and dials it to join`);
+  tell('green', `${dialler.spec.name} still has the old address ${where}, and tries to join it`);
   try {
     const states = await dialler.member.join(target.spec.endpoint);
-    narrator.say('alarm', 'tempo-green', `${dialler.spec.name} was answered with ${states} members of another cluster`);
+    narrator.say('alarm', 'tempo-green', `${dialler.spec.name} received ${states} members of another cluster`);
   } catch (error) {
-    tell('green', `${dialler.spec.name} was turned away: ${error instanceof Error ? error.message : String(error)}`);
+    tell('green', `${dialler.spec.name} was rejected: ${error instanceof Error ? error.message : String(error)}`);
     if (turn === 0)
-      chapters.add(`${dialler.spec.name} remembers that address and dials it. The fence of blue-2 turns it away.`);
+      chapters.add(
+        `${dialler.spec.name} still has that address, and tries to join it. The fence of blue-2 rejects the connection.`,
+      );
   }
   if (turn === DIALS_TOLD_MAX - 1)
-    narrator.print(`          (it goes on every ${REJOIN_MS / 1_000} s; only the summary counts it from here)`);
+    narrator.print(
+      `          (this repeats every ${REJOIN_MS / 1_000} s; further attempts appear only in the summary)`,
+    );
 }
 
 /** Continues after the opening, with fences, until `signal` is aborted. */
@@ -120,7 +126,7 @@ export async function playFenced(play: Play, fences: StoryFences, mergeCommand: 
     await rejoin(play, turn);
     if (turn === 0) {
       await replaceGreen2(play);
-      chapters.add('tempo-green keeps dialling. The fence counts every attempt, and the rings stay apart.');
+      chapters.add('tempo-green keeps retrying. The fence rejects every attempt, and the rings stay separate.');
       chapters.end('To see a merge, restart with:', mergeCommand);
     }
     const nextMs = openedMs + ((turn + 1) * REJOIN_MS) / speed;
@@ -141,15 +147,17 @@ export async function playMerge(play: Play, fences: StoryFences, enforceCommand:
   await rejoin(play, 0);
   await sleep(REJOIN_MS / speed, undefined, { signal });
   await fences.observe();
-  narrator.say('fence', 'all fences', 'are forced back to observe: they label nothing and reject nobody');
-  chapters.add('The demo forces every fence back to observe, where it labels nothing and rejects nobody.');
+  narrator.say('fence', 'all fences', 'are forced back to observe, so they no longer label or reject gossip');
+  chapters.add('The demo forces every fence back to observe, so gossip is no longer labelled or rejected.');
   await sleep(PACE_MS / speed, undefined, { signal });
   const hasGreens = (pod: Pod) => listOf(pod).some((name) => name.startsWith('green'));
   do {
     await rejoin(play, 1);
     await sleep(PACE_MS / speed, undefined, { signal });
   } while (!pods.running('tempo-blue').some(hasGreens));
-  chapters.add('The next dial gets through. The two rings are one. Blue can tell, as it has seen the green label.');
+  chapters.add(
+    "The next join succeeds, and the rings merge. Blue's fences detect the merge, because they saw green's cluster label earlier.",
+  );
   const guided = guideSeparation(play, fences, enforceCommand);
   const summaries = keepSummarising(play, fences);
   await Promise.all([guided, summaries]);
@@ -165,7 +173,10 @@ async function guideSeparation(play: Play, fences: StoryFences, enforceCommand: 
     narrator.print(`\n${text}\n\n${enforceCommand(ring)}\n`);
     await until(() => fences.isEnforcing(ring), signal, Number.POSITIVE_INFINITY);
   };
-  await ask('tempo-blue', 'The demo can skip the safety checks. To separate its rings, run this in a second terminal:');
+  await ask(
+    'tempo-blue',
+    'In this demo it is fine to skip the safety checks. To separate the rings, run this in a second terminal:',
+  );
   await ask('tempo-green', 'tempo-blue is protected again. Protect tempo-green too, skipping accept and label:');
   const ending = "Both rings are at enforce again, and reject each other's gossip.";
   chapters.end(ending);
@@ -211,7 +222,7 @@ export async function playBare(play: Play): Promise<boolean> {
   // green-2 may still be listed, because the merge is quick but detecting its death takes several seconds.
   const living = new Set(names());
   for (const pod of everyone()) {
-    const list = listOf(pod).map((name) => (living.has(name) ? name : `${name} (dead, not noticed yet)`));
+    const list = listOf(pod).map((name) => (living.has(name) ? name : `${name} (dead, not detected yet)`));
     narrator.say(done ? 'alarm' : 'plain', pod.spec.name, `${list.length} members in its list: ${list.join(' ')}`);
   }
   return done;
@@ -221,7 +232,8 @@ export async function playBare(play: Play): Promise<boolean> {
 async function until(condition: () => boolean, signal: AbortSignal, timeoutMs = FORM_TIMEOUT_MS): Promise<void> {
   const deadlineMs = performance.now() + timeoutMs;
   while (!condition()) {
-    if (performance.now() > deadlineMs) throw new Error(`the rings did not get there within ${timeoutMs} ms`);
+    if (performance.now() > deadlineMs)
+      throw new Error(`the rings did not reach the expected state within ${timeoutMs} ms`);
     await sleep(50, undefined, { signal });
   }
 }

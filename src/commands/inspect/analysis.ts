@@ -128,7 +128,7 @@ export class Analysis {
     }
     // If the capture truncated a packet, only its label can be evaluated.
     if (missing === 0) this.#takePacket(origin, packet);
-    else this.#addProblem(origin, 'cut', 'The capture cut the packet short: take it with tcpdump -s 0.');
+    else this.#addProblem(origin, 'cut', 'The packet is truncated: capture with tcpdump -s 0.');
     this.#onFrame?.({ frame: number, at: timeText(atMs), ...route, label: sender.label, text: packetText(packet) });
   }
 
@@ -170,7 +170,7 @@ export class Analysis {
     if (this.#onFrame === undefined) return;
 
     const texts = packet === undefined ? [] : [packetText(packet)];
-    texts.push(...(request?.texts ?? []), ...(answer?.texts ?? []).map((text) => `answer: ${text}`));
+    texts.push(...(request?.texts ?? []), ...(answer?.texts ?? []).map((text) => `response: ${text}`));
     if (missing > 0) texts.push(`${missing} bytes are not in the capture`);
     this.#onFrame({
       frame: moment.number,

@@ -62,16 +62,16 @@ function notesOf(reader: CaptureReader, { ports, dissector, traffic, rings, find
       .skipped()
       .map(
         ({ first, count }) =>
-          `left out ${placeText(first)}${count > 1 ? ` and ${count - 1} more like it` : ''}, ${CAPTURE_SENTENCES[first.reason]}`,
+          `skipped ${placeText(first)}${count > 1 ? ` and ${count - 1} more like it` : ''}, ${CAPTURE_SENTENCES[first.reason]}`,
       ),
-    cutBytes > 0 && `the last record is cut short: ${cutBytes} bytes of it are there`,
-    counts.cut > 0 && `a snapshot length cut ${counts.cut} frames: capture with tcpdump -s 0`,
+    cutBytes > 0 && `the last record is truncated after ${cutBytes} bytes`,
+    counts.cut > 0 && `the snapshot length truncated ${counts.cut} frames: capture with tcpdump -s 0`,
     counts.linkUnknown > 0 &&
-      `${counts.linkUnknown} frames are of link types that are not read (${dissector.unknownLinks().join(', ')})`,
-    counts.malformed > 0 && `${counts.malformed} frames have broken or cut IP, UDP or TCP headers`,
-    lost > 0 && `${lost} datagrams lack fragments`,
-    analysis.gaps > 0 && `${analysis.gaps} TCP exchanges lack bytes that the capture missed; they are read up to there`,
-    analysis.midway > 0 && `${analysis.midway} TCP connections began before the capture and are not read`,
+      `${counts.linkUnknown} frames have unsupported link types (${dissector.unknownLinks().join(', ')})`,
+    counts.malformed > 0 && `${counts.malformed} frames have malformed or truncated IP, UDP or TCP headers`,
+    lost > 0 && `${lost} datagrams have missing fragments`,
+    analysis.gaps > 0 && `${analysis.gaps} TCP exchanges have gaps in the capture, and were read only up to the gap`,
+    analysis.midway > 0 && `${analysis.midway} TCP connections began before the capture, and were skipped`,
 
     sealed > 0 && sealedNote(sealed, analysis.keyring !== undefined, flows),
     counts.encryptedTunnel > 0 &&
@@ -81,7 +81,7 @@ function notesOf(reader: CaptureReader, { ports, dissector, traffic, rings, find
 
     evicted > 0 && `${evicted} TCP connections were abandoned to limit memory use`,
     analysis.budget.refused > 0 &&
-      `${analysis.budget.refused} packets or encrypted streams were too large to be collected`,
+      `${analysis.budget.refused} packets or encrypted streams were too large to reassemble`,
     traffic.leftOut.flows > 0 && `${traffic.leftOut.flows} frames are missing from the flow table, which is full`,
     traffic.leftOut.labels > 0 && `${traffic.leftOut.labels} frames are missing from the label table, which is full`,
     traffic.leftOut.problems > 0 && `${traffic.leftOut.problems} problems are not listed`,
@@ -95,7 +95,7 @@ function notesOf(reader: CaptureReader, { ports, dissector, traffic, rings, find
 
 function sealedNote(frames: number, hasKeys: boolean, flows: readonly FlowRow[]): string {
   const start = `${frames} frames are encrypted and`;
-  if (!hasKeys) return `${start} no key decrypts them: give the gossip keys with --key-file`;
+  if (!hasKeys) return `${start} no key decrypts them: pass the gossip keys with --key-file`;
   return flows.some(({ encrypted }) => encrypted === 'opened')
     ? `${start} the given keys decrypt only other frames: add the keys of the flows marked "sealed"`
     : `${start} the given keys decrypt nothing: check that they are this ring's, from the time of the capture`;

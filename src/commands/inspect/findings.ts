@@ -99,7 +99,7 @@ export class Findings {
     if (own === undefined) remember(this.#answered, from, evidence);
     const [first] = own?.values() ?? [];
     if (first === undefined || own?.has(evidence.label) === true) return;
-    const sentence = `${from}, which sends with ${labelName(first.label)}, answered a push/pull with ${labelName(evidence.label)}: its members are now known there`;
+    const sentence = `${from}, which sends with ${labelName(first.label)}, answered a push/pull with ${labelName(evidence.label)}, so the other ring now knows its members`;
     this.add('answered_across_labels', sentence, [evidence, first]);
   }
 
@@ -119,7 +119,7 @@ export class Findings {
     labels.set(evidence.label, evidence);
     if (labels.size === 1) return;
     const names = [...labels.keys()].map(labelName).join(' and ');
-    const sentence = `${escapeText(tuple.name)} at ${formatEndpoint(tuple)} is gossiped alive with ${names}: the rings have merged, or one member serves both`;
+    const sentence = `${escapeText(tuple.name)} at ${formatEndpoint(tuple)} is alive in gossip with ${names}: the rings have merged, or one member belongs to both`;
     this.add('merged_tuple', sentence, [...labels.values()]);
   }
 
@@ -161,7 +161,7 @@ export class Findings {
     const other = place.seen.get(place.now);
     if (before !== undefined && other !== undefined && place.now !== where && !place.isShared) {
       place.isShared = true;
-      const sentence = `${escapeText(tuple.name)} is alive at ${where} and at ${place.now} alternately, under ${labelName(evidence.label)}: two members have one name`;
+      const sentence = `${escapeText(tuple.name)} alternates between ${where} and ${place.now} in gossip with ${labelName(evidence.label)}: two members have the same name`;
       this.add('name_at_two_addresses', sentence, [before, other, evidence]);
     }
     place.now = where;

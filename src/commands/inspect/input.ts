@@ -20,7 +20,7 @@ const READ_ERRORS: Readonly<Record<string, string>> = {
   EACCES: 'permission denied',
   EISDIR: 'it is a directory',
   Z_DATA_ERROR: 'its gzip data is damaged: copy the file again',
-  Z_BUF_ERROR: 'its gzip data is cut short: copy the file again, or pipe it in with gzip -dc',
+  Z_BUF_ERROR: 'its gzip data is truncated: copy the file again, or pipe it in with gzip -dc',
 };
 
 interface InputOptions {

@@ -54,7 +54,7 @@ export async function inspect(file: string, flags: InspectFlags): Promise<number
     stop.signal,
     async (chunk) => reader.push(chunk) && output.flush(),
   ).finally(() => clearInterval(timer));
-  if (stop.signal.aborted && flags.follow !== true) notes.push('reading was interrupted: this report ends there');
+  if (stop.signal.aborted && flags.follow !== true) notes.push('reading was interrupted, so this report is incomplete');
   stop.abort();
   reader.end();
   analysis.dissector.end();

@@ -66,7 +66,7 @@ export class Merges {
     if (first === undefined && this.#owners.size < REMEMBERED_MAX) this.#owners.set(key, now);
     if (!first || first.name === now.name) return;
     this.#owners.set(key, null);
-    const sentence = `${handoverText([first, now])}: a restart under a new name, or a recycled address`;
+    const sentence = `${handoverText([first, now])}: either a restart under a new name, or a reused address`;
     this.#findings.observe(now.place, { kind: 'address_changed_name', sentence, evidence: [first.evidence, evidence] });
   }
 
@@ -103,18 +103,18 @@ export class Merges {
     const both = `${namesText(one)} and ${namesText(other)}`;
     const handover = handoverBetween(one, other) ?? tables.map(handoverAtSender).find(Boolean);
     if (handover === undefined) {
-      const sentence = `two groups that did not know each other became one ring: ${both}. If they are two clusters, this is a merge; a partition that heals, or members that start together, look the same`;
+      const sentence = `two groups that did not know each other became one ring: ${both}. If they are two clusters, this is a merge. However, a healed network partition or members that start together look the same`;
       this.#findings.observe(both, { kind: 'groups_met', sentence, evidence });
       return;
     }
     const [{ place, evidence: seen }] = handover;
-    const why = seen.label === null ? 'No label kept them apart' : `They met under ${labelName(seen.label)}`;
+    const why = seen.label === null ? 'Neither had a cluster label' : `Both used ${labelName(seen.label)}`;
     this.#findings.add(
       'rings_merged',
       `two rings merged into one through the address ${place}: ${both}. ${why}`,
       evidence,
     );
-    const sentence = `${handoverText(handover)}: the address went to a member of another ring`;
+    const sentence = `${handoverText(handover)}: the address was reassigned to a member of another ring`;
     this.#findings.add(
       'address_recycled',
       sentence,
@@ -188,7 +188,7 @@ function handoverAtSender({ rows, evidence }: Table): Handover | undefined {
 
 /** Gossip about the old member may arrive after gossip about the new one, so the text does not imply an order. */
 function handoverText([one, other]: Handover): string {
-  return `${one.place} changed its member's name (${one.name}, ${other.name})`;
+  return `the member name at ${one.place} changed (${one.name}, ${other.name})`;
 }
 
 function namesText(members: readonly Member[]): string {

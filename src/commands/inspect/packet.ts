@@ -83,7 +83,7 @@ export function packetText({ messages, malformed, exploit, encrypted, failures }
   const texts = messages.map(messageText);
   if (malformed !== undefined) texts.push(`malformed: ${malformed}`);
   if (exploit !== undefined) texts.push(`HARMFUL: ${exploit}`);
-  if (encrypted === 'sealed') texts.push('encrypted, no key fits');
+  if (encrypted === 'sealed') texts.push('encrypted, no matching key');
   for (const { reason } of failures) texts.push(`unreadable: ${reason}`);
   return joinTexts(texts);
 }

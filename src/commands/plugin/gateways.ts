@@ -37,7 +37,7 @@ export class Gateways {
     const { found, unresponsive } = await this.#search(this.#pods, () => true);
     if (found !== undefined) return found;
     const first = unresponsive[0] as Unresponsive;
-    throw failure(`no gateway answers. See ${listCommand(this.#cluster, first.pod)} (${describeFailure(first)})`);
+    throw failure(`no gateway responds. See ${listCommand(this.#cluster, first.pod)} (${describeFailure(first)})`);
   }
 
   /**
@@ -87,7 +87,7 @@ export class Gateways {
     }
     const wanted = fence === undefined ? `a fence in ring ${ring}` : `a fence named ${fence}`;
     return failure(
-      `no gateway that answered (${answered.length} of ${this.#pods.length}) has ${wanted}. Check the gateway on a member's node, and choose it with --node`,
+      `no gateway that responded (${answered.length} of ${this.#pods.length}) has ${wanted}. Check the gateway on a member's node, and choose it with --node`,
     );
   }
 }

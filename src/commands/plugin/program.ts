@@ -14,7 +14,7 @@ interface GlobalFlags extends Target {
 const NAMESPACE_HELP =
   'the namespace that Ringfence is installed in (default: search for it); for check, a namespace to check (default: all; may be repeated)';
 
-const RING_HELP = 'the ring, as `kubectl get gossiprings -A` names it';
+const RING_HELP = "the ring's name, as shown by `kubectl get gossiprings -A`";
 
 const STATUS_HELP = `
 Other flags go to \`ringfence status --fleet\` in a gateway:
@@ -62,7 +62,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
       .description(description)
       .option('--ring <name>', RING_HELP)
       .option('--release <name>', 'the Helm release, if there are several installations')
-      .option('--node <name>', "use this node's gateway (default: any that answers)");
+      .option('--node <name>', "use this node's gateway (default: any that responds)");
   const passThrough = (command: Command, run: (flags: PluginFlags, args: readonly string[]) => Promise<number>) =>
     command
       .allowUnknownOption()

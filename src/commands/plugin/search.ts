@@ -60,7 +60,7 @@ export function searchGateways(
     };
     const probeOne = async (pod: Pod) => {
       running++;
-      unanswered.set(pod, `no answer within ${NEXT_PROBE_AFTER_MS / 1_000} s`);
+      unanswered.set(pod, `no response within ${NEXT_PROBE_AFTER_MS / 1_000} s`);
       try {
         const overview = await withDeadline(clock, PROBE_MAX_MS, (deadline) => probe(pod, deadline), search.signal);
         unanswered.delete(pod);

@@ -71,7 +71,7 @@ function manyPods(fence: FenceShape) {
       .unwrap()
       .omit({ pods: true })
       .prefault({})
-      .describe("Admission rules in addition to the ring's pods."),
+      .describe("Addresses to allow in addition to the ring's pods."),
     transparent: transparent
       .unwrap()
       .omit({ port: true, proxyPort: true, host: true })
@@ -94,21 +94,21 @@ export function gatewaySchema(fence: FenceShape) {
       selector: selectors
         .optional()
         .describe(
-          'Which pods are members of a ring: a label selector, as `kubectl get pods -l` takes it, or a list of several, of which one must match. Without it: the pods with `app.kubernetes.io/part-of=memberlist`, those of known apps, and the other pods of their releases that listen on the gossip port.',
+          'A Kubernetes label selector for member pods, or a list of alternatives. By default: `app.kubernetes.io/part-of=memberlist`, known apps, and other pods of their releases that listen on the gossip port.',
         ),
-      namespaces: namespaces.describe('The namespaces whose pods are watched. Empty: all namespaces.'),
+      namespaces: namespaces.describe('Namespaces to watch. Empty: all.'),
       ports: z
         .array(gossipPort)
         .min(1)
         .max(16)
         .prefault(GOSSIP_PORTS)
         .describe(
-          "The gossip ports: names (* and ?) and numbers of container ports. Each of them is a ring, and gets a fence. If a pod's containers list none of them, the numbers in this list are used. Known apps have their own.",
+          'The gossip ports, as container port names (* and ?) or numbers. Each match is a separate ring. If none matches, the listed numbers are used. Known apps have their own defaults.',
         ),
       cluster: clusterTemplate
         .default(DEFAULT_CLUSTER)
         .describe(
-          'The name of the ring that a pod belongs to, which is its cluster label: text with pod labels in braces, {namespace}, and {port}, which pods with several gossip ports need. Known apps have their own.',
+          "Template for the ring's name and cluster label. Braces take pod labels, {namespace} and {port} (required with several gossip ports). Known apps have their own defaults.",
         ),
       api,
       ...open(manyPods(fence)),
@@ -119,17 +119,17 @@ export function gatewaySchema(fence: FenceShape) {
               .string()
               .min(1)
               .max(NAME_PATTERN_MAX_CHARS)
-              .describe('The name that `gateway.cluster` gives the ring, or a pattern of it (* and ?).'),
-            cluster: clusterTemplate.optional().describe('Another cluster label in place of that name.'),
+              .describe('The name from `gateway.cluster`, or a pattern (* and ?).'),
+            cluster: clusterTemplate.optional().describe('A cluster label that replaces that name.'),
             ...ringSettings(fence),
           }),
         )
         .max(256)
         .default([])
-        .describe('Settings of single rings. If several entries match a ring, the later ones win.'),
+        .describe('Per-ring settings. Later entries override earlier ones.'),
     })
     .describe(
-      'Guard the memberlist pods of a Kubernetes node from outside, with `ringfence gateway`. Fence settings given here apply to all pods, and those in `rings` to one ring. The exceptions are the settings that differ for each pod: `name`, `listen`, `app.address`, and the ports.',
+      'Settings of `ringfence gateway`. It also takes the fence settings above, except `name`, `listen`, `app.address` and the ports.',
     );
 }
 

@@ -46,8 +46,7 @@ export function readConfigText(file: string): string {
     // Reading a pipe or a device might never finish.
     if (!stat.isFile() && !stat.isDirectory()) throw new Error('it is not a regular file');
     const { size } = stat;
-    if (size > CONFIG_MAX_BYTES)
-      throw new Error(`it has ${size} bytes; a configuration has at most ${CONFIG_MAX_BYTES}`);
+    if (size > CONFIG_MAX_BYTES) throw new Error(`it has ${size} bytes, and the limit is ${CONFIG_MAX_BYTES}`);
     return decodeConfig(readFileSync(file));
   } catch (error) {
     throw new ConfigError([`${file}: cannot be read: ${readError(error)}`], { cause: error });
@@ -67,7 +66,7 @@ export function parseConfig(text: string, file: string, env: Env): Config {
 }
 
 const MANIFEST =
-  "this is a Kubernetes manifest: give the configuration itself, which is the text under a ConfigMap's data";
+  "this is a Kubernetes manifest: pass the configuration itself, which is the text under the ConfigMap's data";
 
 function parseExactly(text: string, file: string, env: Env): Config {
   const yaml = readYaml(text);
@@ -75,7 +74,7 @@ function parseExactly(text: string, file: string, env: Env): Config {
   const complain = (problems: readonly Problem[]): never => {
     throw new ConfigError(formatProblems(problems, file, yaml.lineOf));
   };
-  if (yaml.value === null) complain([{ path: [], message: 'the file holds no configuration' }]);
+  if (yaml.value === null) complain([{ path: [], message: 'the file contains no configuration' }]);
   if (isSet(yaml.value, ['kind']) && isSet(yaml.value, ['metadata'])) complain([{ path: [], message: MANIFEST }]);
   const { value, problems } = expandVariables(yaml.value, env);
   if (problems.length > 0) complain(problems);

@@ -30,12 +30,12 @@ export function findNotes(file: ConfigFile, raw: unknown, fences: readonly Fence
     if (fence.listen !== undefined && fence.app.sends === 'own' && fence.wire !== 'own' && stage === 'accept') {
       note(
         'warn',
-        'a listen fence does not see what the app dials: the app (sends own) puts its label on the wire at accept too, and members that predate labels drop it',
+        "in listen mode the app's outbound connections bypass the fence, so the app (sends: own) sends its cluster label even at accept, and members without label support drop that gossip",
         'wire',
       );
     }
     if (fence.listen !== undefined && fence.engine === 'linux') {
-      note('info', 'has no effect: listen mode has one engine, Node.js sockets', 'engine');
+      note('info', 'has no effect: listen mode always uses Node.js sockets', 'engine');
     }
   });
   if (file.gateway !== undefined) {
@@ -60,7 +60,7 @@ function noteAnywhere(fence: FenceFile, stage: string, note: Say): void {
   noteWideNetworks(fence, note);
   if (fence.encryption.reseal === 'on') noteReseal(fence, stage, note);
   if (fence.transparent?.whenDown === 'open') {
-    note('warn', 'gossip passes UNFENCED while this fence is down', 'transparent', 'whenDown');
+    note('warn', 'gossip is NOT FILTERED while this fence is down', 'transparent', 'whenDown');
   }
 }
 
@@ -76,17 +76,23 @@ function noteWideNetworks({ admit }: FenceFile, note: Say): void {
     if (prefix >= PREFIX_MIN_BITS) continue;
     const whom = prefix === 0 ? `EVERY ${family.replace('ip', 'IP')} ADDRESS` : 'FAR MORE THAN ONE NETWORK';
     const effect =
-      'unlabelled frames of other rings pass at accept and label, and outbound frames go to them at every stage';
-    note('warn', `${text} ADMITS ${whom}: ${effect}; name the members' own network or DNS name`, 'admit', 'cidrs', i);
+      'unlabelled gossip from other rings is allowed at accept and label, and outbound gossip to them at every stage';
+    note(
+      'warn',
+      `${text} ALLOWS ${whom}: ${effect}; use the members' own network or DNS name instead`,
+      'admit',
+      'cidrs',
+      i,
+    );
   }
 }
 
 /** Explains at which stage a fence starts if none is configured. */
 function noteStart({ stage }: FenceFile, stateFile: string, floor: string, note: Say): void {
-  const first = `${stateFile === '' ? '' : 'the state file, then '}the fences of the first peers`;
-  const last = floor === 'accept' ? 'accept, because the app and the wire have different label modes' : 'observe';
+  const first = `${stateFile === '' ? '' : 'the state file, then '}the peers' fences`;
+  const last = floor === 'accept' ? 'accept, because the app and wire have different label modes' : 'observe';
   const what = stage === 'auto' ? 'auto' : 'no stage is set';
-  note('info', `${what}: ${first} say where it starts; without an answer at ${last}`);
+  note('info', `${what}: the initial stage comes from ${first}, and defaults to ${last}`);
 }
 
 /** `has` returns whether the file sets a value explicitly, even if it equals the default. */
@@ -99,11 +105,16 @@ function noteTls({ app, tls }: FenceFile, has: (...path: Path) => boolean, note:
     return;
   }
   if (!tls.clientAuth) {
-    const message = "anyone may open TLS to this fence, and speak to the app with the fence's certificate";
+    const message = "anyone can open a TLS connection to this fence, and reach the app with the fence's certificate";
     note('warn', message, 'tls', 'clientAuth');
   }
   if (tls.verifyServer === 'none') {
-    note('warn', 'no certificate of a member that the fence dials is verified', 'tls', 'verifyServer');
+    note(
+      'warn',
+      'the fence does not verify the certificates of the members that it connects to',
+      'tls',
+      'verifyServer',
+    );
   }
 }
 
@@ -120,27 +131,28 @@ function noteInspection({ admit, limits, quarantine }: FenceFile, stage: string,
     }
     note(
       'warn',
-      'inspection is off: members are not known, and no merge alarm is raised',
+      'inspection is off, so the fence cannot list members or detect merges',
       'limits',
       'inspectBytesPerSecond',
     );
   }
   if (quarantine && (admit.dns.length > 0 || admit.pods !== undefined)) {
-    const why = `${admit.dns.length > 0 ? 'DNS' : 'the API server'} lags behind the ring, so of the admission rules only admit.names decides what is stripped`;
-    note('info', `strips no member because of its address: ${why}`, 'quarantine');
+    const why = `${admit.dns.length > 0 ? 'DNS' : 'the API server'} lags behind the ring, so admit.names is the only part of the allowlist that quarantine uses`;
+    note('info', `does not remove members because of their address: ${why}`, 'quarantine');
   }
-  if (quarantine && stage === 'observe') note('warn', 'has no effect at observe, which changes nothing', 'quarantine');
+  if (quarantine && stage === 'observe')
+    note('warn', 'has no effect at observe, which does not modify gossip', 'quarantine');
 }
 
 function noteReseal({ listen }: FenceFile, stage: string, note: Say): void {
   const say = (level: Note['level'], message: string) => note(level, message, 'encryption', 'reseal');
   say(
     'info',
-    'is safe once every fence of the ring has the keys: one without them would hand its app frames that the app cannot decrypt',
+    'is safe only once every fence of the ring has the keys: a fence without them would forward gossip that its app cannot decrypt',
   );
-  if (stage === 'observe') say('warn', 'has no effect at observe, which changes nothing');
+  if (stage === 'observe') say('warn', 'has no effect at observe, which does not modify gossip');
   if (listen !== undefined) {
-    say('warn', 'a listen fence does not see what the app dials: only its answers are encrypted again');
+    say('warn', "in listen mode the app's outbound connections bypass the fence, so only its replies are re-encrypted");
   }
 }
 
@@ -150,30 +162,24 @@ function noteAdmission({ admit, stage: written }: FenceFile, stage: string, note
   const byAddress = cidrs.length + dns.length > 0 || pods !== undefined;
   if (!byAddress && names.length === 0) {
     if (stage === 'observe' && written !== 'auto') return;
-    const until = stage === 'enforce' ? 'outbound frames to anyone' : 'unlabelled frames of anyone';
-    const when = written === 'auto' ? 'from accept on' : `at stage ${stage}`;
+    const until = stage === 'enforce' ? 'outbound gossip to any address' : 'unlabelled gossip from any address';
+    const when = written === 'auto' ? 'at accept or higher' : `at stage ${stage}`;
     note(
       'warn',
-      `NO ADMISSION RULES ${when}: ${until} pass; name the members in admit.cidrs, admit.dns or admit.pods`,
+      `NO ALLOWLIST ${when}: ${until} is allowed; list the members in admit.cidrs, admit.dns or admit.pods`,
       'admit',
     );
   } else if (!byAddress) {
-    const message =
-      'admit.names alone admits every address at which gossip has not named a member yet: add cidrs, dns or pods';
+    const message = 'admit.names alone allows every address that has no known member yet: add cidrs, dns or pods';
     note('warn', message, 'admit', 'names');
   }
   if (cidrs.length > 0 && dns.length > 0) {
-    note(
-      'info',
-      'one matching rule is enough: an address in cidrs is admitted even if DNS does not list it',
-      'admit',
-      'dns',
-    );
+    note('info', 'one match is enough: an address in cidrs is allowed even if DNS does not list it', 'admit', 'dns');
   }
   if (pods !== undefined && cidrs.length + dns.length > 0) {
     note(
       'info',
-      'one matching rule is enough: an address in cidrs or dns is admitted even if it is not one of these pods',
+      'one match is enough: an address in cidrs or dns is allowed even if it is not one of these pods',
       'admit',
       'pods',
     );

@@ -30,16 +30,16 @@ export const api = z
       .string()
       .max(1_024)
       .refine(isServer, {
-        error: 'must be an https URL, or an http one of this machine, as kubectl proxy has it: http://127.0.0.1:8001',
+        error: 'must be an https URL, or a local http URL such as that of kubectl proxy: http://127.0.0.1:8001',
       })
-      .describe('Its URL: `https://HOST:PORT`, or `http://127.0.0.1:8001` beside `kubectl proxy`.'),
-    tokenFile: file('The file with the bearer token for the API server.'),
-    caFile: file('PEM certificates of the CA that signed the server certificate.'),
-    certFile: file('PEM client certificate, to authenticate without a token.'),
-    keyFile: file('PEM private key of that certificate.'),
+      .describe('`https://HOST:PORT`, or `http://127.0.0.1:8001` for `kubectl proxy`.'),
+    tokenFile: file('Bearer token file.'),
+    caFile: file('PEM CA certificates.'),
+    certFile: file('PEM client certificate.'),
+    keyFile: file('PEM client key.'),
   })
   .optional()
-  .describe('The Kubernetes API server, for a process that runs outside a pod. In a pod, the service account is used.');
+  .describe('The Kubernetes API server, when running outside a pod.');
 
 /** Allows plain HTTP only on loopback, because a token must not leave the machine unencrypted. */
 function isServer(text: string): boolean {
@@ -51,13 +51,9 @@ function isServer(text: string): boolean {
 
 export const admitPods = z
   .strictObject({
-    selector: selectors.describe(
-      'A label selector, as `kubectl get pods -l` takes it, or a list of several, of which one must match.',
-    ),
-    namespaces: namespaces.describe("The namespaces of those pods. Empty: the namespace of the fence's own pod."),
+    selector: selectors.describe('A Kubernetes label selector, or a list of alternatives.'),
+    namespaces: namespaces.describe("Empty: the fence's own namespace."),
     api,
   })
   .optional()
-  .describe(
-    'Admits the addresses of these pods, which are watched through the Kubernetes API server. Not for a gateway, which knows the pods of each ring.',
-  );
+  .describe('Allow these pods, as listed by the API server. Gateways do this automatically.');

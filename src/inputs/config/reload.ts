@@ -97,7 +97,10 @@ export function createReload(options: ReloadOptions): Reload {
     const fixed = fixedChanges(running.file, next.file);
     if (fixed.length > 0) {
       const more = fixed.length > NAMED_MAX ? ` and ${fixed.length - NAMED_MAX} more` : '';
-      return { outcome: 'rejected', why: [`only a restart can change ${fixed.slice(0, NAMED_MAX).join(', ')}${more}`] };
+      return {
+        outcome: 'rejected',
+        why: [`changing ${fixed.slice(0, NAMED_MAX).join(', ')}${more} requires a restart`],
+      };
     }
     const why = await options.take(next, running);
     partlyTaken = why !== undefined;
@@ -223,8 +226,8 @@ function problemOf(result: ReloadResult): string | undefined {
     case 'in_force':
       return undefined;
     case 'waits':
-      return `the new configuration waits: ${result.why}`;
+      return `the new configuration is pending: ${result.why}`;
     case 'rejected':
-      return `the new configuration is rejected: ${result.why.join('; ')}`;
+      return `the new configuration was rejected: ${result.why.join('; ')}`;
   }
 }

@@ -18,7 +18,7 @@ function only<Group extends z.ZodOptional>(group: Group, ...names: readonly stri
 
 export const ringSpecSchema = z.strictObject({
   stage: stage.describe(
-    'The stage that the whole ring goes to: up by one stage at a time, each when it is safe on every node, and down at once. auto is enforce.',
+    "The ring's target stage. The ring advances one stage at a time, when that is safe on every node. A lower stage applies immediately. auto means enforce.",
   ),
   quarantine,
   shield,

@@ -19,10 +19,7 @@ export function findProblems(file: ConfigFile): Problem[] {
     problems.push(...found.map(({ path, message }) => ({ path: [...place, ...path], message })));
   if (file.fences.length === 0 && file.gateway === undefined) report('is missing', 'fences');
   if (file.fences.length > 0 && file.gateway !== undefined) {
-    report(
-      'fences and gateway exclude each other: a process runs either the fences listed here or those of a Kubernetes node',
-      'gateway',
-    );
+    report('fences and gateway cannot both be set: a process runs either the listed fences or a gateway', 'gateway');
   }
   for (const [i, fence] of file.fences.entries()) addAll(findFenceProblems(fence), 'fences', i);
   if (file.gateway !== undefined) addAll(ofSamples(file.gateway, findFenceProblems), 'gateway');
@@ -38,7 +35,7 @@ export function findFenceProblems(fence: FenceFile): Problem[] {
   checkMode(fence, report);
   checkStage(fence, report);
   if (fence.quarantine && fence.limits.inspectBytesPerSecond === 0) {
-    const why = 'needs inspection, which limits.inspectBytesPerSecond: 0 turns off: no foreigner would be known';
+    const why = 'needs inspection to detect foreign members, but limits.inspectBytesPerSecond: 0 turns inspection off';
     report(why, 'quarantine');
   }
   checkEncryption(fence, report);
@@ -49,23 +46,23 @@ export function findFenceProblems(fence: FenceFile): Problem[] {
 }
 
 /** `local` is rejected rather than ignored, so that nobody assumes that it works. */
-const LOCAL_WHY = 'has no effect: a gateway is configured under gateway, in place of fences';
+const LOCAL_WHY = 'has no effect: to configure a gateway, replace the fences section with gateway';
 
 function checkMode({ transparent, listen, app, engine }: FenceFile, report: Report): void {
   if (transparent !== undefined && listen !== undefined) {
-    report('listen and transparent exclude each other: keep one of them', 'listen');
+    report('listen and transparent cannot both be set: remove one', 'listen');
   } else if (transparent !== undefined) {
     if (app.address !== '') {
-      report('is for listen: a transparent fence finds the app at its own address', 'app', 'address');
+      report("applies only to listen mode: a transparent fence uses the app's own address", 'app', 'address');
     }
     if (engine === 'portable') {
-      report('a transparent fence has no portable engine: leave it out, or use listen', 'engine');
+      report('a transparent fence has no portable engine: remove this setting, or use listen', 'engine');
     }
     if ([transparent.port, ...transparent.peerPorts].includes(transparent.proxyPort)) {
       report('must differ from the gossip ports that are redirected to it', 'transparent', 'proxyPort');
     }
     if (transparent.uid === ISTIO_UID) {
-      const why = `${ISTIO_UID} is Istio's proxy, whose traffic passes every rule: give the fence a uid of its own`;
+      const why = `${ISTIO_UID} is the uid of Istio's proxy, whose traffic is not intercepted: give the fence its own uid`;
       report(why, 'transparent', 'uid');
     }
   } else if (listen === undefined) {
@@ -73,7 +70,7 @@ function checkMode({ transparent, listen, app, engine }: FenceFile, report: Repo
   } else if (app.address === '') {
     report('listen needs app.address, the address and port where the app itself listens', 'app', 'address');
   } else if (isOwnApp(listen, app.address)) {
-    report('is the address that the fence listens on', 'app', 'address');
+    report('must differ from the address that the fence listens on', 'app', 'address');
   }
 }
 
@@ -90,7 +87,7 @@ function isWildcard(address: string): boolean {
 
 /** Why a listen fence cannot go beyond accept for an app that sends no label. */
 export const LISTEN_CEILING_WHY =
-  'a listen fence sees inbound gossip only, so an app that sends no label (app.sends: none) would stay unlabelled on the wire and be cut off; its ceiling is accept, use transparent to go further';
+  'listen mode cannot label outbound gossip, so an app that sends no cluster label (app.sends: none) would be cut off above accept; use transparent mode to go further';
 
 function checkStage(fence: FenceFile, report: Report): void {
   const { stage, listen } = fence;
@@ -104,7 +101,7 @@ function checkStage(fence: FenceFile, report: Report): void {
 
 function checkEncryption({ encryption: { keyFiles, reseal } }: FenceFile, report: Report): void {
   if (reseal === 'on' && keyFiles.length === 0) {
-    report('needs the gossip keys: name them in keyFiles', 'encryption', 'reseal');
+    report('needs the gossip keys: list their files in keyFiles', 'encryption', 'reseal');
   }
   keyFiles.forEach((file, i) => {
     if (keyFiles.indexOf(file) !== i) report('this file is listed twice', 'encryption', 'keyFiles', i);
@@ -116,18 +113,22 @@ function checkTls({ app: { transport }, tls }: FenceFile, report: Report): void 
   if (!transport.endsWith('-tls')) {
     for (const key of ['certFile', 'keyFile', 'caFile', 'serverName'] as const) {
       if (tls[key] === '') continue;
-      report(`is for app.transport dskit-tls or alertmanager-tls; ${transport} does not terminate TLS`, 'tls', key);
+      report(
+        `applies only to app.transport dskit-tls or alertmanager-tls; ${transport} does not terminate TLS`,
+        'tls',
+        key,
+      );
     }
     return;
   }
   const need = (key: 'certFile' | 'keyFile' | 'caFile', why: string) => {
     if (tls[key] === '') report(`is missing: ${why}`, 'tls', key);
   };
-  need('certFile', `app.transport ${transport} terminates TLS with it`);
-  need('keyFile', `app.transport ${transport} terminates TLS with it`);
-  if (tls.clientAuth) need('caFile', 'clientAuth verifies certificates against it');
+  need('certFile', `app.transport ${transport} needs it to terminate TLS`);
+  need('keyFile', `app.transport ${transport} needs it to terminate TLS`);
+  if (tls.clientAuth) need('caFile', 'clientAuth needs it to verify certificates');
   else if (tls.verifyServer !== 'none')
-    need('caFile', `verifyServer: ${tls.verifyServer} verifies certificates against it`);
+    need('caFile', `verifyServer: ${tls.verifyServer} needs it to verify certificates`);
 }
 
 function checkAgainstEarlier(fence: FenceFile, earlier: readonly FenceFile[], i: number, report: Report): void {
@@ -153,11 +154,14 @@ export function findNamespaceProblems({ transparent: own }: FenceFile, others: r
   const clash = findClash(own, taken);
   if (clash !== undefined) report(clash.why, clash.setting);
   if (own.uid !== first.uid) {
-    report(`must be ${first.uid}, as for the fence ${first.fence}: one process and one rule table serve both`, 'uid');
+    report(
+      `must be ${first.uid}, as for the fence ${first.fence}, because both share one process and one nftables table`,
+      'uid',
+    );
   }
   if ((own.host === undefined) !== (first.host === undefined)) {
     report(
-      `must be set for both this fence and the fence ${first.fence}, or for neither: one rule table serves both`,
+      `must be set for both this fence and the fence ${first.fence}, or for neither, because they share one nftables table`,
       'host',
     );
   }
@@ -179,7 +183,7 @@ function checkAdminPort({ fences, admin }: ConfigFile, report: Report): void {
     if (other === undefined || other.port !== own.port) return false;
     return [own.address, other.address].some(isWildcard) || own.address === other.address;
   });
-  if (clash !== undefined) report(`port ${own.port} is a port of the fence ${clash.name} already`, 'admin', 'address');
+  if (clash !== undefined) report(`port ${own.port} is already used by the fence ${clash.name}`, 'admin', 'address');
 }
 
 /** Returns the configured label modes, which apply until the fence learns others from its app. */

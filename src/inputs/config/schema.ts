@@ -17,44 +17,33 @@ export const configSchema = z
       .max(FENCES_MAX)
       .optional()
       .transform((fences) => fences ?? [])
-      .describe('The fences of this process. Either this or `gateway`.'),
+      .describe('The fences to run. Set this or `gateway`.'),
     gateway: gatewaySchema(fenceSchema.shape).optional(),
     admin: z
       .strictObject({
         address: endpoint(0)
           .default('0.0.0.0:9746')
-          .describe(
-            'Where the admin API and the metrics listen, as address:port; port 0 takes a free one and logs it.',
-          ),
+          .describe('The address:port for the API and metrics. Port 0 picks a free port and logs it.'),
         writeToken: z
           .string()
           .max(512)
           .regex(/^[\x21-\x7e]*$/, { error: 'must be printable ASCII without spaces, so that it fits an HTTP header' })
           .default('')
-          .describe(
-            'Bearer token that allows stage changes from addresses other than loopback. Reading needs no token.',
-          ),
+          .describe('Bearer token for stage changes from outside loopback. Reading needs none.'),
       })
       .prefault({})
       .describe('The admin API.'),
-    stateFile: z
-      .string()
-      .default('')
-      .describe(
-        'The file that keeps the stage of each fence and the members of its ring across restarts. The saved stage applies to fences without an explicit one. Empty: nothing is saved.',
-      ),
+    stateFile: z.string().default('').describe('Saves stages and members across restarts. Empty: nothing is saved.'),
     log: z
       .strictObject({
-        level: z.enum(['debug', 'info', 'warn', 'error']).default('info').describe('The lowest level that is logged.'),
+        level: z.enum(['debug', 'info', 'warn', 'error']).default('info').describe('The minimum log level.'),
         format: z
           .enum(['auto', 'json', 'text', 'otel'])
           .default('auto')
-          .describe(
-            "JSON lines, text for people, or OpenTelemetry's JSON lines. `auto` is text on a terminal and JSON elsewhere.",
-          ),
+          .describe('`auto` is text on a terminal, otherwise JSON. `otel` is OpenTelemetry JSON.'),
       })
       .prefault({})
-      .describe('The log, on standard output.'),
+      .describe('Logs go to standard output.'),
   })
   .describe('Configuration of ringfence.');
 

@@ -39,10 +39,11 @@ function fenceLines(fence: FenceFile): string[] {
     mode.kind === 'listen'
       ? `listen ${formatEndpoint(mode.listen)}, app ${formatEndpoint(mode.app)}`
       : `transparent, port ${mode.port}, uid ${mode.uid}`;
-  const rules = counted(cidrs.length + sources.length + names.length, 'admission rule');
+  const entries = cidrs.length + sources.length + names.length;
+  const rules = `${entries} allowlist ${entries === 1 ? 'entry' : 'entries'}`;
   return [
     `  ${name}: cluster ${show(cluster, LABEL_MAX_BYTES)}, ${stageText(fence)}, ${where}, ${rules}`,
-    ...(ceiling === undefined ? [] : [`    guards inbound gossip only, and goes no higher than ${ceiling.stage}`]),
+    ...(ceiling === undefined ? [] : [`    filters inbound gossip only, and cannot advance beyond ${ceiling.stage}`]),
     ...detailLines(fence, []),
   ];
 }
@@ -66,7 +67,7 @@ function gatewayLines(gateway: GatewayFile): string[] {
 }
 
 function stageText({ stage }: FenceFile): string {
-  return `stage ${stage ?? 'found out at the start'}`;
+  return `stage ${stage ?? 'determined at startup'}`;
 }
 
 /** `implied` describes the peers that are allowed without an explicit rule. */
@@ -79,10 +80,12 @@ function detailLines(fence: FenceFile, implied: readonly string[]): string[] {
     ...(admit.pods === undefined ? [] : [`pods ${shown(selectionText(admit.pods))}`]),
   ];
   const named =
-    admit.names.length === 0 ? '' : `, unless gossip has members there and none is named ${listed(admit.names)}`;
+    admit.names.length === 0
+      ? ''
+      : `, unless an address has known members and none of them matches ${listed(admit.names)}`;
   const defaults = fenceSchema.parse({ name: fence.name, cluster: fence.cluster, transparent: {} });
   return [
-    `admits ${admitted.join(' and ') || 'everyone'}${named}`,
+    `allows ${admitted.join(' and ') || 'everyone'}${named}`,
     labelModesText(fence),
     ...changedSettings(fence, defaults, []),
   ].map((line) => `    ${line}`);
@@ -114,7 +117,7 @@ function counted(count: number, noun: string): string {
 
 function labelModesText(fence: FenceFile): string {
   const learned = learnedModesOf(fence);
-  if (learned.length === 3) return 'learns from the app which label it sends and takes';
+  if (learned.length === 3) return 'learns which cluster label the app sends and accepts';
   const [sends, takes, wire] = (['sends', 'takes', 'wire'] as const).map((mode) =>
     learned.includes(mode) ? '(learned)' : labelModesOf(fence)[mode],
   );

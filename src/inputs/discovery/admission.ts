@@ -358,16 +358,17 @@ function isEmpty(list: unknown): boolean {
 /** Builds the log entry for a DNS name that starts failing, becomes empty, or recovers (`why` is undefined). */
 function dnsFault(name: string, why: string | undefined, sources: readonly SourceStatus[]): Fault {
   const about = escapeText(name);
-  if (why === undefined) return { code: 'dns_answers', about, message: `DNS answers for ${about} again` };
+  if (why === undefined) return { code: 'dns_answers', about, message: `DNS name ${about} resolves again` };
   const { lastSuccessMs = 0, addresses = 0 } = sources.find((row) => row.kind === 'dns' && row.name === name) ?? {};
   const message = `DNS name ${about}: ${why};`;
   if (lastSuccessMs > 0 && addresses === 0) {
     return {
       code: 'dns_empty',
       about,
-      message: `${message} the addresses that it listed stay admitted only for admit.grace`,
+      message: `${message} its previous addresses stay on the allowlist only for admit.grace`,
     };
   }
-  const until = lastSuccessMs > 0 ? 'its last good answer stays' : 'nobody is admitted by it until it answers';
+  const until =
+    lastSuccessMs > 0 ? 'still using its last good answer' : 'it adds no addresses to the allowlist until it resolves';
   return { code: 'dns_failing', about, message: `${message} ${until}` };
 }

@@ -23,11 +23,11 @@ const TARGETS_AT_ONCE = 32;
 const WORDS: Readonly<Record<string, string>> = {
   ESERVFAIL: 'the server failed (SERVFAIL)',
   EREFUSED: 'the server refused (REFUSED)',
-  ETIMEOUT: 'no answer in time',
-  ECONNREFUSED: 'no server there (connection refused)',
-  EBADRESP: 'the answer cannot be read',
-  EFORMERR: 'the server did not understand (FORMERR)',
-  ENOTIMP: 'the server cannot answer this (NOTIMP)',
+  ETIMEOUT: 'timed out',
+  ECONNREFUSED: 'connection refused',
+  EBADRESP: 'malformed response',
+  EFORMERR: "the server rejected the query's format (FORMERR)",
+  ENOTIMP: 'the server does not support this query (NOTIMP)',
   ECANCELLED: 'cancelled',
 };
 
@@ -188,7 +188,7 @@ async function ask<T>(
     const code = codeOf(error);
     if (code === 'ENODATA') return { is: 'empty' };
     if (code === 'ENOTFOUND') return { is: 'absent' };
-    return { is: 'failed', why: `${what}: ${WORDS[code] ?? `it cannot be looked up (${escapeText(code)})`}` };
+    return { is: 'failed', why: `${what}: ${WORDS[code] ?? `lookup failed (${escapeText(code)})`}` };
   }
 }
 

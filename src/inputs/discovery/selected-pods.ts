@@ -10,7 +10,7 @@ import { openSelection, type PodSelection, selectionText } from '../kubernetes/p
 import { createPodWatch, type PodWatch } from '../kubernetes/pod-watch.ts';
 import { createPodLists, type WatchedPods } from './pod-lists.ts';
 
-const NO_POD = 'no pod with an address fits the selector';
+const NO_POD = 'no pod with an address matches the selector';
 
 export interface SelectedPodsOptions {
   readonly clock: Clock;
@@ -40,14 +40,16 @@ export function watchSelectedPods(
     // The addresses of a finished pod may belong to another pod by now.
     const living = watch.pods().filter(({ finished }) => !finished);
     lists.take(new Map([[cluster, living.map((pod) => ({ pod }))]]));
-    if (living.length === 0 && !wasEmpty) report('pods_empty', `${NO_POD}, so it admits nobody`);
+    if (living.length === 0 && !wasEmpty) report('pods_empty', `${NO_POD}, so no pod is allowed`);
     wasEmpty = living.length === 0;
     onChange();
   };
   const onProblem = (why: string | undefined) => {
     lists.setProblem(why);
-    const until = watch?.synced() ? 'the known pods stay admitted' : 'it admits nobody until the API server answers';
-    if (why === undefined) report('pods_answers', 'the API server answers again');
+    const until = watch?.synced()
+      ? 'the known pods stay on the allowlist'
+      : 'no pod is allowed until the API server responds';
+    if (why === undefined) report('pods_answers', 'the API server is responding again');
     else report('pods_failing', `${why}; ${until}`);
     onChange();
   };

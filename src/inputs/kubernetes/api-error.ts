@@ -38,8 +38,7 @@ export function connectionError(server: string, cause: unknown, socket?: Socket 
   const { code, message } = cause as NodeJS.ErrnoException;
   // Node.js sets this field whenever certificate verification fails.
   const { authorizationError } = (socket ?? {}) as Partial<TLSSocket>;
-  if (authorizationError)
-    return new ApiError(`${server} has a certificate that cannot be trusted: ${message}`, { cause });
+  if (authorizationError) return new ApiError(`${server} has an untrusted certificate: ${message}`, { cause });
   if (code === 'ENOTFOUND') return new ApiError(`${server} cannot be found: DNS has no such name`, { cause });
   if (code === 'ECONNREFUSED') return new ApiError(`${server} refuses connections`, { cause });
   return new ApiError(`${server} cannot be reached: ${message || code}`, { cause });
@@ -61,7 +60,7 @@ export function statusError(
   const words = typeof message === 'string' ? message.replace(/\p{C}+/gu, ' ').slice(0, MESSAGE_MAX_CHARS) : '';
   // Our text for 403 is about reads. For a write, the server's message identifies the missing RBAC verb.
   const meaning = isWrite && status === 403 ? undefined : MEANINGS[status];
-  const told = [`${url} answers ${status}`, meaning ?? '', words].filter((part) => part !== '');
+  const told = [`${url} returned HTTP ${status}`, meaning ?? '', words].filter((part) => part !== '');
   const seconds = Number(retryAfter ?? retryAfterSeconds);
   return new ApiError(told.join(': '), {
     status,
@@ -71,9 +70,9 @@ export function statusError(
 
 /** What a status means here, and what to do. */
 const MEANINGS: Readonly<Record<number, string>> = {
-  401: 'it does not accept our token or certificate',
-  403: 'a Role or ClusterRole must allow us to get, list and watch this',
+  401: 'the token or certificate was rejected',
+  403: 'a Role or ClusterRole must allow get, list and watch on this resource',
   404: 'the resource does not exist, or this is not a Kubernetes API server',
   410: 'the requested resource version has expired',
-  429: 'it is overloaded, or limits our request rate',
+  429: 'the server is overloaded, or is rate-limiting requests',
 };

@@ -139,7 +139,7 @@ export function createApi(settings: ApiSettings, clock: Clock): WritableApi & Pa
       const url = `${server}${path}`;
       const limit = createLimit(clock, signal);
       try {
-        limit.set(ANSWER_MAX_MS, `${url} gave no complete answer within ${ANSWER_MAX_MS / 1_000} s`);
+        limit.set(ANSWER_MAX_MS, `${url} did not send a complete response within ${ANSWER_MAX_MS / 1_000} s`);
         const reader = createListReader(take);
         for await (const chunk of await open(url, query, limit.signal)) {
           if (reader.push(chunk) > ANSWER_MAX_BYTES) throw tooLong(url, ANSWER_MAX_BYTES);
@@ -157,7 +157,7 @@ export function createApi(settings: ApiSettings, clock: Clock): WritableApi & Pa
       const url = `${server}${path}`;
       const limit = createLimit(clock, signal);
       try {
-        limit.set(maxMs, `${url} did not answer within ${maxMs / 1_000} s`);
+        limit.set(maxMs, `${url} did not respond within ${maxMs / 1_000} s`);
         const response = await open(url, Object.fromEntries(new URLSearchParams(query)), limit.signal);
         return await readBody(url, response, maxBytes);
       } catch (error) {
@@ -170,7 +170,7 @@ export function createApi(settings: ApiSettings, clock: Clock): WritableApi & Pa
       const url = `${server}${path}`;
       const limit = createLimit(clock, signal);
       try {
-        limit.set(WRITE_MAX_MS, `${url} did not answer within ${WRITE_MAX_MS / 1_000} s`);
+        limit.set(WRITE_MAX_MS, `${url} did not respond within ${WRITE_MAX_MS / 1_000} s`);
         return parseJson(
           await readBody(url, await open(url, {}, limit.signal, { method, body: JSON.stringify(body) })),
         );
@@ -184,10 +184,10 @@ export function createApi(settings: ApiSettings, clock: Clock): WritableApi & Pa
       const url = `${server}${path}`;
       const limit = createLimit(clock, signal);
       try {
-        limit.set(ANSWER_MAX_MS, `${url} did not begin to answer within ${ANSWER_MAX_MS / 1_000} s`);
+        limit.set(ANSWER_MAX_MS, `${url} did not start to respond within ${ANSWER_MAX_MS / 1_000} s`);
         const watchQuery = { watch: 'true', allowWatchBookmarks: 'true', timeoutSeconds: String(WATCH_SECONDS) };
         const response = await open(url, { ...query, ...watchQuery }, limit.signal);
-        limit.set(WATCH_SECONDS * 1_000 + WATCH_GRACE_MS, `${url} did not end a watch`);
+        limit.set(WATCH_SECONDS * 1_000 + WATCH_GRACE_MS, `${url} did not close a watch after its timeout`);
         return readEvents(url, response, limit.end);
       } catch (error) {
         limit.end();
@@ -221,7 +221,7 @@ function createLimit(clock: Clock, caller: AbortSignal | undefined) {
 /** Reads the credential files, and returns them as request options. */
 async function readCredentials({ tokenFile, caFile, certFile, keyFile }: ApiSettings) {
   const [token, ca, cert, key] = await Promise.all([tokenFile, caFile, certFile, keyFile].map(readText));
-  if (token !== undefined && !/^[\x21-\x7e]+\s*$/.test(token)) throw new ApiError(`${tokenFile} holds no token`);
+  if (token !== undefined && !/^[\x21-\x7e]+\s*$/.test(token)) throw new ApiError(`${tokenFile} contains no token`);
   return {
     headers: {
       accept: 'application/json',
@@ -307,9 +307,9 @@ function parseJson(text: string): unknown {
 }
 
 function notKubernetes(url: string): ApiError {
-  return new ApiError(`${url} does not answer as a Kubernetes API server does`);
+  return new ApiError(`${url} does not seem to be a Kubernetes API server`);
 }
 
 function tooLong(url: string, maxBytes: number): ApiError {
-  return new ApiError(`${url} gave an answer of more than ${maxBytes / 1024 / 1024} MiB`, { exceededBytes: maxBytes });
+  return new ApiError(`${url} returned more than ${maxBytes / 1024 / 1024} MiB`, { exceededBytes: maxBytes });
 }

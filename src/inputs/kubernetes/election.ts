@@ -90,7 +90,9 @@ export class Election {
     const failure = this.#refusal ?? this.#watch.problem();
     if (lease === undefined) return { why: failure ?? `there is no Lease ${namespace}/${name} yet` };
     if (clock.now() - this.#changedMs > 2 * LEASE_MS) return { why: failure ?? 'no gateway holds the Lease' };
-    return lease.problem === undefined ? { holder: lease.holder } : { why: `${lease.holder} says: ${lease.problem}` };
+    return lease.problem === undefined
+      ? { holder: lease.holder }
+      : { why: `${lease.holder} reports: ${lease.problem}` };
   }
 
   start(): void {
@@ -164,7 +166,7 @@ export class Election {
     const path = `/api/v1/namespaces/${encodeURIComponent(namespace)}/pods`;
     let pod: unknown;
     await api.get(path, { fieldSelector: `metadata.name=${identity}` }, (found) => (pod = found), signal);
-    if (pod === undefined) throw new Error(`the pod ${identity} is gone, so nothing would delete its Lease`);
+    if (pod === undefined) throw new Error(`the pod ${identity} no longer exists, so it cannot own the Lease`);
     // Omit blockOwnerDeletion, for which some clusters require an additional RBAC permission.
     const ownerReferences = listOf(fieldsOf(fieldsOf(pod)['metadata'])['ownerReferences'])
       .map(fieldsOf)

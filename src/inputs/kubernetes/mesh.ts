@@ -95,7 +95,7 @@ export function whyMeshTakes(
   const remedy = exclusions
     ? `exclude the port from the mesh, by adding ${taken.join(',')} and the admin port 9746 to the pod's annotations ${exclusions.join(' and ')}`
     : 'this mesh cannot exclude a port, so label the pod istio.io/dataplane-mode: none';
-  return `is in a mesh (${name}) that takes its gossip port ${taken.join(' and ')}: ${remedy}`;
+  return `is in a service mesh (${name}) that intercepts its gossip port ${taken.join(' and ')}: ${remedy}`;
 }
 
 /** Whether `list`, which has ports and ranges such as `80,7000-8000`, includes `port`. */

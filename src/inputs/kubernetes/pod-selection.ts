@@ -26,7 +26,8 @@ export function openSelection(
   folder: string = ACCOUNT_FOLDER,
 ): { readonly api: KubernetesApi; readonly namespaces: readonly string[] } | { readonly why: string } {
   const settings = selection.api ?? settingsInPod(env, folder);
-  if (settings === undefined) return { why: 'outside of a pod no API server is known: set admit.pods.api.server' };
+  if (settings === undefined)
+    return { why: "the API server's address is unknown outside a pod: set admit.pods.api.server" };
   const api = createApi(settings, clock);
   if (selection.namespaces.length > 0) return { api, namespaces: selection.namespaces };
   const file = `${folder}/namespace`;

@@ -144,7 +144,7 @@ function createSingleWatch<T extends { readonly uid: string }>(
     for (const item of changed) known.set(item.uid, item);
     if (changed.length > 0) onChange();
     if (known.size > OBJECTS_MAX) {
-      const why = `${collection.path}: more than ${OBJECTS_MAX} objects match; a narrower selection is needed`;
+      const why = `${collection.path}: more than ${OBJECTS_MAX} objects match; use a narrower selector`;
       throw new ApiError(why, { retryAfterMs: TOO_MANY_PAUSE_MS });
     }
   };

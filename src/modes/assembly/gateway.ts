@@ -41,11 +41,11 @@ import type { GatewayNode } from './gateway-node.ts';
  */
 const READY_INTERVAL_MS = 10_000;
 
-const NOT_INSTALLED = 'the chart has not installed this gateway';
+const NOT_INSTALLED = 'this gateway was not installed by the Helm chart';
 const NAMESPACES_ELSEWHERE =
-  "no pod of this node can be fenced, because the container runtime keeps network namespaces in another directory: name it in the chart's value netnsDir (docs/install/platforms.md)";
+  "no pod on this node can be fenced, because the container runtime keeps network namespaces in another directory: set the chart's netnsDir to that directory (docs/install/platforms.md)";
 const RULES_STAY =
-  'the kernel rules stay in the pods for the next gateway. If none follows, they keep new members out of rings from accept on, until `ringfence gateway --remove` runs on this node (docs/operate/remove.md#rules-that-are-left-behind)';
+  'leaving the nftables rules in the pods for the next gateway. If no gateway starts, the rules block new members of rings at accept or higher, until you run `ringfence gateway --remove` on this node (docs/operate/remove.md#rules-that-are-left-behind)';
 
 export interface AssemblyOptions {
   readonly config: Config;

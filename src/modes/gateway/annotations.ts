@@ -10,7 +10,7 @@ const onOrOff = z.enum(['on', 'off', 'true', 'false']).transform((word) => word 
 
 const ports = z
   .string()
-  .regex(/^\d{1,5}( *, *\d{1,5}){0,15}$/, { error: 'must be a port, or several with commas between them' })
+  .regex(/^\d{1,5}( *, *\d{1,5}){0,15}$/, { error: 'must be a port, or a comma-separated list of ports' })
   .transform((text) => [...new Set(text.split(',').map(Number))])
   .refine((numbers) => numbers.every((one) => one >= 1 && one <= 65_535), { error: 'must be 1 to 65535' });
 
@@ -28,7 +28,7 @@ const list = z
 
 const objectName = z
   .string()
-  .regex(/^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$/, { error: 'must be the name of an object' });
+  .regex(/^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$/, { error: 'must be a valid Kubernetes object name' });
 const cpu = z.string().regex(/^\d{1,6}(m|\.\d{1,3})?$/, { error: 'must be an amount of CPU, such as 100m or 1.5' });
 const memory = z.string().regex(/^\d{1,6}(\.\d{1,3})?[MG]i?$/, { error: 'must be an amount of memory, such as 256Mi' });
 
@@ -42,52 +42,50 @@ export const SIDECAR_ANNOTATIONS = {
     .enum(['enabled', 'disabled', 'on', 'off', 'true', 'false'])
     .transform((word) => ['enabled', 'on', 'true'].includes(word))
     .describe('Whether the pod gets a sidecar.'),
-  'admit-dns': list.describe('`admit.dns`, with commas. Braces are filled in as in `cluster`.'),
-  'admit-cidrs': list.describe('`admit.cidrs`, with commas.'),
+  'admit-dns': list.describe('`admit.dns`, comma-separated. Braces work as in `cluster`.'),
+  'admit-cidrs': list.describe('`admit.cidrs`, comma-separated.'),
   'admit-pods': z
     .string()
     .refine((text) => selectors.safeParse(text).success, { error: 'must be on, off or a label selector' })
     .transform((text) => onOrOff.safeParse(text).data ?? text)
-    .describe("`admit.pods.selector`; `on` selects by the labels in the ring's name, `off` never asks the API server."),
-  'app-port': ports.describe(
-    'Chooses listen mode: the port that the app binds while it advertises `port`; one for each.',
-  ),
-  'admin-port': wholeNumber(65_535).describe(
-    'The port of the admin API, in place of 9746; the same in the whole ring.',
-  ),
-  uid: wholeNumber(2 ** 31 - 1).describe('The user id of the fence, in place of 7946.'),
+    .describe(
+      "`admit.pods.selector`. `on` selects by the labels in the ring's name. `off` never queries the API server.",
+    ),
+  'app-port': ports.describe('Enables listen mode: the port that the app binds for each advertised `port`.'),
+  'admin-port': wholeNumber(65_535).describe('Default: 9746. Must match across the ring.'),
+  uid: wholeNumber(2 ** 31 - 1).describe("The fence's user ID. Default: 7946."),
   'config-map': objectName.describe('A ConfigMap whose `ringfence.yaml` replaces the generated configuration.'),
   secret: objectName.describe(
-    'A Secret to mount at `/etc/ringfence-secret`. A TLS transport uses its tls.crt, tls.key and ca.crt.',
+    'A Secret to mount at `/etc/ringfence-secret`. TLS uses its tls.crt, tls.key and ca.crt.',
   ),
   'token-secret': objectName.describe('A Secret whose key `token` is `admin.writeToken`.'),
-  'cpu-request': cpu.describe('In place of 50m.'),
-  'cpu-limit': cpu.describe('None by default, because a throttled fence delays gossip.'),
-  'memory-request': memory.describe('In place of 128Mi.'),
-  'memory-limit': memory.describe('In place of 512Mi.'),
-  config: z.string().describe('Written by the injector: the configuration that the fence reads.'),
-  injected: z.string().describe('Written by the injector: what it needs to update or remove the sidecar.'),
-  skipped: z.string().describe('Written by the webhook: why the pod has no sidecar.'),
+  'cpu-request': cpu.describe('Default: 50m.'),
+  'cpu-limit': cpu.describe('Default: none, because throttling delays gossip.'),
+  'memory-request': memory.describe('Default: 128Mi.'),
+  'memory-limit': memory.describe('Default: 512Mi.'),
+  config: z.string().describe("Set by the injector: the fence's configuration."),
+  injected: z.string().describe('Set by the injector, for updates and removal.'),
+  skipped: z.string().describe('Set by the webhook: why there is no sidecar.'),
 } as const satisfies Readonly<Record<string, z.ZodType>>;
 
 /** The schema of every annotation, keyed by its name without the prefix. Each schema parses a string. */
 export const ANNOTATIONS = {
-  fence: onOrOff.describe('`off` skips the pod; `on` is for a pod whose namespace says off.'),
-  cluster: clusterTemplate.describe('The name of its ring, in place of `gateway.cluster`.'),
-  port: ports.describe('Its gossip port, in place of `gateway.ports`; several with commas between them.'),
+  fence: onOrOff.describe("`off` skips the pod. `on` overrides its namespace's `off`."),
+  cluster: clusterTemplate.describe('Overrides `gateway.cluster`.'),
+  port: ports.describe('Overrides `gateway.ports`. Comma-separated.'),
   'extra-ports': ports.describe(
-    'Further gossip ports, with commas. Each becomes the ring `port-PORT.RING`, which starts at `observe`.',
+    'Additional gossip ports, comma-separated. Each becomes the ring `port-PORT.RING`, starting at `observe`.',
   ),
-  stage: stage.unwrap().describe('As `gateway.stage`.'),
-  sends: sends.unwrap().describe('As `gateway.app.sends`.'),
-  takes: takes.unwrap().describe('As `gateway.app.takes`.'),
-  transport: transport.unwrap().describe('As `gateway.app.transport`.'),
-  wire: wire.unwrap().describe('As `gateway.wire`.'),
-  shield: onOrOff.describe(`As \`gateway.shield\`, which is ${shield.def.defaultValue ? 'on' : 'off'} by default.`),
-  quarantine: onOrOff.describe('As `gateway.quarantine`.'),
-  'when-down': whenDown.unwrap().describe('As `gateway.transparent.whenDown`.'),
-  'dscp-marks': onOrOff.describe('As `gateway.transparent.dscpMarks`, which is on by default.'),
-  'kernel-path': onOrOff.describe('As `gateway.transparent.kernelPath`, which is off by default.'),
+  stage: stage.unwrap().describe('Overrides `stage`.'),
+  sends: sends.unwrap().describe('Overrides `app.sends`.'),
+  takes: takes.unwrap().describe('Overrides `app.takes`.'),
+  transport: transport.unwrap().describe('Overrides `app.transport`.'),
+  wire: wire.unwrap().describe('Overrides `wire`.'),
+  shield: onOrOff.describe(`Overrides \`shield\` (default: ${shield.def.defaultValue ? 'on' : 'off'}).`),
+  quarantine: onOrOff.describe('Overrides `quarantine`.'),
+  'when-down': whenDown.unwrap().describe('Overrides `transparent.whenDown`.'),
+  'dscp-marks': onOrOff.describe('Overrides `transparent.dscpMarks` (default: on).'),
+  'kernel-path': onOrOff.describe('Overrides `transparent.kernelPath` (default: off).'),
   ...SIDECAR_ANNOTATIONS,
 } as const satisfies Readonly<Record<string, z.ZodType>>;
 
@@ -125,8 +123,8 @@ export function readAnnotated(
     const read = parseAnnotation(name, text);
     if ('value' in read) values[name] = read.value;
     else {
-      const where = Object.hasOwn(ofPod, name) ? '' : ' in its namespace';
-      faults.set(name, `has a wrong annotation${where}: ${ANNOTATION_PREFIX}${name} ${read.fault}`);
+      const where = Object.hasOwn(ofPod, name) ? '' : ' on its namespace';
+      faults.set(name, `has an invalid annotation${where}: ${ANNOTATION_PREFIX}${name} ${read.fault}`);
     }
   }
   return { values, faults };
@@ -134,7 +132,7 @@ export function readAnnotated(
 
 export function parseAnnotation(name: string, text: string): { readonly value: unknown } | { readonly fault: string } {
   if (!Object.hasOwn(ANNOTATIONS, name)) {
-    return { fault: `is unknown; there are: ${Object.keys(ANNOTATIONS).join(', ')}` };
+    return { fault: `is unknown; valid annotations: ${Object.keys(ANNOTATIONS).join(', ')}` };
   }
   const read = ANNOTATIONS[name as Name].safeParse(text, { reportInput: true });
   if (read.success) return { value: read.data };

@@ -116,7 +116,7 @@ export class AppPorts {
     if (fences.length > 0) return { ...plan, fences, fixedSettings: `${plan.fixedSettings} ${fences.map(portOf)}` };
     const why =
       this.#http2.size > 0
-        ? `speaks HTTP/2 on port ${[...this.#http2].join(' and ')}: gossip inside HTTP/2, such as Alloy's, cannot be fenced`
+        ? `uses HTTP/2 on port ${[...this.#http2].join(' and ')}: gossip inside HTTP/2, such as Alloy's, cannot be fenced`
         : (this.whyUnused(plan) ?? 'does not listen on a gossip port');
     return { ...plan, fences, fixedSettings: '', alone: { why, isMistake: false } };
   }

@@ -24,7 +24,7 @@ import { isSelected } from './selection.ts';
 
 /** How long the gateway waits for the API server before it falls back to the pod file. */
 const API_WAIT_MS = 5_000;
-const NO_ANSWER = 'the API server has not answered yet';
+const NO_ANSWER = 'the API server has not responded yet';
 
 /** A read-only view of the GossipRings. */
 export interface RingObjects {
@@ -101,7 +101,7 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
   });
   const namespaces = createNamespaceWatch({
     ...watched,
-    onProblem: sayProblem(log, 'the namespaces of the API server'),
+    onProblem: sayProblem(log, 'watching namespaces'),
   });
   // The ClusterRole of an earlier release does not allow watching Services, so neither startup nor readiness depends on
   // this watch.
@@ -116,11 +116,11 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
   const endpoints = createEndpointWatch({
     ...watched,
     isGossipPort: (port) => isGossipPort(port, settings.ports),
-    onProblem: sayProblem(log, 'the EndpointSlices of the API server, which list rings outside of the selector'),
+    onProblem: sayProblem(log, 'watching EndpointSlices (to find rings outside the selector)'),
   });
   const gateways =
     installation &&
-    watchOtherGateways(installation, { ...watched, onProblem: sayProblem(log, 'the pods of other gateways') });
+    watchOtherGateways(installation, { ...watched, onProblem: sayProblem(log, "watching other gateways' pods") });
   /**
    * Watches the automatically discovered pods although a selector is configured. A ring above `observe` keeps the pods
    * that were discovered before the selector was set.
@@ -128,7 +128,7 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
   let found: PodWatch | undefined;
   const allPods = (): readonly Pod[] | undefined => {
     if (found === undefined && settings.selector !== undefined && kept.hasAdvanced() && !isStopped) {
-      const onProblem = sayProblem(log, 'the pods outside of the selector');
+      const onProblem = sayProblem(log, 'watching pods outside the selector');
       found = createMemberWatch({ namespaces: settings.namespaces }, { ...watched, onProblem });
       found.start();
     }
@@ -172,7 +172,7 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
             return cluster && { ...cluster, previous: history.previous(), kept: kept.list() };
           },
           isSelected: (pod) => isSelected(pod, settings),
-          onProblem: sayProblem(log, 'the file of known pods'),
+          onProblem: sayProblem(log, 'the pod cache file'),
         });
   const { previous = [], pods: former = [], slices: formerSlices = [] } = memory?.atStart ?? {};
   kept.remember(memory?.atStart?.kept ?? keptByEarlierRelease(former));
@@ -188,7 +188,7 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     const count = remembered.pods.length;
     isFromFile = true;
     options.onProblem(pods.problem() ?? NO_ANSWER);
-    log.warn({}, `${NO_ANSWER}: using the ${count} pods that the previous gateway knew`);
+    log.warn({}, `${NO_ANSWER}: using the ${count} pods that the previous gateway cached`);
     options.onChange();
   };
   return {
@@ -232,11 +232,13 @@ function keptByEarlierRelease(pods: readonly Pod[]): readonly KeptApp[] {
 
 /** Logs once when the Service watch fails, even if the reason changes later, and once when it recovers. */
 function sayServicesProblem(log: Pick<Log, 'info' | 'warn'>): (why: string | undefined) => void {
-  const say = sayProblem(log, 'the Services of the API server');
+  const say = sayProblem(log, 'watching Services');
   let first: string | undefined;
   return (why) => {
     first = why === undefined ? undefined : (first ?? why);
-    say(first && `${first}. From accept on, a join through a ClusterIP that the gateway does not know is rejected`);
+    say(
+      first && `${first}. At accept or higher, joins through a ClusterIP that the gateway does not know are rejected`,
+    );
   };
 }
 
@@ -254,7 +256,7 @@ export function sayProblem(log: Pick<Log, 'info' | 'warn'>, about: string): (why
   return (why) => {
     if (why === said) return;
     said = why;
-    if (why === undefined) log.info({}, `${about}: all is well again`);
+    if (why === undefined) log.info({}, `${about}: recovered`);
     else log.warn({}, `${about}: ${why}`);
   };
 }

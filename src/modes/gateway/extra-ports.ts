@@ -86,8 +86,8 @@ export function adviceOn(
 ): string {
   const step = how(`${ANNOTATION_PREFIX}extra-ports`, [...new Set([...(annotated ?? []), port])].join());
   return isWan
-    ? `That is Consul's WAN gossip, whose members may be in other clusters. Only if all of them run behind fences here, ${step}`
-    : `While it is open, another cluster can join there. To fence it as a separate ring, ${step}`;
+    ? `That is Consul's WAN gossip, whose members may be in other clusters. If, and only if, all of them have fences in this cluster, ${step}`
+    : `Until it has a fence, another cluster can join on that port. To fence it as a separate ring, ${step}`;
 }
 
 /**

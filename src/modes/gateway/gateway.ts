@@ -211,7 +211,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       // Forget how the rings were named, so that a later installation discovers them from scratch.
       kept.take(new Map(), advanced, options.settings());
       cancel();
-      log.warn({}, 'the gateway retires: it removes its rules and stops guarding pods');
+      log.warn({}, 'the gateway is retiring: it is removing its nftables rules and stopping its fences');
       return (await Promise.all(all().map((keeper) => keeper.retire()))).flat();
     },
   };

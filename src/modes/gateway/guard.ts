@@ -198,10 +198,10 @@ async function tryRules(
   if (await hasRingReached('label', fences)) return;
   // All gateways use the same nftables table. The test would replace the other gateway's rules without it noticing.
   if (await hasSecondGateway(fences))
-    throw new StartError('other_fence', 'is left to another gateway, which has the same ports open');
+    throw new StartError('other_fence', 'is handled by another gateway, which has the same ports open');
   await kernel.installRules({ ...rulesFor(fences), isTrial: true });
   const why = await proveFences(fences, families).catch(
-    (error: Error) => `the rules cannot be tested again now: ${error.message}`,
+    (error: Error) => `the rules cannot be retested now: ${error.message}`,
   );
   // If another program intercepts the port, the full rules leave its traffic alone, and the guard reports the
   // interception.
@@ -217,10 +217,10 @@ async function hasSecondGateway(fences: readonly Fence[]): Promise<boolean> {
 }
 
 function blockedError(why: string): StartError {
-  const advice = "look for a firewall or routing rules of the pod's own";
+  const advice = 'check whether the pod has its own firewall or routing rules';
   return new StartError(
     'rules_harm',
-    `gossips without a fence, because its gossip did not get through the kernel rules (${why}): ${advice}`,
+    `gossips without a fence, because test traffic did not get through the nftables rules (${why}): ${advice}`,
   );
 }
 
@@ -271,7 +271,7 @@ async function answerFences(
     );
   } catch (error) {
     const fence = fences[0]?.config.name;
-    log.warn({ fence }, `other fences cannot ask this one: port ${port}: ${oneLine((error as Error).message)}`);
+    log.warn({ fence }, `other fences cannot query this fence: port ${port}: ${oneLine((error as Error).message)}`);
     return undefined;
   }
 }

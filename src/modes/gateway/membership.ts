@@ -45,12 +45,12 @@ export function findMemberships(
   const ports = named.filter((port) => !pod.httpPorts?.includes(port));
   if (ports.length === 0 && named.length > 0) {
     return {
-      why: `serves HTTP on port ${named.join(' and ')}, as its probes show: gossip inside HTTP/2, such as Alloy's, cannot be fenced`,
+      why: `serves HTTP on port ${named.join(' and ')}, according to its probes: gossip inside HTTP/2, such as Alloy's, cannot be fenced`,
     };
   }
   if (ports.length === 0) {
     return {
-      why: `lists no port that gateway.ports names: name its gossip port there, or by ${ANNOTATION_PREFIX}port`,
+      why: `declares no port that matches gateway.ports: add its gossip port there, or set ${ANNOTATION_PREFIX}port`,
     };
   }
   const found = new Map<string, Membership>();
@@ -62,12 +62,12 @@ export function findMemberships(
     const cluster = renamed === undefined ? name : fillIn(renamed, pod, port);
     if (typeof cluster !== 'string') return cluster;
     const problem = fenceSchema.shape.cluster.safeParse(cluster).error?.issues[0];
-    if (problem !== undefined) return { why: `has a ring whose name is not a valid cluster label: ${problem.message}` };
+    if (problem !== undefined) return { why: `has a ring name that is not a valid cluster label: ${problem.message}` };
     const same = found.get(cluster);
     if (same !== undefined) {
-      const rings = `two rings of one name (${cluster}), on the ports ${same.port} and ${port}`;
+      const rings = `two rings with the same name (${cluster}), on ports ${same.port} and ${port}`;
       return {
-        why: `is a member of ${rings}: put {port} into ${settings.cluster}, or one port into ${settings.ports}`,
+        why: `is a member of ${rings}: add {port} to ${settings.cluster}, or list only one port in ${settings.ports}`,
       };
     }
     const isWritten =
@@ -112,6 +112,6 @@ export function fillIn(template: string, pod: Pod, port: number): string | Unkno
   if (missing.length === 0) return text;
   const labels = `the label${missing.length === 1 ? '' : 's'} ${missing.join(' and ')}`;
   return {
-    why: `lacks ${labels}, of which its ring's name is made (${template}): name it by ${ANNOTATION_PREFIX}cluster`,
+    why: `lacks ${labels}, needed for its ring's name (${template}): set the name with ${ANNOTATION_PREFIX}cluster`,
   };
 }

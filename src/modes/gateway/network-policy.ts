@@ -24,7 +24,7 @@ export function policiesFor(rings: readonly RingSurvey[], gateway: GatewayFile):
     const keys = keysOf(ring, rings, gateway);
     const leave = (why: string) => ({ cluster, policies: [], why });
     if (members.some(({ pod }) => pod.hostNetwork)) {
-      return leave('has members on the network of their node, which no policy can name');
+      return leave('has members with hostNetwork, which a NetworkPolicy cannot select');
     }
     const labels = labelsOf(members, keys);
     if (labels === undefined)

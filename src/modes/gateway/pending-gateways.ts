@@ -36,9 +36,9 @@ export function pendingGateways(gateways: readonly Pod[]): readonly PendingGatew
 }
 
 function describe(node: string, why: string, isGuarded: boolean): string {
-  const gateway = `The gateway for the node ${escapeText(node)}`;
-  const meanwhile = isGuarded ? 'An older gateway still guards that node.' : 'No gateway is ready on that node.';
+  const gateway = `The gateway for node ${escapeText(node)}`;
+  const meanwhile = isGuarded ? 'An older gateway still protects that node.' : 'No gateway is ready on that node.';
   const shortages = [...new Set(why.match(SHORTAGE))].join(', ');
   if (shortages === '') return `${gateway} cannot be scheduled (${escapeText(why)}). ${meanwhile}`;
-  return `${gateway} waits for room (${escapeText(shortages)}). ${meanwhile} Free room on that node, or lower the chart's resources.requests.`;
+  return `${gateway} is Pending, because the node lacks capacity (${escapeText(shortages)}). ${meanwhile} Free up capacity on that node, or lower the chart's resources.requests.`;
 }

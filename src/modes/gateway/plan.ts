@@ -162,12 +162,13 @@ export function planPod(
     ...found.flatMap(labelWarnings),
     ...annotations.faults.values(),
     ...suspendedRings.map(
-      ({ port }) => `has no fence on port ${port} while the gateway ${known.olderGateway} of an earlier release runs`,
+      ({ port }) =>
+        `has no fence on port ${port} while the gateway ${known.olderGateway} of an earlier release is running`,
     ),
     ...(refusal === undefined ? [] : [refusal]),
     ...(specConflict === undefined
       ? []
-      : [`runs without the spec of its ring, which does not fit it: ${specConflict}`]),
+      : [`ignores its GossipRing's spec, which conflicts with the pod's settings: ${specConflict}`]),
   ];
   const labels = found.map(({ cluster }) => specOf(cluster)?.label ?? cluster);
   const fixedSettings = [...fences.map(fixedSettingsOf), JSON.stringify(labels)].join();
@@ -267,10 +268,10 @@ function labelWarnings({ cluster }: Membership): string[] {
 /** Returns why a gateway skips the pod regardless of its settings: the pod cannot be fenced, or has opted out. */
 function whyUnfit({ pod }: KnownPod, { values }: PodAnnotations): string | undefined {
   if (pod.hostNetwork) {
-    return 'is on the network of its node (hostNetwork), where a gateway installs no rules: run a fence on that node (docs/install/hosts.md)';
+    return 'uses hostNetwork, which gateways do not support: run a fence on that node (docs/install/hosts.md)';
   }
   if (values.fence === false) return `has opted out (${ANNOTATION_PREFIX}fence: off)`;
-  if (hasSidecar(pod)) return 'has a fence of its own, in a sidecar';
+  if (hasSidecar(pod)) return 'already has a fence in a sidecar';
   return undefined;
 }
 

@@ -129,7 +129,8 @@ async function load({ file, clock, onProblem }: PodFileOptions): Promise<KnownCl
     const text = new TextDecoder().decode(await readSmallFile(file, FILE_MAX_BYTES));
     const { version, atMs, pods, annotations, services, slices, specs, ringNames, previous, kept, otherGateways } =
       fieldsOf(JSON.parse(text));
-    if (version !== VERSION || !Array.isArray(pods) || !pods.every(isPod)) throw new Error('it is of another release');
+    if (version !== VERSION || !Array.isArray(pods) || !pods.every(isPod))
+      throw new Error('it has an unsupported format');
     if (clock.wallNow() - Number(atMs) > AGE_MAX_MS) return undefined;
     return {
       pods: pods.map(restored),
@@ -144,7 +145,7 @@ async function load({ file, clock, onProblem }: PodFileOptions): Promise<KnownCl
     };
   } catch (error) {
     const { cause, message } = error as Error;
-    if ((cause as NodeJS.ErrnoException | undefined)?.code !== 'ENOENT') onProblem(`${file} is not used: ${message}`);
+    if ((cause as NodeJS.ErrnoException | undefined)?.code !== 'ENOENT') onProblem(`ignoring ${file}: ${message}`);
     return undefined;
   }
 }

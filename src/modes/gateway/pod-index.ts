@@ -67,7 +67,7 @@ export function createPodIndex(log: Pick<Log, 'warn'>, clock: Clock): PodIndex {
         if (doubt === undefined) doubts.delete(cluster);
         else if (doubt !== doubts.get(cluster)) {
           doubts.set(cluster, doubt);
-          log.warn({}, `the ring ${escapeText(cluster)} may be several rings under one name: ${doubt}`);
+          log.warn({}, `the ring ${escapeText(cluster)} may be several rings with the same name: ${doubt}`);
         }
       }
     },

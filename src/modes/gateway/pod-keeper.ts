@@ -214,21 +214,23 @@ export class PodKeeper {
 
   renewRules(): void {
     const { log } = this.#options;
-    this.#guard?.renewRules().catch((error: Error) => log.warn({}, `cannot renew rules: ${oneLine(error.message)}`));
+    this.#guard
+      ?.renewRules()
+      .catch((error: Error) => log.warn({}, `cannot update the nftables rules: ${oneLine(error.message)}`));
   }
 
   status(): LocalPod | undefined {
     // A finished pod no longer gossips, so it is not reported as lacking a fence.
     if (this.#wanted === undefined || this.#wanted.pod.finished || this.#wanted.isBystander) return undefined;
     const { pod, plan, file } = this.#wanted;
-    const waits = this.#refused && `has new settings that are not in force yet: ${this.#refused.why}`;
+    const waits = this.#refused && `has new settings that are not applied yet: ${this.#refused.why}`;
     const taken = this.#guard?.takenPorts;
     if (taken !== undefined) return { pod, plan, why: whyTaken(pod, taken), waits, isPortTaken: true };
     if (this.#guard !== undefined) {
       const waitsOnlyForStage = waits !== undefined && lacksOnlyStage(this.#guard.fences, configsOf(plan));
       return { pod, plan, why: undefined, waits, ...(waitsOnlyForStage && { waitsOnlyForStage }) };
     }
-    const noFile = file === undefined ? 'has no network namespace here yet' : 'gets its fence now';
+    const noFile = file === undefined ? 'has no network namespace here yet' : 'is getting its fence';
     const why = plan.alone?.why ?? this.#problem ?? noFile;
     const hasNoListener = plan.fences.length === 0 && this.#ports?.whyUnused(plan) !== undefined;
     const kernelProblem = this.#kernelProblem;
@@ -244,7 +246,7 @@ export class PodKeeper {
 
   /** Closes the fences and removes their rules. If that fails, it resolves with the pod's name and the reason. */
   retire(): Promise<readonly string[]> {
-    this.#problem = 'has no fence any more: the gateway has retired';
+    this.#problem = 'no longer has a fence, because the gateway has retired';
     return this.close(false).then(
       () => [],
       (error: Error) => [`${this.#wanted?.pod.name}: ${oneLine(error.message)}`],
@@ -344,7 +346,9 @@ export class PodKeeper {
     this.#holds = file;
     try {
       if (await isMisplaced(pod, addresses, this.#node.listedPod))
-        throw new Error(`is listed at ${pod.addresses.join(' and ')}, which the node has given to another pod`);
+        throw new Error(
+          `is listed at ${pod.addresses.join(' and ')}, but the node has reassigned that address to another pod`,
+        );
       const app = kept.get(appIdOf(pod));
       const { configs, starts } = fenceStarts(configsOf(plan), {
         uid: pod.uid,
@@ -381,7 +385,7 @@ export class PodKeeper {
       this.#wasPortTaken = guard.takenPorts !== undefined;
       this.#needsTrial = this.#wasPortTaken;
       this.#backoff.reset();
-      if (guard.takenPorts) log.warn({ pod: name }, `cannot guard ${name}: ${whyTaken(pod, guard.takenPorts)}`);
+      if (guard.takenPorts) log.warn({ pod: name }, `cannot fence ${name}: ${whyTaken(pod, guard.takenPorts)}`);
       else log.info({ pod: name }, `guards ${name}, ${Math.round(clock.now() - startMs)} ms after it was found`);
     } catch (error) {
       this.#noteFailure(pod, error);
@@ -409,9 +413,9 @@ export class PodKeeper {
     this.#refused = why === undefined ? undefined : { settings, why, againMs: clock.now() + TRY_AGAIN_MS };
     if (why === undefined) {
       this.#settings = settings;
-      log.info({ pod: name }, `the settings of ${name} are in force`);
+      log.info({ pod: name }, `applied the new settings of ${name}`);
     } else if (settings !== refused?.settings) {
-      log.warn({ pod: name }, `the new settings are not in force yet, and are tried again: ${oneLine(why)}`);
+      log.warn({ pod: name }, `the new settings are not applied yet, and will be retried: ${oneLine(why)}`);
     }
     return true;
   }
@@ -424,7 +428,7 @@ export class PodKeeper {
     const message = oneLine(error instanceof Error ? error.message : String(error));
     this.#kernelProblem = error instanceof StartError && error.code === 'kernel_lacks' ? message : undefined;
     const why = this.#kernelProblem === undefined ? message : `has no fence, because ${message}`;
-    if (why !== this.#problem) log.warn({ pod: name }, `cannot guard ${name}: ${message}`);
+    if (why !== this.#problem) log.warn({ pod: name }, `cannot fence ${name}: ${message}`);
     this.#problem = why;
     this.#isTaken = error instanceof StartError && TAKEN.includes(error.code);
   }

@@ -63,5 +63,5 @@ async function askOne(pod: Pod, port: number, signal: AbortSignal): Promise<read
   } finally {
     asked.destroy();
   }
-  return [{ name, guards: `it does not answer at port ${port}` }];
+  return [{ name, guards: `it does not respond on port ${port}` }];
 }

@@ -43,8 +43,8 @@ export class RingBounds {
     if (first === undefined) return { rings: wanted };
     const which = `the new ring ${first.cluster} on port ${first.port}${refused.size > 1 ? ` and ${refused.size - 1} more` : ''}`;
     const bound = hasManyPorts
-      ? `a pod may have ${PORTS_PER_POD_MAX} gossip ports`
-      : `a namespace may have ${RINGS_PER_NAMESPACE_MAX} rings`;
+      ? `a pod can have at most ${PORTS_PER_POD_MAX} gossip ports`
+      : `a namespace can have at most ${RINGS_PER_NAMESPACE_MAX} rings`;
     return {
       rings: wanted.filter((ring) => !refused.has(ring)),
       refusal: `gets no fence for ${which}: ${bound}`,

@@ -101,7 +101,7 @@ export function watchRules(
       problem = undefined;
       const obstacle = oneLine((error as Error).message);
       if (obstacle !== lastObstacle && !isStopped)
-        log.info({ fence: fences[0]?.config.name }, `the kernel rules cannot be tested now: ${obstacle}`);
+        log.info({ fence: fences[0]?.config.name }, `the nftables rules cannot be tested now: ${obstacle}`);
       lastObstacle = obstacle;
     }
     failures = problem === undefined ? 0 : failures + 1;

@@ -220,9 +220,9 @@ function whyNotGuarded(app: App, others: OtherGateways): string | undefined {
   const { ofEarlierRelease, ofEarlierRevision, ofOtherInstallation } = others;
   const older = isSuspended(app, others) ? ofEarlierRevision : ofEarlierRelease;
   if (older !== undefined)
-    return `is of a known app, which gets no fences while the gateway ${older} of an earlier release runs`;
+    return `belongs to a known app that gets no fences while the gateway ${older} of an earlier release is running`;
   if (app.kept?.isAdvanced || ofOtherInstallation === undefined) return undefined;
-  return `may be guarded by the gateway ${ofOtherInstallation} of another installation: if it is not, add it to gateway.selector`;
+  return `may be fenced by the gateway ${ofOtherInstallation} of another installation: if it is not, add it to gateway.selector`;
 }
 
 /**
@@ -242,7 +242,7 @@ function whyAdmitted(app: App, admitting: readonly Admitting[]): string | undefi
   });
   return (
     fence &&
-    `may be a member of the ring ${fence.cluster}, by its admit.cidrs or admit.dns: name the pod's ring by ${ANNOTATION_PREFIX}cluster`
+    `may be a member of the ring ${fence.cluster}, whose admit.cidrs or admit.dns includes it: set the pod's ring with ${ANNOTATION_PREFIX}cluster`
   );
 }
 

@@ -106,7 +106,7 @@ export function doubtOf(members: readonly Pick<Pod, 'labels' | 'annotations'>[])
   const apps = new Set(unnamed.flatMap(({ labels }) => labels[APP_LABEL] ?? []));
   if (apps.size < 2) return undefined;
   const names = [...apps].sort(compare).join(', ');
-  return `its members are of several apps (${names}): if these are rings of their own, put {${APP_LABEL}} into gateway.cluster`;
+  return `its members belong to several apps (${names}): if these are separate rings, add {${APP_LABEL}} to gateway.cluster`;
 }
 
 function compare(a: string, b: string): number {

@@ -83,8 +83,10 @@ async function findLosses({
   const losses = unfenced.flatMap(({ pod, why }) =>
     others.flatMap(({ name, guards }) => {
       if (typeof guards === 'string')
-        return `${name} may guard ${nameOf(pod)} (${guards}), which has no fence here: ${why}`;
-      return guards.has(nameOf(pod)) ? `${name} guards ${nameOf(pod)}, which has no fence here: ${why}` : [];
+        return `${name} may be protecting ${nameOf(pod)} (${guards}), but this gateway has no fence for it: ${why}`;
+      return guards.has(nameOf(pod))
+        ? `${name} protects ${nameOf(pod)}, but this gateway has no fence for it: ${why}`
+        : [];
     }),
   );
   // The gateway's own configuration problems would also affect pods that are scheduled to this node later.

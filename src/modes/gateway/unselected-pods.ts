@@ -49,6 +49,6 @@ export function createUnselectedPods(
     if (!answers.has(address) && clock.now() >= nextMs) ask(address);
     const name = answers.get(address)?.name;
     if (name === undefined) return undefined;
-    return `${address} is ${name}, which is not selected (if it is a member, ${select} and name its ring by ${ANNOTATION_PREFIX}cluster)`;
+    return `${address} is ${name}, which is not selected (if it is a member, ${select} and set its ring with ${ANNOTATION_PREFIX}cluster)`;
   };
 }

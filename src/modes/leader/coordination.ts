@@ -123,7 +123,7 @@ export class Coordination implements RingObjects {
    * making its node look healthy.
    */
   readonly answer = async (question: string, token: string): Promise<AdminResponse> =>
-    this.#isStopped ? failure(503, 'it has retired, or is ending') : this.follower.answer(question, token);
+    this.#isStopped ? failure(503, 'it has retired, or is shutting down') : this.follower.answer(question, token);
 
   isListing(): boolean {
     return !this.#objects.synced() && this.#objects.problem() === undefined;
@@ -181,7 +181,7 @@ export class Coordination implements RingObjects {
   #leader(): ReturnType<Election['leader']> {
     if (this.#isStopped) return { why: 'this gateway has retired' };
     if (!hasToken(this.#options.token))
-      return { why: 'there is no write token, with which gateways sign their reports' };
+      return { why: 'there is no write token, which gateways need to sign their reports' };
     if (this.#objects.isMissing()) return { why: 'the CRD gossiprings.ringfence.dev is not installed' };
     const problem = this.#objects.problem();
     return problem === undefined ? this.#election.leader() : { why: problem };
@@ -263,7 +263,7 @@ export class Coordination implements RingObjects {
 
   #beginTerm(uid: string) {
     const { api, clock, log, settings, ask, members, installation } = this.#options;
-    log.info({}, 'this gateway leads: it gathers what all nodes see, and writes the GossipRing objects');
+    log.info({}, 'this gateway is now the leader: it collects reports from all nodes, and updates the GossipRings');
     let wasSynced = false;
     const gateways = createPodWatch({
       ...{ api, clock, namespaces: [installation.namespace] },
@@ -311,7 +311,7 @@ export class Coordination implements RingObjects {
     this.#term.leader.stop();
     this.#term.gateways.stop();
     this.#term = undefined;
-    this.#options.log.info({}, 'this gateway no longer leads');
+    this.#options.log.info({}, 'this gateway is no longer the leader');
   }
 }
 

@@ -31,7 +31,7 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
     events.unshift({ type: 'Warning', reason: 'CutOff', message: conditionOf(after, 'Ready')?.message ?? '' });
   const { step, label, allFindings = [] } = after;
   if (label !== before?.label && after.ring !== undefined) {
-    const message = `The ring takes ${label === undefined ? 'its name as its label' : `the label of its apps, "${label}"`}.`;
+    const message = `The ring now uses ${label === undefined ? 'its name as its cluster label' : `its apps' cluster label, "${label}"`}.`;
     events.push({ type: 'Normal', reason: 'Label', message });
   }
   // Earlier releases also store the findings in these two fields, and each distinct message in them gets an Event. Any
@@ -49,9 +49,10 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
       events.push({ type: 'Warning', reason, message: text });
   }
   if (step !== undefined && step.to !== before?.step?.to) {
-    const gap = `Fences at ${after.stages?.join(' and ')} cut each other off, so those at ${step.from} go to ${step.to}.`;
+    const gap = `Fences at ${after.stages?.join(' and ')} cut each other off, so the fences at ${step.from} are changing to ${step.to}.`;
     if (step.closesGap) events.push({ type: 'Warning', reason: 'StagesApart', message: gap });
-    else events.push({ type: 'Normal', reason: 'Step', message: `The ring goes from ${step.from} to ${step.to}.` });
+    else
+      events.push({ type: 'Normal', reason: 'Step', message: `The ring is changing from ${step.from} to ${step.to}.` });
   }
   return events;
 }

@@ -156,7 +156,7 @@ export class Follower {
       const ownStage = wentBack ? pinnedStage(config) : config.ownStage;
       if (!mustTake(step, { stage: adoption.machine.stage(), floor: config.floor, ownStage })) continue;
       const stage = nearestPossible(step.to, config);
-      void adoption.machine.request({ stage, force: false, origin: 'ring', by: 'the elected gateway' });
+      void adoption.machine.request({ stage, force: false, origin: 'ring', by: 'the leader' });
     }
   }
 
@@ -175,7 +175,7 @@ export class Follower {
    */
   readonly answerInPod = async (body: string, token: string): Promise<AdminResponse> => {
     const question = readQuestion(body);
-    if (question === undefined) return failure(400, 'the body is not a question of a gateway');
+    if (question === undefined) return failure(400, 'the body is not a valid gateway request');
     return this.#signed({ node: '', rings: [], waiting: [] }, question, token);
   };
 
@@ -185,7 +185,7 @@ export class Follower {
    */
   async answer(body: string, token: string): Promise<AdminResponse> {
     const question = readQuestion(body);
-    if (question === undefined) return failure(400, 'the body is not a question of the elected gateway');
+    if (question === undefined) return failure(400, 'the body is not a valid leader request');
     const { node, rings, gateway, localPods, isPlacedHere } = this.#options;
     if (question.pod !== undefined)
       return this.#signed({ node, rings: [], waiting: [], hasPod: await isPlacedHere(question.pod) }, question, token);

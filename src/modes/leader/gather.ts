@@ -59,7 +59,7 @@ async function askWith(
   call: Call,
   about: Omit<Question, 'nonce'>,
 ): ReturnType<AskGateway> {
-  if (token === undefined) return 'there is no write token to sign the question with';
+  if (token === undefined) return 'there is no write token to sign the request';
   const { host, port, clock, signal } = call;
   const nonce = randomUUID();
   const question = JSON.stringify({ nonce, ...about } satisfies Question);
@@ -70,18 +70,18 @@ async function askWith(
       asked.on('response', resolve).on('error', reject).on('close', reject).end(question);
     });
     const body = (await readBody(response, REPORT_MAX_BYTES)) ?? '';
-    if (response.statusCode === 404) return 'its gateway is of an earlier release';
+    if (response.statusCode === 404) return 'its gateway runs an earlier release';
     if (response.statusCode !== 200) {
       const refusal = readRefusal(body);
       if (isWrongToken(refusal) && former.length > 0) return askWith(former, call, about);
-      return `its gateway refuses: ${escapeText(String(refusal['error']), 200)}`;
+      return `its gateway refused the request: ${escapeText(String(refusal['error']), 200)}`;
     }
     if (!isSigned(token, nonce, body, String(response.headers[SIGNATURE_HEADER])))
-      return "the answer at its gateway's address is not signed with the write token";
+      return "the response from its gateway's address is not signed with the write token";
     return reportSchema.safeParse(JSON.parse(body)).data ?? "its gateway's report cannot be read";
   } catch (error) {
-    if (signal.aborted) return `its gateway did not answer within ${ASK_WITHIN_MS / 1_000} s`;
-    return `its gateway cannot be reached: ${(error as NodeJS.ErrnoException | undefined)?.code ?? 'no answer'}`;
+    if (signal.aborted) return `its gateway did not respond within ${ASK_WITHIN_MS / 1_000} s`;
+    return `its gateway cannot be reached: ${(error as NodeJS.ErrnoException | undefined)?.code ?? 'no response'}`;
   } finally {
     asked.destroy();
   }
@@ -148,8 +148,8 @@ async function askNode(node: string, round: Round): Promise<NodeAnswer> {
   if (last !== undefined) return { last, isFresh: true, silence: undefined, sinceMs: nowMs };
   const sinceMs = before?.sinceMs ?? nowMs;
   if (before?.last !== undefined && nowMs - sinceMs < SILENT_AFTER_MS) return { ...before, isFresh: false };
-  const why = all[0]?.report ?? 'no gateway runs there';
-  const silence = typeof why === 'string' ? why : "another node's gateway answers at the address of its gateway";
+  const why = all[0]?.report ?? 'no gateway is running there';
+  const silence = typeof why === 'string' ? why : "another node's gateway responds at its gateway's address";
   return { last: undefined, isFresh: false, silence, sinceMs };
 }
 

@@ -169,7 +169,7 @@ export class Leader {
     const { clock, log } = this.#options;
     [this.#isWorking, this.#isDue] = [true, false];
     await this.#work().catch((error: Error) =>
-      log.warn({}, `the leader's round failed: ${escapeText(error.message, 500)}`),
+      log.warn({}, `the leader's reconciliation failed: ${escapeText(error.message, 500)}`),
     );
     [this.#isWorking, this.#endedMs] = [false, clock.now()];
     this.#plan();
@@ -256,7 +256,7 @@ export class Leader {
       if (error instanceof ApiError && error.status === 409) this.#isDue = true;
       else if (!this.#stopped.signal.aborted) {
         memory.notBeforeMs = clock.now() + REFUSED_PAUSE_MS;
-        log.warn({}, `cannot write the GossipRing ${key}: ${escapeText((error as Error).message, 1_000)}`);
+        log.warn({}, `cannot update the GossipRing ${key}: ${escapeText((error as Error).message, 1_000)}`);
       }
     }
   }
@@ -334,13 +334,13 @@ export class Leader {
     if (used === undefined && frame.before === undefined && readStatus(object.status) !== undefined) return;
     const isDuplicate = used?.pods.some(({ pod }) => pod.namespace === object.namespace) === true;
     const idle = isDuplicate
-      ? idleStatusOf(frame, 'Duplicate', `The ring's object is the one in ${used?.namespace}.`)
+      ? idleStatusOf(frame, 'Duplicate', `This ring uses the GossipRing in the namespace ${used?.namespace}.`)
       : idleStatusOf(
           frame,
           'NoPods',
           isSuspended
-            ? 'The pods of this ring have no fences while a gateway of an earlier release runs.'
-            : 'No selected pod in this namespace is a member of a ring of this name.',
+            ? 'The pods of this ring have no fences while a gateway of an earlier release is running.'
+            : 'No selected pod in this namespace belongs to a ring with this name.',
           used === undefined,
         );
     // The members of a suspended ring gossip without fences, so the ring must start at `observe` when its fences
@@ -427,7 +427,7 @@ export class Leader {
       };
       await api
         .send('POST', `/api/v1/namespaces/${namespace}/events`, told, signal)
-        .catch((error: Error) => log.warn({}, `cannot write an Event: ${escapeText(error.message, 1_000)}`));
+        .catch((error: Error) => log.warn({}, `cannot create an Event: ${escapeText(error.message, 1_000)}`));
     }
   }
 }

@@ -130,5 +130,5 @@ export function silenceOf(nodes: readonly NodeFacts[]): string | undefined {
   const [first] = silent;
   if (first === undefined) return undefined;
   const why = silent.length === 1 ? first.silence : `on ${first.node}, ${first.silence}`;
-  return `No answer from ${nameList(silent.map(({ node }) => node))} (${why})`;
+  return `No response from ${nameList(silent.map(({ node }) => node))} (${why})`;
 }

@@ -157,13 +157,13 @@ function problemOf(
   const shared = [label, ...(status.appLabels ?? [])].find((one) => othersWith(one).length > 0);
   if (shared === undefined) return undefined;
   const others = othersWith(shared);
-  const who = `${nameList(others)} ${others.length === 1 ? 'has' : 'have'} the label "${escapeText(shared)}" too`;
-  const remedy = 'Give each ring a label of its own, or none.';
+  const who = `${nameList(others)} also ${others.length === 1 ? 'has' : 'have'} the cluster label "${escapeText(shared)}"`;
+  const remedy = 'Give each ring its own cluster label, or none.';
   if (shared !== label) return `${who}, which this ring's apps set. ${remedy}`;
   if (status.isLabelShared)
-    return `${who}. From accept on, the fences keep the rings apart by their pods alone. ${remedy}`;
+    return `${who}. At accept or higher, the fences can tell the rings apart only by their pod addresses. ${remedy}`;
   if (admittedByLabel.length === 0) return `${who}, so the rings can merge. ${remedy}`;
-  return `${who}, so the rings can merge. The fences still trust it, because nothing else admits ${nameList(admittedByLabel)}: name those members in admit.cidrs.`;
+  return `${who}, so the rings can merge. The fences still trust that label, because the allowlist does not include ${nameList(admittedByLabel)}: add those members to admit.cidrs.`;
 }
 
 /**

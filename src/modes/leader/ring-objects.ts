@@ -226,7 +226,7 @@ export function acceptSpec(
   const mayRule = isAtHome(namespaces, namespace) || digestOf(spec) === digestOf(status['settings']);
   const read = mayRule
     ? readRingSpec(spec)
-    : { why: `no member runs in this namespace, so write it in ${namespaces[0]}` };
+    : { why: `no member runs in this namespace, so set the spec on the GossipRing in ${namespaces[0]}` };
   const why = 'why' in read ? read.why : conflictOf(read.settings, pods, gateway);
   if ('settings' in read && why === undefined) return { written: spec, spec: read.settings, refusal: undefined };
   const written = readStatus(status)?.settings;
@@ -244,7 +244,7 @@ function conflictOf(spec: RingSpec, pods: readonly KnownMember[], gateway: Gatew
     // Use a placeholder address, because a pod without an address gets no fences.
     const pod = { ...known.pod, addresses: ['192.0.2.1'] };
     const { specConflict } = planPod({ ...known, pod }, gateway, () => spec);
-    if (specConflict !== undefined) return `it does not fit ${nameOf(pod)}: ${specConflict}`;
+    if (specConflict !== undefined) return `it conflicts with the settings of ${nameOf(pod)}: ${specConflict}`;
   }
   return undefined;
 }

@@ -208,10 +208,10 @@ function undecidedParting({ spec, doubt }: RingFacts, reports: readonly Reported
   const to = stageAbove(highestOf(reports.flatMap(({ fences }) => fences.map(({ stage }) => stage))) ?? 'observe');
   const hasQuarantine = reports.every((report) => report.hasQuarantine ?? spec.quarantine);
   const isDecided = hasQuarantine || (spec.stage !== undefined && spec.stage !== 'auto');
-  if (doubt !== undefined && to === 'accept' && !isDecided) return [`${doubt}, or write stage: enforce in this spec`];
+  if (doubt !== undefined && to === 'accept' && !isDecided) return [`${doubt}, or set stage: enforce in this spec`];
   if (!wouldPartReleases(to, reports.flatMap(foreignersOf), isDecided)) return [];
   return [
-    'It gossips with another release, perhaps on purpose. For one ring, give the pods of both one ringfence.dev/cluster. For two, write stage: enforce in the specs of both',
+    'It gossips with another release, perhaps on purpose. To keep them as one ring, give the pods of both the same ringfence.dev/cluster annotation. To separate them, set stage: enforce in both specs',
   ];
 }
 
@@ -222,7 +222,7 @@ function undecidedParting({ spec, doubt }: RingFacts, reports: readonly Reported
 function unreportedAnnotations({ ofPods, spec }: RingFacts, fences: ReportedRing['fences']): readonly string[] {
   const isAnnotated = ofPods.some((written) => written?.source === 'pod annotation' && written.stage !== 'auto');
   if (spec.stage !== undefined || !isAnnotated || fences.every(({ isRaised }) => isRaised !== undefined)) return [];
-  return ['A pod has a stage annotation, so the ring waits until all gateways are updated'];
+  return ['A pod has a stage annotation, so the ring waits until all gateways are upgraded'];
 }
 
 type Frame = Pick<RingFacts, 'wallMs' | 'installation' | 'generation' | 'before'>;
@@ -361,20 +361,21 @@ function whyReconciling(
   next: RingStatus['next'],
   waitMs: number | undefined,
 ): Why | undefined {
-  if (step !== undefined) return { reason: 'Stepping', message: `The fences go from ${step.from} to ${step.to}.` };
+  if (step !== undefined)
+    return { reason: 'Stepping', message: `The fences are changing from ${step.from} to ${step.to}.` };
   if (goal !== undefined && highestOther !== undefined && STAGE_INDEX[highestOther] - STAGE_INDEX[goal.atMost] > 1) {
-    const message = `Sidecars, gateways of an earlier release or pods with a stage annotation are at ${highestOther}, and the ring stays within one stage of them. Take them down too.`;
+    const message = `Sidecars, gateways of an earlier release or pods with a stage annotation are at ${highestOther}, and the ring must stay within one stage of them. Lower their stage too.`;
     return { reason: 'Waiting', message };
   }
   if (goal === undefined || behindAt === undefined || !isBelow(behindAt, goal.atLeast)) return undefined;
   if (next?.readiness === 'safe') {
-    const when = settleMs > 0 ? `it has stayed so for ${spanText(settleMs)}` : 'all members have answered again';
-    return { reason: 'Settling', message: `The step to ${next.stage} is safe, and is taken once ${when}.` };
+    const when = settleMs > 0 ? `this has held for ${spanText(settleMs)}` : 'all members have passed a final check';
+    return { reason: 'Settling', message: `Advancing to ${next.stage} is safe. The ring advances once ${when}.` };
   }
   const how = next?.readiness === 'unsafe' ? 'not safe' : 'not known to be safe';
   const why = next?.against[0] === undefined ? '' : `: ${next.against[0]}`;
-  const wait = waitMs === undefined ? '' : ` This only needs time: wait until about ${timeOfDayText(wallMs + waitMs)}.`;
-  return { reason: 'Waiting', message: `The step to ${stageAbove(behindAt)} is ${how}${why}.${wait}` };
+  const wait = waitMs === undefined ? '' : ` No action is needed: wait until about ${timeOfDayText(wallMs + waitMs)}.`;
+  return { reason: 'Waiting', message: `Advancing to ${stageAbove(behindAt)} is ${how}${why}.${wait}` };
 }
 
 /**

@@ -32,7 +32,7 @@ export const findingSchema = z.object({
 export const objectionsSchema = z
   .array(z.object({ key: z.string(), cuts: z.boolean() }))
   .optional()
-  .describe('For each sentence of `against`: what identifies it, and whether the step would cut a member off.');
+  .describe('For each entry of `against`: its key, and whether advancing would cut off a member.');
 
 export const fleetStepSchema = z.object({ stage, atMs: count });
 
@@ -40,96 +40,107 @@ export const manualStepSchema = z.object({
   kind: z
     .enum(STEP_KINDS)
     .describe(
-      'down: the ring does not advance. up: it withdrew earlier steps down. ended: the command no longer applies.',
+      'down: the stage was lowered, and the ring does not advance. up: the command cancelled an earlier lowering. ended: the command no longer applies.',
     ),
   stage,
-  sequence: count.describe("Counts the ring's --fleet commands, and orders them. 0: there was none with a counter."),
-  atMs: count.describe('When the command was given, in milliseconds since the epoch.'),
+  sequence: count.describe("A counter that orders the ring's --fleet commands. 0: no command had a counter."),
+  atMs: count.describe('When the command was run, in milliseconds since the epoch.'),
 });
 
 export const statusSchema = z.object({
   observedGeneration: count,
-  installation: z.string().describe("The UID of the gateways' Lease. Gateways follow no step of another installation."),
+  installation: z
+    .string()
+    .describe("The UID of the gateways' Lease. Gateways ignore stage changes from another installation."),
   conditions: z.array(condition).describe('Ready, Isolated, Reconciling and Stalled.'),
-  ring: z.string().optional().describe("The ring's name, escaped. Absent where the object stands for no ring."),
+  ring: z.string().optional().describe("The ring's name, escaped. Absent if this object matches no ring."),
   namespaces: z
     .array(z.string())
     .optional()
-    .describe("Where the ring's members run, or last ran. Objects and Pending pods in other namespaces do not count."),
-  handovers: count.optional().describe('How often the ring has moved to an object in another namespace.'),
-  settings: z
-    .record(z.string(), z.unknown())
-    .optional()
-    .describe('The last spec that was accepted. The gateways go by this.'),
+    .describe(
+      "The namespaces where the ring's members run, or last ran. GossipRings and Pending pods in other namespaces are ignored.",
+    ),
+  handovers: count.optional().describe('How many times the ring has moved to a GossipRing in another namespace.'),
+  settings: z.record(z.string(), z.unknown()).optional().describe('The last accepted spec, which the gateways apply.'),
   label: z
     .string()
     .optional()
-    .describe("The label that the ring's apps set, where the fences go by it and not by the ring's name."),
+    .describe("The cluster label that the ring's apps set, if the fences use it instead of the ring's name."),
   secondLabel: z
     .string()
     .optional()
-    .describe('While the label changes: the coming or the former one, which the fences accept too.'),
-  isLabelShared: z.boolean().optional().describe('Another ring has the label too, so it admits nobody by itself.'),
+    .describe('While the cluster label changes: the next or previous label, which the fences also accept.'),
+  isLabelShared: z
+    .boolean()
+    .optional()
+    .describe('Another ring has the same cluster label, so the label alone does not allow a peer.'),
   needsListing: z
     .boolean()
     .optional()
     .describe(
-      "The label admits only the ring's pods and what admit names, while the gateways' list of pods is current.",
+      "Labelled gossip is allowed only from the ring's pods and the addresses in admit, as long as the gateways' pod list is current.",
     ),
   outsideMembers: z
     .array(z.string())
     .optional()
-    .describe('Addresses of members that no rule names. Because of them the label admits everybody who shows it.'),
-  appLabels: z.array(z.string()).optional().describe("The labels that the ring's apps set."),
+    .describe(
+      'Addresses of members that are not on the allowlist. Because of them, any sender with the cluster label is allowed.',
+    ),
+  appLabels: z.array(z.string()).optional().describe("The cluster labels that the ring's apps set."),
   labelProblem: z
     .string()
     .optional()
-    .describe("Set where the ring's label, or that of its apps, is another ring's too."),
-  app: z.string().optional().describe('What most of the pods call their app.'),
-  release: z.string().optional().describe('The Helm release of the gateways that go by `namings`.'),
+    .describe('Set if another ring uses the same cluster label as this ring or its apps.'),
+  app: z.string().optional().describe("The most common app name among the ring's pods."),
+  release: z.string().optional().describe('The Helm release of the gateways that use `namings`.'),
   namings: z
     .record(z.string(), z.string())
     .optional()
     .describe(
-      'How the ring got its name, for each of its apps: release, app, table or selector. They keep it while they have pods.',
+      "For each app in the ring, how the ring's name was derived: release, app, table or selector. An app keeps this as long as it has pods.",
     ),
-  members: count.optional().describe('The pods of the ring.'),
-  fenced: count.optional().describe('How many of them have a fence of a gateway that answers.'),
-  idle: count.optional().describe('How many of the fenced pods have never opened their gossip port.'),
+  members: count.optional().describe('The number of pods in the ring.'),
+  fenced: count.optional().describe('The number of pods that have a fence on a reachable gateway.'),
+  idle: count.optional().describe('The number of fenced pods that have never opened their gossip port.'),
   startUnfenced: count
     .optional()
     .describe(
-      'How many of them would start before their fence after a reboot, because webhook.awaitGateway has not changed them.',
+      'The number of pods that would start before their fence after a reboot, because webhook.awaitGateway has not been applied to them.',
     ),
-  foreign: count.optional().describe('Members of other rings that are alive in this one.'),
+  foreign: count.optional().describe('The number of live members from other rings.'),
   stage: stage.optional().describe('The lowest stage of any fence.'),
   stages: z
     .array(stage)
     .optional()
-    .describe('Every stage at which there are fences whose app has gossiped. New fences start there.'),
-  goal: stage.optional().describe('The stage that the ring should have.'),
+    .describe('The stages of all fences whose app has gossiped. New fences start at one of them.'),
+  goal: stage.optional().describe('The target stage.'),
   goalSource: z
     .string()
     .optional()
-    .describe('Who says so: operator, spec, pod annotation, namespace annotation, gateway.rings or gateway.stage.'),
+    .describe(
+      'The source of the target stage: operator (a manual stage change), spec, pod annotation, namespace annotation, gateway.rings or gateway.stage.',
+    ),
   configured: z
     .object({ stage: z.enum([...STAGES, 'auto']), source: z.string() })
     .optional()
     .describe(
-      'The stage that is written for the ring, and where. It is the goal unless an operator or the annotation of a pod outranks it.',
+      'The configured stage and its source. It is the target stage unless a manual stage change or a pod annotation overrides it.',
     ),
-  verdict: z.string().optional().describe('The reason of the condition Isolated.'),
-  findings: verdictSchema.optional().describe('The verdict as the page and ringfence status word it.'),
+  verdict: z.string().optional().describe('The reason of the Isolated condition.'),
+  findings: verdictSchema.optional().describe('The verdict as the web UI and ringfence status show it.'),
   allFindings: z
     .array(findingSchema)
     .optional()
-    .describe('The findings of all nodes with their codes, the worst first, without standing notes.'),
-  knocks: answerSchema.optional().describe('Who was denied in the last hour, on one of the nodes.'),
-  silentNodes: z.array(z.string()).optional().describe('Nodes with pods of the ring whose gateways do not answer.'),
+    .describe('The findings of all nodes with their codes, most severe first. Notes that need no action are omitted.'),
+  knocks: answerSchema.optional().describe('A summary of rejected senders in the last hour, from one of the nodes.'),
+  silentNodes: z
+    .array(z.string())
+    .optional()
+    .describe('Nodes that run pods of this ring and whose gateways do not respond.'),
   gatewayProblems: z
     .array(z.string())
     .optional()
-    .describe('Nodes whose gateway waits for room, and values that the gateways refuse.'),
+    .describe('Gateways that are Pending for lack of capacity, and Helm values that the gateways rejected.'),
   next: z
     .object({
       stage,
@@ -139,31 +150,34 @@ export const statusSchema = z.object({
       againstTotal: count,
     })
     .optional()
-    .describe('The next step up, and who stands against it.'),
+    .describe('The next stage, and what blocks it.'),
   step: z
     .object({
       from: stage,
       to: stage,
-      closesGap: z.boolean().optional().describe('Fences are two stages apart or more, and this step ends that.'),
+      closesGap: z
+        .boolean()
+        .optional()
+        .describe('Fences are two or more stages apart, and this change closes the gap.'),
     })
     .optional()
-    .describe('The step that was decided. It stands until every fence has taken it.'),
+    .describe('The stage change in progress. It is kept until every fence has applied it.'),
   manualStep: manualStepSchema
     .optional()
-    .describe('The last ringfence stage --fleet command. Gateways that missed it learn of it here.'),
+    .describe('The last ringfence stage --fleet command. Gateways that missed it read it here.'),
   fleetStep: fleetStepSchema
     .optional()
-    .describe('Repeats manualStep while that is a step down, for gateways of earlier releases.'),
+    .describe('A copy of manualStep if that lowered the stage, for gateways of earlier releases.'),
   raisedTo: stage
     .optional()
-    .describe(
-      'Set while an operator has advanced fences above the configured stage: the stage that all of them were taken to.',
-    ),
+    .describe('The stage that all fences were manually advanced to, if it is above the configured stage.'),
   wentBack: z
     .object({ members: z.string(), isUnderWay: z.boolean().optional() })
     .optional()
-    .describe('auto took the ring back to accept for these members, which had no fence. It stays until enforce.'),
-  heldAt: stage.optional().describe('An operator took the ring down to this stage. Only an operator advances it.'),
+    .describe('The members without a fence for which auto lowered the ring to accept. It is cleared at enforce.'),
+  heldAt: stage
+    .optional()
+    .describe('The stage that the ring was manually lowered to. The ring must be advanced manually.'),
 });
 export type RingStatus = z.output<typeof statusSchema>;
 

@@ -60,14 +60,17 @@ export function keepRules({ path, hasRoutingChanged, install, findClash, log, cl
     try {
       const { changes, clash } = await install();
       if (changes.length > 0) {
-        log.warn({ code: 'rules_restored' }, `another program changed the kernel rules: ${changes.join('; ')}`);
+        log.warn(
+          { code: 'rules_restored' },
+          `another program changed the nftables or routing rules: ${changes.join('; ')}`,
+        );
       }
-      problem = clash && `the kernel rules clash: ${clash}`;
+      problem = clash && `the fence's rules conflict with another program's: ${clash}`;
     } catch (error) {
       const { code, message } = error as StartError;
       const why =
         code === 'no_net_admin' ? 'the fence lacks CAP_NET_ADMIN. Run `ringfence intercept` as root' : message;
-      problem = `the kernel rules may have changed, and cannot be restored: ${why}`;
+      problem = `the nftables or routing rules may have changed, and cannot be restored: ${why}`;
       notBeforeMs = clock.now() + TEST_MS;
     }
     if (problem !== undefined && problem !== lastProblem) log.error({ code: 'rules_at_risk' }, oneLine(problem));

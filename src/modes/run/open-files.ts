@@ -16,7 +16,7 @@ export function openFilesWarning(fences: readonly Pick<FenceConfig, 'mode' | 'st
   }
   const needed = openFilesNeeded(fences);
   if (limit === undefined || limit >= needed) return undefined;
-  return `this process may open ${limit} files, and the limits of its fences add up to ${needed}: raise the limit (ulimit -n), or lower limits.streams and limits.sessions, or a flood silences the admin API`;
+  return `the open file limit is ${limit}, but the fences may need ${needed}, so a flood could make the admin API unreachable: raise the limit (ulimit -n), or lower limits.streams and limits.sessions`;
 }
 
 /** The file descriptors reserved for the runtime, the log and the listeners. */

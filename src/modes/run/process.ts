@@ -79,7 +79,8 @@ export async function startFences(
           const cut = await within(clock, STOP_TIMEOUT_MS, running.stop());
           const fence = running.config.name;
           if (cut === undefined) log.error({ fence }, `the data path did not stop within ${STOP_TIMEOUT_MS} ms`);
-          else log.info({ fence, ...cut }, `stopped; cut ${cut.streams} streams and ${cut.sessions} sessions`);
+          else
+            log.info({ fence, ...cut }, `stopped; closed ${cut.streams} connections and ${cut.sessions} UDP sessions`);
         }),
       );
       await admin.stop();
@@ -139,7 +140,7 @@ export function openState({ stateFile }: Config, log: Log, clock: Clock): Promis
     file: stateFile,
     clock,
     onProblem(why) {
-      if (why === undefined) log.info({}, 'the state file was written again');
+      if (why === undefined) log.info({}, 'the state file is writable again');
       else log.warn({}, `the state file: ${oneLine(why)}`);
     },
   });

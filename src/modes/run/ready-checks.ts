@@ -122,7 +122,7 @@ class PathCheck {
     if (this.#asking === undefined) {
       if (isDue || this.ready.misses > 0) void this.ask();
     } else if (++this.#silentTicks === SILENT_TICKS_MAX) {
-      for (const condition of [this.ready, this.forwarding]) condition.set(['the data path does not answer']);
+      for (const condition of [this.ready, this.forwarding]) condition.set(['the data path is not responding']);
     }
   }
 
@@ -130,7 +130,7 @@ class PathCheck {
     this.#asking ??= this.path
       .notReady()
       .catch((error) => ({
-        path: [`readiness cannot be told: ${error instanceof Error ? error.message : String(error)}`],
+        path: [`cannot determine readiness: ${error instanceof Error ? error.message : String(error)}`],
         app: [],
       }))
       .then(({ path, app }) => {

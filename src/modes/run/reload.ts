@@ -48,7 +48,7 @@ export async function watchConfig(options: ConfigWatchOptions): Promise<ConfigWa
   });
   const watched = await watchText(options, reload);
   const onSignal = () => {
-    log.info({ signal: 'SIGHUP' }, 'SIGHUP: the configuration is read again');
+    log.info({ signal: 'SIGHUP' }, 'SIGHUP: reloading the configuration');
     const text = readText(file);
     if (typeof text === 'string') reload.unreadable(text);
     else void reload.take(text.text);
@@ -110,14 +110,14 @@ function readText(file: string): Text | string {
 function logResult(result: ReloadResult, log: Log): void {
   switch (result.outcome) {
     case 'in_force':
-      log.info({}, 'the configuration was read again and is in force');
+      log.info({}, 'the configuration was reloaded and applied');
       break;
     case 'rejected':
       for (const why of result.why)
-        log.error({}, `the new configuration is rejected, the old one stays: ${oneLine(why)}`);
+        log.error({}, `the new configuration was rejected, so the previous one stays in use: ${oneLine(why)}`);
       break;
     case 'waits':
-      log.warn({}, `the new configuration is not in force yet: ${oneLine(result.why)}; it is tried again`);
+      log.warn({}, `the new configuration is not applied yet, and will be retried: ${oneLine(result.why)}`);
   }
 }
 

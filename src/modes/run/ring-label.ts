@@ -152,7 +152,7 @@ export class SidecarLabels {
     const openJoins = old.inspection.gossip?.openJoins.all(old.context.now());
     const starts = new Map([[config.cluster, { predecessor, openJoins }]]);
     const text = escapeBytes(label, label.length);
-    old.say('info', `the ring's label is "${text}" now, so the fence starts again with it`, { label: text });
+    old.say('info', `the ring's cluster label is now "${text}", so the fence is restarting with it`, { label: text });
     await old.stop();
     const fence = await Fence.create(next, this.#rings.of(next), { ...this.#env, starts, foundRunning: true });
     await startFence(fence, this.#log);

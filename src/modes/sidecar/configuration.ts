@@ -132,13 +132,13 @@ function admissionOf(target: Target, ring: Membership, options: SidecarOptions):
   }
   if (byPods && pods === undefined) {
     return {
-      why: `has no label in its ring's name to select pods by: write a selector in ${ANNOTATION_PREFIX}admit-pods`,
+      why: `has no pod label in its ring's name to select pods by: set a selector in ${ANNOTATION_PREFIX}admit-pods`,
     };
   }
   const dns = names?.map((name) => fillIn(name, pod, ring.port));
   if (dns === undefined || dns.every((name) => typeof name === 'string'))
     return { cidrs, dns, pods: byPods ? pods : undefined };
-  return { why: `lacks a label that ${ANNOTATION_PREFIX}admit-dns has in braces: write the name out` };
+  return { why: `lacks a pod label that ${ANNOTATION_PREFIX}admit-dns uses in braces: use the full DNS name` };
 }
 
 function fileOf(target: Target, rings: readonly FencedRing[]): Fields {
@@ -205,13 +205,13 @@ function findMistake({ values }: Target, rings: readonly FencedRing[]): string |
   const { transport, secret, 'app-port': appPorts } = values;
   const ports = rings.map(({ port }) => port);
   if (JSON.stringify(rings).includes('${')) {
-    return `has \${ in its ring's name or admission rules, which the fence would take for a variable: fill it in first`;
+    return `has \${ in its ring's name or allowlist, which the fence would treat as a variable: replace it with its value`;
   }
   if (appPorts !== undefined && (appPorts.length !== ports.length || appPorts.some((port) => ports.includes(port)))) {
-    return `has its fence listen on ${ports.join(', ')}: bind the app to another port for each, and name those in ${ANNOTATION_PREFIX}app-port`;
+    return `needs port ${ports.join(', ')} for its fence in listen mode: bind the app to a different port for each, and list those ports in ${ANNOTATION_PREFIX}app-port`;
   }
   if (transport?.endsWith('-tls') && secret === undefined) {
-    return `needs certificates for ${transport}: name a Secret with tls.crt, tls.key and ca.crt in ${ANNOTATION_PREFIX}secret`;
+    return `needs certificates for ${transport}: set ${ANNOTATION_PREFIX}secret to a Secret with tls.crt, tls.key and ca.crt`;
   }
   return undefined;
 }
@@ -222,7 +222,7 @@ function whyInvalid(text: string, { pod }: Target): string | undefined {
     return undefined;
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error;
-    return `has annotations that no fence can run with: ${error.lines[0]?.replace(/^:\d+: (fences\[\d+\]\.)?/, '')}`;
+    return `has annotations that produce an invalid configuration: ${error.lines[0]?.replace(/^:\d+: (fences\[\d+\]\.)?/, '')}`;
   }
 }
 
@@ -235,13 +235,13 @@ function findWarnings(target: Target, rings: readonly FencedRing[]): string[] {
   });
   if (rings.some(({ admit }) => admit === undefined)) {
     warnings.push(
-      `has no admission rule, so anyone may gossip without a label until enforce: set ${ANNOTATION_PREFIX}admit-dns or ${ANNOTATION_PREFIX}admit-pods`,
+      `has no allowlist, so unlabelled gossip from any address is allowed until enforce: set ${ANNOTATION_PREFIX}admit-dns or ${ANNOTATION_PREFIX}admit-pods`,
     );
   }
   if (isListenMode(target)) {
-    const ceiling = target.values.sends === 'own' ? '' : ', and cannot go beyond accept';
+    const ceiling = target.values.sends === 'own' ? '' : ', and cannot advance beyond accept';
     const ports = `bind port ${target.values['app-port']?.join(', ')} and advertise ${rings.map(({ port }) => port).join(', ')}`;
-    warnings.push(`is in listen mode, which guards inbound gossip only${ceiling}: the app must ${ports}`);
+    warnings.push(`is in listen mode, which filters inbound gossip only${ceiling}: the app must ${ports}`);
   }
   return [
     ...warnings,
@@ -265,7 +265,7 @@ function hostPortWarnings({ containers }: Target, rings: readonly FencedRing[]):
     .filter(({ port, admit }) => admit && !admit.cidrs && onHost.some(({ containerPort }) => containerPort === port))
     .map(
       ({ port }) =>
-        `has a hostPort for ${port}. If it advertises its node's address, the ring does not admit it: name the networks of nodes and pods in ${ANNOTATION_PREFIX}admit-cidrs, at every member`,
+        `has a hostPort for ${port}. If it advertises its node's address, that address is not on the allowlist: add the node and pod networks to ${ANNOTATION_PREFIX}admit-cidrs on every member`,
     );
 }
 

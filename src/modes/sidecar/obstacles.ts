@@ -41,7 +41,7 @@ function shape({ object, spec }: Target): string | undefined {
 
 function host({ pod, spec }: Target): string | undefined {
   if (pod.hostNetwork) {
-    return "is on the network of its node (hostNetwork), where a fence would catch the whole node's gossip: turn hostNetwork off, or run a fence on the node (docs/install/hosts.md)";
+    return "uses hostNetwork, so a fence would intercept the whole node's gossip: turn hostNetwork off, or run a fence on the node (docs/install/hosts.md)";
   }
   const systems = [valueAt(spec, ['os', 'name']), valueAt(spec, ['nodeSelector', 'kubernetes.io/os'])];
   return systems.includes('windows')
@@ -67,22 +67,22 @@ function annotations({ faults }: Target): string | undefined {
 function otherFence({ containers, spec, values }: Target): string | undefined {
   const container = containers.find(({ name }) => CONTAINER_NAMES.includes(name));
   if (container !== undefined) {
-    return `has a container named ${container['name']} that was not injected: remove it, or annotate the pod ${ANNOTATION_PREFIX}inject: disabled`;
+    return `has a container named ${container['name']} that was not injected: remove it, or annotate the pod with ${ANNOTATION_PREFIX}inject: disabled`;
   }
   const volume = listOf(spec['volumes'])
     .map((one) => valueAt(one, ['name']))
     .find((name) => VOLUME_NAMES.includes(name));
-  if (volume !== undefined) return `has a volume named ${volume}, as the sidecar does: rename it`;
+  if (volume !== undefined) return `has a volume named ${volume}, which the sidecar also needs: rename it`;
   if (values.fence !== true || values.inject === true) return undefined;
-  return `asks a gateway to guard it (${ANNOTATION_PREFIX}fence: on): choose with ${ANNOTATION_PREFIX}inject, enabled for a sidecar or disabled for the gateway`;
+  return `requests a gateway's fence (${ANNOTATION_PREFIX}fence: on): set ${ANNOTATION_PREFIX}inject to enabled for a sidecar, or to disabled for the gateway`;
 }
 
 function podSecurity(target: Target): string | undefined {
   const level = target.around.namespaceLabels?.[POD_SECURITY_LABEL] ?? 'privileged';
   if (level === 'privileged' || isListenMode(target)) return undefined;
   return [
-    `is under Pod Security ${level}, which forbids the sidecar's NET_ADMIN and NET_RAW; a refused pod shows only in the events of its ReplicaSet or other owner:`,
-    `label the namespace ${POD_SECURITY_LABEL}=privileged, or use listen mode (${ANNOTATION_PREFIX}app-port), which cannot go beyond accept`,
+    `is under Pod Security ${level}, which forbids the sidecar's NET_ADMIN and NET_RAW (the error appears only in the events of its ReplicaSet or other owner):`,
+    `label the namespace ${POD_SECURITY_LABEL}=privileged, or use listen mode (${ANNOTATION_PREFIX}app-port), which cannot advance beyond accept`,
   ].join(' ');
 }
 
@@ -91,20 +91,21 @@ function adminPort(target: Target): string | undefined {
   const holder = target.pod.containers.find(({ ports }) => ports.some(({ port }) => port === wanted));
   if (holder === undefined && !target.values['app-port']?.includes(wanted)) return undefined;
   const by = holder === undefined ? 'the app' : `its container ${holder.name}`;
-  return `has port ${wanted} taken by ${by}, and the fence's admin API needs it: give the whole ring another port with ${ANNOTATION_PREFIX}admin-port`;
+  return `uses port ${wanted} for ${by}, but the fence's admin API needs it: give the whole ring another admin port with ${ANNOTATION_PREFIX}admin-port`;
 }
 
 function uid(target: Target): string | undefined {
   const own = uidOf(target);
   if (isListenMode(target) || !appUids(target).includes(own)) return undefined;
-  const also = target.values['config-map'] === undefined ? '' : ', and the same as transparent.uid in its ConfigMap';
-  return `runs as user ${own} like the fence, so its gossip would pass unfenced: set another user id with ${ANNOTATION_PREFIX}uid${also}`;
+  const also =
+    target.values['config-map'] === undefined ? '' : ', and set transparent.uid in its ConfigMap to the same ID';
+  return `runs as user ${own}, the same as the fence, so its gossip would bypass the fence: set another user ID with ${ANNOTATION_PREFIX}uid${also}`;
 }
 
 function plainContainer({ spec }: Target, options: SidecarOptions): string | undefined {
   const policy = spec['restartPolicy'];
   if (!options.plainContainer || (policy !== 'Never' && policy !== 'OnFailure')) return undefined;
-  return `runs to completion (restartPolicy: ${policy}), and would never end with the fence as a plain container: leave out --plain-container`;
+  return `runs to completion (restartPolicy: ${policy}), and would never finish with the fence as a plain container: remove --plain-container`;
 }
 
 function resources(target: Target): string | undefined {

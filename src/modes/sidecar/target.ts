@@ -140,7 +140,7 @@ function unquotedAnnotations(metadata: unknown): [name: string, fault: string][]
     .filter(([key, value]) => key.startsWith(ANNOTATION_PREFIX) && typeof value !== 'string')
     .map(([key]) => [
       key.slice(ANNOTATION_PREFIX.length),
-      `has a wrong annotation: ${key} must be text, so put its value in quotes`,
+      `has an invalid annotation: ${key} must be a string, so put its value in quotes`,
     ]);
 }
 
@@ -160,10 +160,10 @@ export function whyNoMember({ object, pod, values, around, app }: Target): strin
   if (isAnnotated || hasMemberLabel(pod) || around.members === 'all') return undefined;
   if (app !== undefined && (around.members === 'listing' || values.inject === true)) return undefined;
   const [port] = listedPorts(pod, values.port ?? GATEWAY.ports);
-  if (port === undefined) return 'lists no gossip port';
+  if (port === undefined) return 'declares no gossip port';
   if (around.members === 'listing' || values.inject === true) return undefined;
   const label = `${MEMBER_LABEL.key}=${MEMBER_LABEL.value}`;
-  return `lists port ${port} but lacks the label ${label}: if it gossips, annotate it ${ANNOTATION_PREFIX}inject: enabled`;
+  return `declares port ${port} but lacks the label ${label}: if it gossips, annotate it with ${ANNOTATION_PREFIX}inject: enabled`;
 }
 
 export function ringsOf(target: Target): readonly Membership[] | Unknown {
@@ -231,9 +231,11 @@ export function whyFenceIsNeeded(target: Target): string | undefined {
   const { stage, wire, sends } = target.values;
   if (isListenMode(target)) return 'its app advertises a port that only the fence listens on';
   if (sends === 'own') return undefined;
-  if (wire === 'own') return 'its ring uses a label, and its app sends none';
-  if (stage === 'auto') return 'its app sends no label, which its ring needs once it advances to label';
-  return stage === 'label' || stage === 'enforce' ? `its ring is at ${stage}, and its app sends no label` : undefined;
+  if (wire === 'own') return 'its ring uses a cluster label, and its app sends none';
+  if (stage === 'auto') return 'its app sends no cluster label, which its ring needs once it advances to stage label';
+  return stage === 'label' || stage === 'enforce'
+    ? `its ring is at ${stage}, and its app sends no cluster label`
+    : undefined;
 }
 
 export function adminPortOf({ values }: Target): number {

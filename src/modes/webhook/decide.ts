@@ -62,7 +62,9 @@ export function decide(pod: NewPod, namespace: Namespace, policy: Policy): Decis
 function leftOutWarning({ object, summary }: NewPod): Pick<Decision, 'warnings'> {
   const name = summary.labels[APP_LABEL] ?? '';
   if (!KNOWN_NAMES.includes(name) || !imageNames(readTarget(object, {})).includes(name)) return {};
-  return { warnings: [sentence(`gets no fence, but runs ${name}: if it gossips, annotate it ${INJECT}: enabled`)] };
+  return {
+    warnings: [sentence(`gets no fence, but runs ${name}: if it gossips, annotate it with ${INJECT}: enabled`)],
+  };
 }
 
 /**
@@ -120,12 +122,12 @@ function gatewayConflict(
   const rings = gateway && isSelectedPod(pod, gateway) ? gatewayRingsOf(pod, namespace, gateway) : undefined;
   if (rings === undefined) return undefined;
   if (readAnnotated(pod.annotations, namespace.annotations).values.inject === undefined) {
-    return `is guarded by the gateway already: annotate it ${INJECT}: enabled for a sidecar instead, or disabled to keep the gateway`;
+    return `is already protected by the gateway: annotate it with ${INJECT}: enabled to use a sidecar instead, or with disabled to keep the gateway`;
   }
   const own = injection.kind === 'patched' ? injection.rings : [];
   const renamed = rings.find(({ port, cluster }) => own.some((ring) => ring.port === port && ring.cluster !== cluster));
   if (renamed === undefined) return undefined;
-  return `is in the gateway's ring ${renamed.cluster}, and a sidecar with another label would cut it off: annotate it ${ANNOTATION_PREFIX}cluster: ${renamed.cluster}`;
+  return `is in the gateway's ring ${renamed.cluster}, and a sidecar with a different cluster label would cut it off: annotate it with ${ANNOTATION_PREFIX}cluster: ${renamed.cluster}`;
 }
 
 /** Returns the rings in which a gateway will fence the new pod. Undefined if no gateway will. */
@@ -153,7 +155,7 @@ function leavesGateway(pod: Pod, namespace: Namespace, { rings }: Patched, { gat
   );
   if (left === undefined) return [];
   return [
-    `would be in the gateway's ring ${left.cluster}. If that ring has advanced, the sidecar's label cuts the pod off: annotate it ${ANNOTATION_PREFIX}cluster: ${left.cluster}`,
+    `would be in the gateway's ring ${left.cluster}. If that ring has advanced, the sidecar's cluster label cuts the pod off: annotate it with ${ANNOTATION_PREFIX}cluster: ${left.cluster}`,
   ];
 }
 

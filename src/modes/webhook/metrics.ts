@@ -27,13 +27,13 @@ export const WEBHOOK_METRICS: readonly MetricSpec<WebhookState>[] = [
   {
     name: 'ringfence_webhook_reviews_total',
     type: 'counter',
-    help: 'Reviews of pods by their outcome, without dry runs.',
+    help: 'Admission reviews of pods by outcome, excluding dry runs.',
     read: ({ reviews }) => OUTCOMES.map((outcome) => one(reviews.get(outcome) ?? 0, { outcome })),
   },
   {
     name: 'ringfence_webhook_failures_total',
     type: 'counter',
-    help: 'Requests that were answered with an error, and failed TLS handshakes.',
+    help: 'Requests that returned an error, and failed TLS handshakes.',
     read: ({ failures }) => [one(failures)],
   },
   {
@@ -45,7 +45,7 @@ export const WEBHOOK_METRICS: readonly MetricSpec<WebhookState>[] = [
   {
     name: 'ringfence_webhook_namespaces_last_answer_timestamp_seconds',
     type: 'gauge',
-    help: 'When the namespace watch last heard from the API server; 0: never.',
+    help: 'When the namespace watch last received data from the API server. 0: never.',
     read: (state) => [one(state.lastAnswerMs() / 1_000)],
   },
 ];

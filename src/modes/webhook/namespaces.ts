@@ -31,7 +31,7 @@ export function followNamespaces(options: Omit<WatchOptions, 'onChange'>): Names
       const late = `the API server did not return the namespace ${name} within ${LOOKUP_MAX_MS / 1_000} s`;
       const cancel = options.clock.after(LOOKUP_MAX_MS, () => limit.abort(new ApiError(late)));
       const [found] = await listNamespaces(options.api, [name], limit.signal).finally(cancel);
-      if (found === undefined) throw new ApiError(`the API server knows no namespace ${name}`);
+      if (found === undefined) throw new ApiError(`the namespace ${name} does not exist`);
       return found;
     },
   };

@@ -65,7 +65,7 @@ export function readReview(body: string): Review | string {
   const { data, error } = reviewSchema.safeParse(value);
   if (data === undefined) {
     const path = error.issues[0]?.path.map(String) ?? [];
-    return `the body is not an ${HEAD.kind} of ${HEAD.apiVersion}${path.length === 0 ? '' : `: ${formatPath(path)} is missing or wrong`}`;
+    return `the body is not an ${HEAD.kind} of ${HEAD.apiVersion}${path.length === 0 ? '' : `: ${formatPath(path)} is missing or invalid`}`;
   }
   const { uid, kind, operation, namespace, dryRun: isDryRun, object } = data.request;
   if (kind.group !== '' || kind.kind !== 'Pod' || operation !== 'CREATE') return { uid, isDryRun, pod: undefined };

@@ -123,13 +123,14 @@ function createRotatingServer(certificates: () => Certificates, onFailure: (why:
 }
 
 function createRouter(routes: Routes): (request: IncomingMessage) => Promise<AdminResponse> {
-  const tooLong = () => new HttpError(413, `a body has at most ${REVIEW_MAX_BYTES} bytes`);
+  const tooLong = () => new HttpError(413, `the body must not exceed ${REVIEW_MAX_BYTES} bytes`);
   const arriving = new Room(BODIES_MAX_BYTES);
   let reservedBytes = 0;
   return async (request) => {
     const { method, url = '', headers } = request;
     const route = routes[`${method} ${url.split('?')[0]}`];
-    if (route === undefined) throw new HttpError(404, `no such route; there are: ${Object.keys(routes).join(', ')}`);
+    if (route === undefined)
+      throw new HttpError(404, `no such route; available routes: ${Object.keys(routes).join(', ')}`);
     if (method === 'GET') return route('');
     const bytes = Number(headers['content-length'] ?? REVIEW_MAX_BYTES);
     if (bytes > REVIEW_MAX_BYTES) throw tooLong();

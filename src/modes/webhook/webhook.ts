@@ -82,7 +82,7 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
  * webhook stays ready.
  */
 function whyNotSynced({ synced, problem }: Namespaces): string | undefined {
-  return synced() ? undefined : (problem() ?? 'the namespaces are not listed yet');
+  return synced() ? undefined : (problem() ?? 'the namespaces have not been listed yet');
 }
 
 function adminRoutes(metrics: MetricsPage, whyNotReady: () => string | undefined): Routes {

@@ -162,7 +162,7 @@ export class FloodGuard {
   /** Replaces the filter synchronously. After this returns, no packet that the new rules allow is dropped. */
   takeRules(rules: FenceRules): void {
     this.#rules = rules;
-    if (this.#meter.active) this.#renew('the new rules reject no packet because of its label');
+    if (this.#meter.active) this.#renew('the new rules no longer reject packets because of their label');
   }
 
   /** Stops the guard and counts the final drops. Must be called before the sockets are closed. */
@@ -214,7 +214,7 @@ export class FloodGuard {
     if (this.#attached || nowMs - this.#countedAtMs >= CALM_LOOK_MS) this.#countDrops();
     const changed = this.#meter.look(nowMs, this.#foreignPackets());
     if (changed && this.#meter.active)
-      this.#begin(`${Math.round(this.#meter.perSecond)} packets a second were rejected`);
+      this.#begin(`${Math.round(this.#meter.perSecond)} packets per second were rejected`);
     else if (changed) this.#end();
     else if (this.#meter.active && nowMs - this.#attachedAtMs >= REFRESH_MS) this.#followSources(nowMs);
     this.#wait(!this.#meter.active && this.#meter.perSecond === 0);
@@ -233,14 +233,14 @@ export class FloodGuard {
       this.#meter.end();
       return;
     }
-    const what = `the kernel drops such packets now, all but ${SAMPLE_PER_THOUSAND} of 1000`;
+    const what = `the kernel now drops these packets, except for a sample of ${SAMPLE_PER_THOUSAND} in 1000`;
     this.#say('flood_guard_on', `flood guard on: ${why}; ${what}`);
   }
 
   #end(): void {
     this.#detach();
     const rate = Math.round(this.#meter.perSecond);
-    this.#say('flood_guard_off', `flood guard off: foreign packets are down to ${rate} a second`);
+    this.#say('flood_guard_off', `flood guard off: foreign packets are down to ${rate} per second`);
   }
 
   /**
@@ -267,7 +267,7 @@ export class FloodGuard {
     for (const { fd } of this.#sockets) {
       let refused = this.#put(fd, program);
       if (refused !== undefined) {
-        problem = `the kernel refused the flood guard's list of addresses (${refused}), so it drops no datagram without a label; raise net.core.optmem_max to 131072`;
+        problem = `the kernel refused the flood guard's address list (${refused}), so the guard cannot drop unlabelled packets; raise net.core.optmem_max to 131072`;
         refused = attachFilter(this.#options.calls, fd, small());
       }
       this.#backlogFilters.set(fd, wordsOf(program));

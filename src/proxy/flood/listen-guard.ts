@@ -36,7 +36,7 @@ export async function createListenGuard(context: FenceContext, flood?: FloodOpti
     return filteringGuard(context, flood, await loadSyscalls());
   } catch (error) {
     if (!(error instanceof StartError)) throw error;
-    const message = `there is no flood guard, so a flood costs the fence more CPU: ${error.message}`;
+    const message = `the flood guard is unavailable, so a packet flood uses more CPU: ${error.message}`;
     context.onFault({ code: 'flood_guard_missing', message });
     return countingGuard(context);
   }
@@ -64,7 +64,7 @@ function filteringGuard(context: FenceContext, flood: FloodOptions, calls: Sysca
       const found = descriptorsOf(calls, socket);
       guard.watch(found);
       if (found.length > 0) return;
-      const message = 'there is no flood guard: /proc/self/fd does not show the socket';
+      const message = 'the flood guard is unavailable: /proc/self/fd does not show the socket';
       context.onFault({ code: 'flood_guard_missing', message });
     },
     rejected: (rejection) => guard.rejected(rejection),

@@ -109,7 +109,7 @@ export function createInspectionQueue(capacity: number): SharedArrayBuffer {
 function viewsOf(buffer: ArrayBufferLike) {
   const capacity = buffer.byteLength - HEAD_BYTES;
   if (capacity < 4 * CHUNK_MAX_BYTES || (capacity & (capacity - 1)) !== 0) {
-    throw new RangeError('the capacity of an inspection queue is a power of two of at least 64 KiB');
+    throw new RangeError('the capacity of an inspection queue must be a power of two, and at least 64 KiB');
   }
   const words = new Int32Array(buffer, 0, HEAD_BYTES / Int32Array.BYTES_PER_ELEMENT);
   return {

@@ -203,8 +203,8 @@ class PortSearch {
   failed(errno: string | undefined, nowMs: number): void {
     if (!PORTLESS.has(errno ?? '')) return;
     this.#untilMs = nowMs + SEARCH_PAUSE_MS;
-    const what = 'no port is left for sessions to the app (net.ipv4.ip_local_port_range)';
-    this.#context.onFault({ code: 'ports_exhausted', message: `${what}: packets of further peers are dropped` });
+    const what = 'no local port is free for UDP sessions to the app (net.ipv4.ip_local_port_range)';
+    this.#context.onFault({ code: 'ports_exhausted', message: `${what}: packets from new peers are dropped` });
   }
 }
 

@@ -24,11 +24,11 @@ const PORT_TRIES_MAX = 16;
 
 const WHY: Readonly<Record<string, string>> = {
   EADDRINUSE: 'the port is in use by another process',
-  EADDRNOTAVAIL: 'no interface of this machine has that address',
+  EADDRNOTAVAIL: 'no interface on this machine has that address',
   EACCES: 'the process has no permission to bind that port (ports below 1024 need CAP_NET_BIND_SERVICE)',
   EPERM: 'the process has no permission to bind that port',
-  EAFNOSUPPORT: 'this machine has no such address family',
-  EINVAL: 'the system refuses that address as invalid',
+  EAFNOSUPPORT: 'this machine does not support that address family',
+  EINVAL: 'the operating system rejected that address as invalid',
 };
 
 export interface BoundSockets {
@@ -101,7 +101,7 @@ function codeOf(cause: unknown): string {
 
 function startError(protocol: 'TCP' | 'UDP', at: Endpoint, cause: unknown): StartError {
   const code = codeOf(cause);
-  const why = WHY[code] ?? `the system says ${code}`;
+  const why = WHY[code] ?? `system error ${code}`;
   return new StartError(code, `cannot listen on ${formatEndpoint(at)} (${protocol}): ${why}`, { cause });
 }
 

@@ -187,7 +187,7 @@ export class AlertmanagerPackets implements Connection {
       context.counters.cut({ ...WHERE, direction }, 'idle_timeout');
       context.onFault({
         code: `packets_stalled_${direction}`,
-        message: `${side} read no packet for ${idleTimeoutMs} ms; the connection was cut`,
+        message: `${side} read no packet for ${idleTimeoutMs} ms, so the connection was closed`,
       });
       this.cut();
     }, idleTimeoutMs);

@@ -183,7 +183,9 @@ export function dialTls(raw: Socket, terms: TlsTerms, { sni, name }: ServerCheck
 /** Checks only the subject alternative names, as Go does. Node.js would also accept a common name. */
 function checkName(name: string, certificate: PeerCertificate): Error | undefined {
   if (certificate.subjectaltname !== undefined) return checkServerIdentity(name, certificate);
-  return Object.assign(new Error('the certificate has no alternative names'), { code: 'ERR_TLS_CERT_ALTNAME_INVALID' });
+  return Object.assign(new Error('the certificate has no subject alternative names'), {
+    code: 'ERR_TLS_CERT_ALTNAME_INVALID',
+  });
 }
 
 /**

@@ -163,7 +163,7 @@ export class TlsConnection implements Connection {
     const side = direction === 'outbound' ? 'the app' : `the peer ${formatEndpoint(peer)}`;
     this.#parts.context.onFault({
       code: `tls_handshake_failed_${direction}`,
-      message: `${side} could not open TLS to this fence: ${cause}`,
+      message: `${side} could not open a TLS connection to this fence: ${cause}`,
     });
   }
 

@@ -77,7 +77,7 @@ function open(calls: Syscalls, family: Family, type: number, port: number, prepa
     if (error.code === 'EPERM') throw new StartError('no_net_raw', NET_RAW_MISSING, { cause: error });
     const where = `${protocol} port ${port} (IPv${family})`;
     if (error.code === 'EADDRINUSE') {
-      const message = `${where} is in use: another fence, or another program, has the proxy port`;
+      const message = `${where} is in use: another fence or program is bound to the proxy port`;
       throw new StartError('port_in_use', message, { cause: error });
     }
     throw new StartError('socket_failed', `${where} could not be opened: ${error.message}`, { cause: error });

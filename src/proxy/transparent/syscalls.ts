@@ -110,7 +110,7 @@ export function loadSyscalls(): Promise<Syscalls> {
 async function load(): Promise<Syscalls> {
   if (process.platform !== 'linux') throw new StartError('not_linux', 'this is not Linux');
   if (!ARCHITECTURES.has(process.arch) || endianness() !== 'LE') {
-    throw new StartError('architecture', `the processor is ${process.arch}, and not x64 or arm64`);
+    throw new StartError('architecture', `the processor is ${process.arch}, but x64 or arm64 is required`);
   }
   let koffi: typeof import('koffi');
   try {

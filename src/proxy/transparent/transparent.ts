@@ -196,7 +196,7 @@ export function createTransparentPath(
         members,
         test: (member) => testDelivery(calls, member),
         onResult(found) {
-          blockage = found && `gossip cannot pass the fence, so the kernel holds the ring: ${found}`;
+          blockage = found && `gossip cannot pass through the fence, so the kernel fallback is handling it: ${found}`;
           status.set(STATUS.isBlocked, found === undefined ? 0 : 1);
         },
       });
@@ -225,7 +225,7 @@ export function createTransparentPath(
       if (problems.size === 0) onRulesWork?.(beganMs);
       const why = [...problems].map(
         ([family, problem]) =>
-          `the kernel rules for IPv${family} are not in place: ${problem} (\`ringfence intercept\` installs them)`,
+          `the nftables or routing rules for IPv${family} are not in place: ${problem} (\`ringfence intercept\` installs them)`,
       );
       const noApp = health.up() === true ? undefined : await checkApp();
       // Whatever blocks gossip often drops the self-test too. Omit that failure then, because reinstalling the rules
@@ -291,10 +291,10 @@ async function waitWhile(holds: () => Promise<boolean>, endMs: number): Promise<
 }
 
 function refuseStart(uid: number): void {
-  if (process.platform !== 'linux') throw new StartError('not_linux', 'the transparent path needs Linux');
+  if (process.platform !== 'linux') throw new StartError('not_linux', 'transparent mode needs Linux');
   const own = process.getuid?.();
   if (own !== uid) {
-    const why = `the kernel rules exempt only the traffic of that uid. This process has uid ${own}, so its own traffic would be redirected back to it`;
+    const why = `the nftables rules exempt only that uid's traffic. This process has uid ${own}, so its own traffic would be redirected back to it`;
     throw new StartError('wrong_uid', `run as uid ${uid}: ${why}`);
   }
 }
@@ -344,7 +344,7 @@ export function engineEvents(
       if (key >= 0 && keyring !== undefined) noteSealOfMember({ keyring, key });
     },
     onDeath(why) {
-      const message = `the engine's thread died (${why}): the process ends`;
+      const message = `the engine thread died (${why}), so the process is exiting`;
       close();
       context.onFault({ code: 'worker_died', message });
       // The process must exit so that it is restarted, and the kernel fallback applies until then. The exception is
@@ -364,10 +364,10 @@ function whyNoApp(uids: readonly number[], { port, uid, appUid }: TransparentOpt
   const others = uids.filter((one) => one !== uid);
   if (others.some((one) => one === (appUid ?? one))) return undefined;
   if (others.length > 0) {
-    return `the program that listens on TCP port ${port} has uid ${others[0]}, and the kernel rules fence the connections of uid ${appUid}: name its user in transparent.host.user`;
+    return `the program that listens on TCP port ${port} has uid ${others[0]}, but the nftables rules intercept the connections of uid ${appUid}: set transparent.host.user to that program's user`;
   }
   if (uids.length === 0) return `the app does not listen on TCP port ${port}`;
-  return `the program that listens on TCP port ${port} has the fence's own uid ${uid}, whose traffic the kernel rules do not intercept: run the app under another uid`;
+  return `the program that listens on TCP port ${port} has the fence's own uid ${uid}, whose traffic the nftables rules do not intercept: run the app under another uid`;
 }
 
 export const TABLES = ['/proc/thread-self/net/tcp', '/proc/thread-self/net/tcp6'] as const;

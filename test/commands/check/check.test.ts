@@ -66,7 +66,11 @@ t.test('a merge with pods that the check was not asked about', async (t) => {
         findings: [{ code: 'outside_rules', text: /none of its pods: b-0-0a1b2c3d at 10\.1\.\d+\.\d+:7946 and b-1/ }],
       },
     ],
-    unread: [/^The namespaces.* your role may not list them/, /^The nodes/, /^The pods of gateways/],
+    unread: [
+      /^Could not list the gateway pods/,
+      /^Could not list the namespaces.* you lack the RBAC permission/,
+      /^Could not list the nodes/,
+    ],
     gateway: { fit: 'unknown' },
   });
 });
@@ -107,10 +111,10 @@ t.test('labels that protect nothing', async (t) => {
     pod.pages['3200/status/config'] = configOf('cluster_label: b', 'cluster_label_verification_disabled: true');
   e[0].pages['3200/status/config'] = '<html>';
   t.strictSame(await findings(t, { pods: [...a, ...b, ...c, ...d, ...e] }), [
-    'no_label: The cluster label is missing at a-1, so any other ring without one can merge with it.',
-    'verification_off: Label verification is off at all of its members, so other rings are not rejected.',
-    "shared_label: Its label 'copied' is also that of d.default, so it does not keep them apart.",
-    "shared_label: Its label 'copied' is also that of c.default, so it does not keep them apart.",
+    'no_label: No cluster label is set on a-1, so any other unlabelled ring can merge with this one.',
+    'verification_off: Cluster label verification is off on all of its members, so gossip from other rings is not rejected.',
+    "shared_label: Its cluster label 'copied' is also used by d.default, so the label does not keep these rings apart.",
+    "shared_label: Its cluster label 'copied' is also used by c.default, so the label does not keep these rings apart.",
     'unknown: The cluster label of all of its members could not be read.',
   ]);
 });
@@ -165,9 +169,9 @@ t.test('rings whose gateways are gone are named, also those that the check does 
         ring: 'a.default',
         verdict: 'gateways_gone',
         stage: null,
-        findings: [{ code: 'gateways_gone', text: /at enforce, and keep new members out/ }],
+        findings: [{ code: 'gateways_gone', text: /stage enforce, which block new members/ }],
       },
-      { ring: 'b.default', verdict: 'gateways_gone', findings: [{ text: /at observe, and let all gossip pass/ }] },
+      { ring: 'b.default', verdict: 'gateways_gone', findings: [{ text: /stage observe, which allow all gossip/ }] },
       { ring: 'unselected.default', verdict: 'gateways_gone' },
     ],
     removal: { notes: [/RINGFENCE_IMAGE/, /RINGFENCE_NETNS_DIR/] },
@@ -187,12 +191,9 @@ t.test("where no gateway has led, the chart's binding is the sign; an uninstall 
 t.test('no removal is offered while a gateway runs, waits, or cannot be seen', async (t) => {
   const [pods, gossiprings] = [ring('a', 2), [ringObject('a', 'enforce')]];
   for (const [gateway, text] of [
-    [gatewayPod('node-2'), /members on node-1, where no gateway runs/],
-    [pendingGatewayPod('node-1'), /members on node-1, where no gateway runs/],
-    [
-      gatewayPod('node-1', { labels: { 'app.kubernetes.io/instance': 'other' } }),
-      /Install the release ringfence again/,
-    ],
+    [gatewayPod('node-2'), /members on node-1, where no gateway is running/],
+    [pendingGatewayPod('node-1'), /members on node-1, where no gateway is running/],
+    [gatewayPod('node-1', { labels: { 'app.kubernetes.io/instance': 'other' } }), /Reinstall the release ringfence/],
   ] as const) {
     matches(t, await check(t, { pods: [...pods, played(gateway)], gossiprings }), {
       rings: [{ verdict: 'gateways_gone', findings: [{ text }] }],
@@ -200,7 +201,7 @@ t.test('no removal is offered while a gateway runs, waits, or cannot be seen', a
     });
   }
   matches(t, await check(t, { pods, gossiprings, forbidden: /v1\/pods$/ }, 'namespaces: [default]'), {
-    rings: [{ verdict: 'unknown', findings: [{ text: /whether its gateways still run/ }] }],
+    rings: [{ verdict: 'unknown', findings: [{ text: /whether its gateways are still running/ }] }],
     removal: null,
   });
 });
@@ -225,11 +226,11 @@ t.test('the removal leaves out nodes where it cannot run, and text that a shell 
   matches(t, notes, [
     /RINGFENCE_IMAGE/,
     /RINGFENCE_NETNS_DIR/,
-    /pull secret pull\. From Kubernetes 1\.35 on/,
-    /left out: down\./,
+    /pull secret pull\. On Kubernetes 1\.35 or later/,
+    /skipped: down\./,
   ]);
   matches(t, await check(t, { ...cluster, forbidden: /clusterrolebindings/ }), {
-    unread: [/^The ClusterRoleBindings.*may not list/],
+    unread: [/^Could not list the ClusterRoleBindings.*lack the RBAC permission/],
     removal: { command: /RINGFENCE_IMAGE/ },
   });
 });
@@ -242,14 +243,14 @@ t.test('pods with sidecars are never passed over in silence', async (t) => {
   ];
   matches(t, await check(t, { pods }), {
     rings: [{ verdict: 'unknown', findings: [{ code: 'protection_unknown', text: /sidecars/ }] }],
-    unchecked: [/^default\/alertmanager-main-0: such a pod has a sidecar/],
+    unchecked: [/^default\/alertmanager-main-0: this pod has a sidecar/],
   });
 });
 
 t.test('members with two labels, or of two apps, are not well', async (t) => {
   const a = ring('a', 2);
   a[1].pages['3200/status/config'] = configOf('cluster_label: new');
-  matches(t, await findings(t, { pods: a }), [/^unknown: Its members have different labels/]);
+  matches(t, await findings(t, { pods: a }), [/^unknown: Its members have different cluster labels/]);
   const b = [...ring('b', 1), ...ring('b', 1, 'b', { name: 'own-0', labels: { 'app.kubernetes.io/name': 'own' } })];
   gossip(b);
   matches(t, await findings(t, { pods: b }), [/^unknown: It may be several rings that have merged.*\(own, tempo\)/]);
@@ -261,12 +262,12 @@ t.test('what was not read is said, and is not well', async (t) => {
     Object.assign(a[i + 1]?.pages ?? {}, { '3200/memberlist': page });
   const pending = ring('b', 1, 'b', { status: { phase: 'Pending' } });
   t.strictSame(await findings(t, { pods: [...a, ...pending, played(consulClientPod())] }), [
-    'unknown: a-1 could not be read: /memberlist on port 3200 is forbidden: your role needs the verb get on pods/proxy. A port-forward failed too: it is turned off.',
-    'unknown: a-2 could not be read: the API server cannot reach /memberlist on port 3200: the app is down, or a NetworkPolicy, a firewall or a mesh is in the way. A port-forward failed too: it is turned off.',
-    'unknown: a-3 could not be read: /memberlist on port 3200 demands a login (401).',
+    'unknown: a-1 could not be read: /memberlist on port 3200 is forbidden: you lack the RBAC permission get on pods/proxy. A port-forward failed too: it is turned off.',
+    'unknown: a-2 could not be read: the API server cannot reach /memberlist on port 3200: the app is down, or a NetworkPolicy, firewall or service mesh blocks the request. A port-forward failed too: it is turned off.',
+    'unknown: a-3 could not be read: /memberlist on port 3200 requires a login (401).',
     'unknown: a-4 could not be read: /memberlist on port 3200 is not a member list.',
     "unknown: a-5 could not be read: /memberlist on port 3200 does not list the pod's own address.",
-    'unknown: None of its pods runs.',
+    'unknown: None of its pods is running.',
     'unknown: consul-client-x7k2p could not be read: it has no /memberlist on port 8500.',
   ]);
 });
@@ -282,7 +283,7 @@ t.test('pods that never answer end with the time of the check, and leave time fo
       verdict: 'unknown',
       members: 120,
       read: 0,
-      findings: [{ code: 'members_unknown', text: /and 117 more could not be read: the time/ }],
+      findings: [{ code: 'members_unknown', text: /and 117 more could not be read: the check ran out of time/ }],
     },
     { verdict: 'well', read: 2 },
   ]);
@@ -403,7 +404,7 @@ t.test('a page that is huge, HTML or behind a login leaves the ring unknown, wit
     Object.assign(a[i + 1]?.pages ?? {}, { '3200/memberlist': page });
   t.strictSame(await findings(t, { pods: a }), [
     'unknown: a-1 could not be read: /memberlist on port 3200 is larger than 4 MiB.',
-    'unknown: a-2 could not be read: /memberlist on port 3200 answers in HTML, as a login page or an old release does.',
+    'unknown: a-2 could not be read: /memberlist on port 3200 returned HTML, which suggests a login page or an old release.',
     'unknown: a-3 could not be read: /memberlist on port 3200 redirects (302), perhaps to a login.',
   ]);
 });
@@ -461,7 +462,7 @@ t.test("Bitnami's Alertmanager is found beside its Prometheus, and Grafana leave
   matches(t, await check(t, { pods: [alertmanager, server, ...grafanas] }), {
     rings: [{ ring: 'alertmanager.mon.default', members: 1, read: 1 }],
     unchecked: [],
-    strays: ['default/a and default/b, at port 9094.'],
+    strays: ['default/a and default/b, on port 9094.'],
   });
   const { rings } = surveyPods(
     withNamespaces(

@@ -65,7 +65,7 @@ t.test('an unknown platform is never a yes, and the notes say how to find out', 
 
 t.test('an unknown runtime', async (t) => {
   const { notes } = fit([node('node-1', { containerRuntimeVersion: 'other://1' })]);
-  matches(t, notes, [/Ubuntu/, /runtime other is not known/, /privileged/]);
+  matches(t, notes, [/Ubuntu/, /runtime other is unknown/, /privileged/]);
 });
 
 t.test('members in a mesh', async (t) => {

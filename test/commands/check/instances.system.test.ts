@@ -46,7 +46,7 @@ t.test("another ring's instances are a merge, also where no member has merged", 
       findings: [
         {
           code: 'foreign_instances',
-          text: /1 instance of b.default.*: b-1 at 10.* in collectors\/ring/,
+          text: /1 instance from b.default.*: b-1 at 10.* in collectors\/ring/,
           commands: [forget('b-1')],
         },
       ],
@@ -87,7 +87,7 @@ t.test('an ingester that restarts keeps its entry, and is never to be forgotten'
   hashRing(a, { 'a-2': GONE(300, { state: 1 }) });
   t.strictSame(await verdicts(t, { pods: [...a, ...restarting] }), ['a.default well']);
   hashRing(a, { 'a-2': GONE(601, { state: 1 }) });
-  matches(t, await findings(t, { pods: [...a, ...restarting] }), [/^unknown: .*a-2.*why that pod does not start\.$/]);
+  matches(t, await findings(t, { pods: [...a, ...restarting] }), [/^unknown: .*a-2.*why those pods do not start\.$/]);
 
   const ingesters = { east: { addr: `${a[0].self.Addr}:9095` }, west: GONE(300) };
   for (const { pages } of a) pages['3200/memberlist?collectors/ring'] = JSON.stringify({ ingesters });
@@ -197,17 +197,17 @@ t.test('the page that forgets is looked for, and an id stays text in its command
 
   for (const { pages } of a) pages['3200/ring'] = JSON.stringify({ shards: [{ id: 'of-another-hash-ring' }] });
   matches(t, await findings(t, { pods: a }), [
-    /^dead_instance: .*No page was found for collectors\/ring: use the Forget button.*page\.$/,
+    /^dead_instance: .*No ring page was found for collectors\/ring: use the Forget button.*web UI\.$/,
   ]);
 });
 
 t.test('a hash ring that cannot be read leaves the ring unknown, unless another member shows it', async (t) => {
   const a = ring('a', 2);
   for (const [page, why] of [
-    ['<html>', /answers in HTML/],
+    ['<html>', /returned HTML/],
     [listOf([]), /is not a hash ring/],
     ['{"ingesters":{"a-0":{"timestamp":"2026-01-01"}}}', /is not a hash ring/],
-    [401, /demands a login/],
+    [401, /requires a login/],
   ] as const) {
     hashRing(a);
     a[0].pages['3200/memberlist?collectors/ring'] = page;

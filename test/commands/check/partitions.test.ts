@@ -73,7 +73,9 @@ t.test('a malformed partition ring, and a key with another codec, are reported a
   ]) {
     withPartitions(pods, partitionRing([], []));
     pods[0].pages[`3200/memberlist?${KEY}`] = page;
-    matches(t, await findings(t, { pods }), [/^unknown: Its partition rings could not .* is not a partition ring\.$/]);
+    matches(t, await findings(t, { pods }), [
+      /^unknown: Some of its partition rings could not .* is not a partition ring\.$/,
+    ]);
   }
   pods[0].pages[`3200/memberlist?${KEY}`] = '{"partitions":null,"owners":null}';
   t.strictSame(await verdicts(t, { pods }), ['a.default well']);

@@ -22,7 +22,7 @@ async function checked(t: Test, status: object, pods: PlayedPod[] = ring('a', 2)
 
 t.test('a problem that only fences can see leaves the ring unknown', async (t) => {
   for (const code of ['member_unreachable', 'member_flapping', 'wrong_instance_address', 'duplicate_instance_id']) {
-    const expected = { verdict: 'unknown', findings: [{ code, text: 'Its GossipRing says: The head. Text.' }] };
+    const expected = { verdict: 'unknown', findings: [{ code, text: 'Its GossipRing reports: The head. Text.' }] };
     const findings = headline('unsure', code);
     matches(t, await checked(t, { findings, allFindings: [problem(code)] }), expected);
     matches(t, await checked(t, { findings }), expected, 'also if the CRD prunes allFindings');
@@ -32,7 +32,7 @@ t.test('a problem that only fences can see leaves the ring unknown', async (t) =
 t.test('the headline hides no other problem', async (t) => {
   const allFindings = ['node_silent', 'udp_blocked', 'member_flapping'].map(problem);
   matches(t, await checked(t, { findings: headline('unsure', 'node_silent'), allFindings }), {
-    findings: [{ code: 'udp_blocked' }, { text: 'Its GossipRing says: About member_flapping.' }],
+    findings: [{ code: 'udp_blocked' }, { text: 'Its GossipRing reports: About member_flapping.' }],
   });
 });
 
@@ -47,7 +47,7 @@ t.test('warnings, and problems of the gateways themselves, change no verdict', a
 t.test('a problem with a code of a later release counts', async (t) => {
   matches(t, await checked(t, { allFindings: [problem('later\u001b')] }), {
     verdict: 'unknown',
-    findings: [{ code: 'later?', text: 'Its GossipRing says: About later?.' }],
+    findings: [{ code: 'later?', text: 'Its GossipRing reports: About later?.' }],
   });
   matches(t, await checked(t, { findings: headline('unsure', 'later') }), { findings: [{ code: 'later' }] });
   matches(t, await checked(t, { findings: headline('merged', 'later') }), { verdict: 'merged' });

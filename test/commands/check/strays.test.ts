@@ -38,7 +38,7 @@ t.test('components with their own app labels are one ring, and two releases are 
   const components = [...unknownApp('ingester', 2), ...unknownApp('querier', 1)];
   gossip(components);
   matches(t, (await check(t, { pods: components })).rings, [
-    { verdict: 'well', members: 3, notes: [/would skip/, /taken for one ring/] },
+    { verdict: 'well', members: 3, notes: [/would skip/, /treated as one ring/] },
   ]);
   const releases = ['x', 'y'].flatMap((release) => unknownApp(release, 1, { release }));
   gossip(releases);
@@ -63,7 +63,7 @@ t.test('an app without a known page stays unchecked, after two of its pods were 
   const { report, asked } = await start(t, { pods });
   matches(t, await report, {
     rings: [{ verdict: 'well' }],
-    unchecked: [/^default\/speaker-0, .* at port 7946\.$/],
+    unchecked: [/^default\/speaker-0, .* on port 7946\.$/],
     strays: [/^default\/speaker-0/, /^default\/quiet-0/],
   });
   t.strictSame([...new Set(asked.join().match(/(speaker|quiet|k)-\d(?=:)/g))].sort(), ['speaker-0', 'speaker-1']);
@@ -109,7 +109,7 @@ t.test("a member's second gossip port is read as a ring of its own, or named", a
   const alertmanagers = cortexAlertmanagers();
   const pods = [...ring('a', 2), ...alertmanagers];
   const first = { ring: 'a.default', verdict: 'well', members: 2, idle: 2 };
-  const sentence = /^default\/am-0 and default\/am-1, at port 9094: .*annotate .*extra-ports=9094/;
+  const sentence = /^default\/am-0 and default\/am-1, on port 9094: .*annotate .*extra-ports=9094/;
   matches(t, await check(t, { pods }), { rings: [first], unchecked: [sentence], strays: [sentence] });
 
   showMembers(alertmanagers, { Name: 'foreign', Addr: '10.9.9.9', Port: 9094 });
@@ -135,6 +135,10 @@ t.test("a member's second gossip port is read as a ring of its own, or named", a
 
   for (const page of ['<p>Alertmanager gossip-based clustering is disabled.</p>', '<h1>Alertmanager Status: Running']) {
     for (const { pages } of alertmanagers) pages[STATUS_PAGE] = page;
-    matches(t, await check(t, { pods }), { rings: [first], unchecked: [], strays: [/9094, where nothing gossips/] });
+    matches(t, await check(t, { pods }), {
+      rings: [first],
+      unchecked: [],
+      strays: [/9094, which currently carries no gossip/],
+    });
   }
 });

@@ -83,21 +83,21 @@ t.test('findings first, a line for each ring, and then the command', async (t) =
 
 MERGED     b.default  1 member
   - It has merged with c.default, and lists 1 foreign member: c-0-0a1b2c3d at ${c[0].self.Addr}:7946.
-  - The cluster label is missing at all of its members, so any other ring without one can merge with it.
+  - No cluster label is set on all of its members, so any other unlabelled ring can merge with this one.
 MERGED     c.default  1 member
   - It has merged with b.default, and lists 1 foreign member: b-0-0a1b2c3d at ${b[0].self.Addr}:7946.
-  - The cluster label is missing at all of its members, so any other ring without one can merge with it.
+  - No cluster label is set on all of its members, so any other unlabelled ring can merge with this one.
 gossip ok  a.default  2 members, label 'a?[2J'
 
 Only gossip and hash rings were checked, not the apps.
-Blocked gossip ports cannot be ruled out in a.default, because no GossipRing was read that covers all members.
+Blocked gossip ports cannot be ruled out in a.default, because the check found no GossipRing that covers all members.
 
-docs/start/check.md says what to do about each verdict.
+docs/start/check.md explains what to do about each verdict.
 
 Gateways could run on this cluster.
   - On node-1: Ubuntu should work according to its kernel configuration, but has not been tested.
-  - A gateway needs the Pod Security level privileged, and is as good as root on its node. Kernel modules and admission policies cannot be read from here.
-To install them at observe, where they only count, push the image as $IMAGE and run this:
+  - A gateway needs the Pod Security level privileged, and effectively has root access to its node. This check cannot see kernel modules or admission policies.
+To install them at stage observe, which only monitors gossip, push the image as $IMAGE and run:
   kubectl create namespace ringfence && kubectl label --overwrite namespace ringfence pod-security.kubernetes.io/enforce=privileged && helm install ringfence deploy/chart -n ringfence --wait --set image.repository="$IMAGE"
 `,
   );
@@ -137,8 +137,8 @@ t.test('the headline mentions rings without gossip and skipped pods', async (t) 
   cluster.pods = [...cluster.pods, ...['x', 'y'].map((name) => played(makePod(name, {}, [['', 7946]], {})))];
   const { code, stdout } = await check();
   t.equal(code, 4);
-  matches(t, stdout, /^The check is incomplete.*could not be checked:\n {2}- default\/x and default\/y, at port 7946/s);
-  t.equal(stdout.match(/at port 7946/g)?.length, 1);
+  matches(t, stdout, /^The check is incomplete.*could not be checked:\n {2}- default\/x and default\/y, on port 7946/s);
+  t.equal(stdout.match(/on port 7946/g)?.length, 1);
 });
 
 t.test('blocked ports are mentioned only for a ring of several members without a GossipRing', async (t) => {
@@ -153,19 +153,23 @@ t.test('blocked ports are mentioned only for a ring of several members without a
 
 t.test('a check that cannot run says why', async (t) => {
   const { check, env } = await prepare(t, { pods: ring('a', 1), forbidden: /^\/api\/v1\/pods$/ });
-  matches(t, await check(), { code: 1, stdout: '', stderr: /may not list the pods.*--namespace\n$/ });
+  matches(t, await check(), {
+    code: 1,
+    stdout: '',
+    stderr: /you lack the RBAC permission to list pods.*--namespace/,
+  });
   matches(t, await check('-n', 'default'), {
     code: 0,
     stdout: /^Found no gossip or hash ring problem in 1 ring in prod\.\n/,
   });
-  matches(t, await check('-n', 'a,b'), { code: 64, stderr: /"a,b" is not the name of a namespace/ });
+  matches(t, await check('-n', 'a,b'), { code: 64, stderr: /"a,b" is not a valid namespace/ });
   matches(t, await check('--context', 'wrong'), {
     code: 1,
     stderr: /does not exist\n.*kubectl could not reach the cluster/,
   });
   matches(t, await ringfence(['check', '--kubeconfig', 'empty'], { ...env, KUBERNETES_SERVICE_HOST: '' }), {
     code: 1,
-    stderr: /^ringfence: check: there is no kubeconfig .*\n$/,
+    stderr: /^ringfence: check: no kubeconfig with a cluster .*\n$/,
   });
   matches(t, await check('-o', 'yaml'), { code: 64, stderr: /choices are json/ });
   matches(t, await ringfence(['check'], { PATH: env.TMPDIR }), { code: 1, stderr: /kubectl is not on the PATH/ });
@@ -253,7 +257,7 @@ t.test('a gateway that waits for room is named, also when none runs yet', async 
   matches(
     t,
     (await check()).stdout,
-    /cannot start on 1 node\.\n {2}- The gateway for the node node-1 waits for room.*resources\.requests/,
+    /cannot start on 1 node\.\n {2}- The gateway for node node-1 is Pending, because the node lacks capacity.*resources\.requests/,
   );
 });
 

@@ -23,16 +23,16 @@ t.test('version, help, usage', async (t) => {
   const wrong: readonly [readonly string[], RegExp][] = [
     [[], /Usage: ringfence/],
     [['bogus'], /unknown command 'bogus'/],
-    [['run'], /^ringfence: run needs exactly one configuration: FILE or -c FILE\n$/],
+    [['run'], /^ringfence: run needs exactly one configuration file: FILE or -c FILE\n$/],
     [['run', '-c'], /argument missing/],
     [['run', '-c', 'f', 'g'], /run needs exactly one configuration/],
     [['run', 'f', 'g'], /too many arguments/],
     [['check-config'], /check-config needs exactly one configuration/],
     [['status', '--bogus'], /unknown option '--bogus'/],
-    [['stage', 'strict'], /^ringfence: no stage named strict; there are: observe, accept, label, enforce\n$/],
+    [['stage', 'strict'], /^ringfence: no stage named strict; the stages are: observe, accept, label, enforce\n$/],
     [['status', '--admin', 'nonsense'], /^ringfence: --admin must be an http URL/],
     [['status', '--admin', 'file:///etc/passwd'], /^ringfence: --admin must be an http URL/],
-    [['intercept', '-c', 'f', '--print', '--remove'], /^ringfence: --print and --remove exclude each other\n$/],
+    [['intercept', '-c', 'f', '--print', '--remove'], /^ringfence: --print cannot be combined with --remove\n$/],
   ];
   const results = [];
   for (const [args, error] of wrong) results.push([args, error, await ringfence(args)] as const);
@@ -62,7 +62,7 @@ t.test('configuration errors are 78, a line each', async (t) => {
   const listen = join(root, 'config/quickstart.yaml');
   matches(t, await ringfence(['intercept', '-c', listen, '--print']), {
     code: 78,
-    stderr: /none of them is transparent/,
+    stderr: /no fence is transparent/,
   });
 });
 
@@ -78,13 +78,13 @@ t.test('check-config says what it found', async (t) => {
     t,
     stdout,
     containing(
-      `${file}: ok, 1 fence, 2 WARNINGS\n  a: cluster "blue", stage accept, transparent, port 7946, uid 7946, 0 admission rules\n`,
+      `${file}: ok, 1 fence, 2 WARNINGS\n  a: cluster "blue", stage accept, transparent, port 7946, uid 7946, 0 allowlist entries\n`,
     ),
   );
-  matches(t, stderr.split('\n'), [/inspection is off.*\(warning\)$/, /NO ADMISSION RULES.*\(warning\)$/, '']);
+  matches(t, stderr.split('\n'), [/inspection is off.*\(warning\)$/, /NO ALLOWLIST.*\(warning\)$/, '']);
   const admit = '{ cidrs: [10.0.0.0/8], dns: ["dns+ring.test:7946"], names: [a-*] }';
   writeFileSync(file, `fences: [{ name: a, cluster: b, transparent: {}, admit: ${admit} }]\n`);
-  matches(t, await ringfence(['check-config', file]), { code: 0, stdout: /, 3 admission rules\n/ });
+  matches(t, await ringfence(['check-config', file]), { code: 0, stdout: /, 3 allowlist entries\n/ });
   writeFileSync(file, 'fences: [{ name: a, cluster: b, transparent: {}, encryption: { keyFiles: [/nowhere] } }]');
   matches(t, await ringfence(['check-config', file]), {
     code: 0,
@@ -92,7 +92,7 @@ t.test('check-config says what it found', async (t) => {
   });
   for (const [stage, said] of [
     ['stage: auto, ', 'auto'],
-    ['', 'found out at the start'],
+    ['', 'determined at startup'],
   ] as const) {
     writeFileSync(file, `fences: [{ name: a, cluster: b, ${stage}transparent: {} }]\n`);
     matches(t, await ringfence(['check-config', file]), { code: 0, stdout: new RegExp(`, stage ${said}, `) });
@@ -137,10 +137,10 @@ t.test('an admin API that is not there, or is none', async (t) => {
   await new Promise<void>((resolve) => server.listen(port, '127.0.0.1', resolve));
   t.teardown(() => server.close());
   const expected: readonly [string, RegExp][] = [
-    ['html', /: the answer is not JSON: is this the admin API of a fence\?\n$/],
-    ['shape', /^ringfence: the answer is not the status of a fence\n$/],
-    ['null', /^ringfence: the answer is not the status of a fence\n$/],
-    ['huge', /: the answer is longer than 33554432 bytes\n$/],
+    ['html', /: the response is not JSON: is this the admin API of a fence\?\n$/],
+    ['shape', /^ringfence: the response is not a fence's status\n$/],
+    ['null', /^ringfence: the response is not a fence's status\n$/],
+    ['huge', /: the response is larger than 33554432 bytes\n$/],
     ['escape', /: \?\[31mred line\n$/],
   ];
   for (const [name, error] of expected) {

@@ -64,5 +64,5 @@ for (const [shell, [program, ...args]] of Object.entries(SHELLS)) {
 }
 
 t.test('an unknown shell', async (t) => {
-  matches(t, await ringfence(['completion', 'csh']), { code: 64, stderr: /csh; there are: bash, zsh, fish\n$/ });
+  matches(t, await ringfence(['completion', 'csh']), { code: 64, stderr: /csh; supported shells: bash, zsh, fish\n$/ });
 });

@@ -63,7 +63,7 @@ t.test('a fence in front of an app', async (t) => {
   matches(t, JSON.parse(asJson.stdout), { fences: [{ name: 'traces', rejected: { label_foreign: 2 } }] });
   matches(t, await ringfence(['status', '--fence', 'x', '--admin', where.admin]), {
     code: 1,
-    stderr: /no fence named x; there are: traces\n$/,
+    stderr: /no fence named x; known fences: traces\n$/,
   });
 
   matches(t, await ringfence(['stage', 'observe', '--admin', where.admin]), {
@@ -81,7 +81,7 @@ t.test('a fence in front of an app', async (t) => {
   );
   matches(t, await ringfence(['stage', 'enforce', '--admin', where.admin]), {
     code: 1,
-    stderr: /enforce is not possible: a listen fence/,
+    stderr: /enforce is not possible: listen mode/,
   });
 
   const second = await ringfence(['run', '-c', where.file]);
@@ -104,7 +104,7 @@ t.test('a fence in front of an app', async (t) => {
     .map((line) => JSON.parse(line) as Record<string, unknown>);
   const messages = lines.map(({ msg }) => msg);
   t.ok(
-    messages.some((message) => /^stopped; cut \d+ streams and \d+ sessions$/.test(String(message))),
+    messages.some((message) => /^stopped; closed \d+ connections and \d+ UDP sessions$/.test(String(message))),
     'it says what the stop cut',
   );
   t.equal(
@@ -124,7 +124,10 @@ t.test('await ends once the fence forwards, without an app', async (t) => {
   where.write({ stage: 'accept' });
   const wait = (timeout: string) => ringfence(['await', '--admin', where.admin, '--timeout', timeout]);
   const waiting = wait('5m');
-  matches(t, await wait('300ms'), { code: 1, stderr: /^ringfence: gave up on http.* after 300ms: connection refused/ });
+  matches(t, await wait('300ms'), {
+    code: 1,
+    stderr: /^ringfence: timed out waiting for http.* after 300ms: connection refused/,
+  });
   matches(t, await wait('soon'), { code: 64, stderr: /--timeout must be a duration/ });
   await run(t, where);
   t.strictSame(await waiting, { code: 0, stdout: '', stderr: '' });
@@ -142,7 +145,7 @@ t.test('a second signal stops at once', async (t) => {
   fence.child.kill('SIGINT');
   const { code, stdout } = await fence.finished;
   t.equal(code, 0);
-  matches(t, stdout, /second signal \(SIGINT\): stopping at once/);
+  matches(t, stdout, /second signal \(SIGINT\): stopping immediately/);
   matches(
     t,
     stdout,
@@ -161,11 +164,11 @@ t.test('two signals at once end it in order, and so does one that comes while it
   fence.child.kill('SIGINT');
   const both = await fence.finished;
   t.equal(both.code, 0);
-  matches(t, both.stdout, /stopped; cut/);
+  matches(t, both.stdout, /stopped; closed/);
 
   const early = start(['run', '-c', where.file]);
   t.teardown(() => early.child.kill('SIGKILL'));
-  await eventually('its first line', async () => early.output().includes('ringfence starts'));
+  await eventually('its first line', async () => early.output().includes('ringfence is starting'));
   early.child.kill('SIGTERM');
   await eventually('it has heard', async () => early.output().includes('SIGTERM'));
   early.child.kill('SIGTERM');

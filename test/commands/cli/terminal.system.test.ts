@@ -48,7 +48,7 @@ t.test('watch follows a merge, a resize and a restart of the fence', { skip }, a
   await pane.shows(/^blue has merged with green\..*X foreign 1/ms);
   await prints(/^\S+Z blue: member b-\\x1b\[2J 127\.0\.0\.9:7946: alive, FOREIGN/m);
   pane.press('3');
-  await pane.shows(/rejected 1 stream from .*"green"/s);
+  await pane.shows(/rejected 1 connection from .*"green"/s);
   pane.resize(60, 12);
   await pane.shows(/^.{47}live .{8}\n(.*\n){10}.{54}q quit\n$/);
 
@@ -57,7 +57,7 @@ t.test('watch follows a merge, a resize and a restart of the fence', { skip }, a
   await pane.shows(/CONNECTION LOST.*\nblue has merged/);
   await run(t, where);
   lacks(t, await pane.shows(/ live .*No unexpected senders/s), /LOST|has merged/);
-  await prints(/CONNECTION LOST.*\n.* connected again\n/);
+  await prints(/CONNECTION LOST.*\n.* reconnected\n/);
   lacks(t, piped.output(), '\x1b');
   piped.child.stdout?.destroy();
   await force(where, 'observe');
@@ -85,7 +85,7 @@ t.test('watch gives the terminal back, however it ends', { skip }, async (t) => 
   pane.press('2');
   await pane.shows(/\[2 members\]/);
   const refused = await ringfence(['watch', '--ring', 'x', '--admin', where.admin]);
-  matches(t, refused, { code: 1, stderr: 'ringfence: no ring named x here; there are: blue\n' });
+  matches(t, refused, { code: 1, stderr: 'ringfence: no ring named x here; known rings: blue\n' });
 });
 
 t.test('status, stage and inspect say their findings first, in colour and in 80 columns', { skip }, async (t) => {

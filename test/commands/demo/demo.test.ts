@@ -75,7 +75,7 @@ t.test(
     const show = new Show(t, { fenced: true, net: '127.0.77' });
     const [, url] = await show.line(/(http:\/\/127\.0\.0\.1:\d+)/);
     await show.line(/blue-2 fence +rejects connections from 127\.0\.77\.2\d \(green-\d\): label_foreign "tempo-green"/);
-    await show.line(/was turned away: remote error: ringfence: label "tempo-green" is not accepted here/);
+    await show.line(/was rejected: remote error: ringfence: label "tempo-green" is not accepted here/);
     const early = rejected(await get(`${url}/metrics`), /reason="label_foreign"/);
     t.ok(early > 0, 'counted within seconds');
     await show.line(
@@ -90,9 +90,9 @@ t.test(
     matches(t, story, {
       ended: true,
       steps: [
-        { text: /gossip side by side/ },
+        { text: /separate rings of simulated members/ },
         { text: /green-2 crashes/ },
-        { text: /turns it away/ },
+        { text: /rejects the connection/ },
         { text: String },
         { command: /--merge$/ },
       ],
@@ -105,7 +105,7 @@ t.test(
     t.equal(await show.end(), 0);
     clearInterval(timer);
     t.ok(ticks < 30, 'it ends within three seconds');
-    matches(t, show.text, /all members have left; the fences had rejected [1-9]/);
+    matches(t, show.text, /all members have stopped; the fences rejected [1-9]/);
     t.notOk(show.text.includes('\x1b'), 'no colour outside a terminal');
     await t.rejects(get(`${url}/healthz`), 'the admin API is closed');
   },
@@ -150,12 +150,12 @@ t.test(
   { skip: requireLoopbackRange() },
   async (t) => {
     const show = new Show(t, { fenced: false, net: '127.0.78' });
-    await show.line(/two rings are one/);
+    await show.line(/two rings have merged/);
     t.equal(await show.code, 0);
     for (const name of ['blue-0', 'blue-1', 'blue-2', 'green-0', 'green-1', 'green-3']) {
       // Whether green-2's death was noticed by then is a race that the demo tells as it went.
       const lists = `6 members in its list: blue-0 blue-1 blue-2 green-0 green-1 green-3
-|7 members in its list: blue-0 blue-1 blue-2 green-0 green-1 green-2 \\(dead, not noticed yet\\) green-3
+|7 members in its list: blue-0 blue-1 blue-2 green-0 green-1 green-2 \\(dead, not detected yet\\) green-3
 `;
       matches(t, show.text, new RegExp(`${name} +(${lists})`));
     }
@@ -205,7 +205,7 @@ t.test(
     }
     const place = { fenced: true, net: '127.1.79' };
     await rejects(t, new Show(t, place).code, { message: /--net 127\.1\.79 --gossip-port 7956$/ });
-    await t.resolves(new Show(t, { ...place, gossipPort: 7956 }).line(/was turned away: remote error/));
+    await t.resolves(new Show(t, { ...place, gossipPort: 7956 }).line(/was rejected: remote error/));
   },
 );
 

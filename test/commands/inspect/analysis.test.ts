@@ -82,7 +82,7 @@ t.test('flows, labels, members and decoded frames', async (t) => {
     { text: 'dead a incarnation 7 by b' },
     {
       protocol: 'tcp',
-      text: 'joining push/pull of 2 nodes, 0 bytes of state | answer: push/pull of 1 nodes, 0 bytes of state',
+      text: 'joining push/pull of 2 nodes, 0 bytes of state | response: push/pull of 1 nodes, 0 bytes of state',
     },
   ]);
 });
@@ -115,7 +115,7 @@ t.test('findings: what touches is named with its evidence', async (t) => {
     capture(datagram(A, C, labelled('blue', alive('x', C))), datagram(B, C, labelled('green', alive('x', C)))),
   );
   t.strictSame(sentences(merged.report), [
-    'merged_tuple: x at 10.0.0.3:7946 is gossiped alive with label "blue" and label "green": the rings have merged, or one member serves both',
+    'merged_tuple: x at 10.0.0.3:7946 is alive in gossip with label "blue" and label "green": the rings have merged, or one member belongs to both',
   ]);
   matches(t, merged.findings[0]?.evidence, [
     { frame: 1, at: '2026-11-22T14:00:00.000Z', from: at(A), label: 'blue', what: 'alive' },
@@ -150,7 +150,7 @@ t.test('findings: what touches is named with its evidence', async (t) => {
       ),
       [
         `crosses_labels: frames with label "blue" from ${at(A)} reach ${at(B)}, which sends with label "green"`,
-        `answered_across_labels: ${at(B)}, which sends with label "green", answered a push/pull with label "blue": its members are now known there`,
+        `answered_across_labels: ${at(B)}, which sends with label "green", answered a push/pull with label "blue", so the other ring now knows its members`,
       ],
     ],
     [
@@ -158,7 +158,7 @@ t.test('findings: what touches is named with its evidence', async (t) => {
       capture(exchange(A, B, pushPull([['a', A]]), pushPull([['b', B]])), datagram(B, C, labelled('green', ping(1)))),
       [
         `crosses_labels: frames with no label from ${at(A)} reach ${at(B)}, which sends with label "green"`,
-        `answered_across_labels: ${at(B)}, which sends with label "green", answered a push/pull with no label: its members are now known there`,
+        `answered_across_labels: ${at(B)}, which sends with label "green", answered a push/pull with no label, so the other ring now knows its members`,
       ],
     ],
     [
@@ -173,7 +173,7 @@ t.test('findings: what touches is named with its evidence', async (t) => {
       'one name in turns',
       capture(...[A, B, A].map((address) => datagram(C, C, alive('x', address)))),
       [
-        `name_at_two_addresses: x is alive at ${at(A)} and at ${at(B)} alternately, under no label: two members have one name`,
+        `name_at_two_addresses: x alternates between ${at(A)} and ${at(B)} in gossip with no label: two members have the same name`,
       ],
     ],
     [
@@ -248,7 +248,7 @@ t.test('encryption: with keys it is read, without it is said', async (t) => {
   t.strictSame(shut.members, []);
   matches(t, shut.labels, [{ label: 'blue', frames: 4 }], 'labels are seen nevertheless');
   t.strictSame(shut.capture.notes, [
-    '4 frames are encrypted and no key decrypts them: give the gossip keys with --key-file',
+    '4 frames are encrypted and no key decrypts them: pass the gossip keys with --key-file',
   ]);
   const other = createKeyring([Buffer.alloc(16)]);
   const wrong = inspected(file, { keyring: other }).report;
@@ -265,10 +265,10 @@ t.test('what the capture lacks is said', async (t) => {
   const [first, , ...rest] = whole;
   const notes = (...records: readonly (Row | readonly Row[])[]) => inspected(capture(...records)).report.capture.notes;
   matches(t, notes(rest), [/^1 TCP connections began before the capture/]);
-  matches(t, notes(whole.filter((_, i) => i !== 2)), [/^1 TCP exchanges lack bytes/]);
+  matches(t, notes(whole.filter((_, i) => i !== 2)), [/^1 TCP exchanges have gaps/]);
   const cut = datagram(A, B, labelled('blue', ping(1)));
   const report = inspected(capture({ bytes: cut.bytes.subarray(0, 50), wireBytes: cut.bytes.length })).report;
-  matches(t, report.capture.notes, [/^a snapshot length cut 1 frames/]);
+  matches(t, report.capture.notes, [/^the snapshot length truncated 1 frames/]);
   matches(
     t,
     report,
@@ -284,7 +284,7 @@ t.test('what the capture lacks is said', async (t) => {
   ]);
   matches(t, notes({ bytes: Buffer.alloc(14) }), ['no gossip on port 7946 (--port)']);
   const file = capture(first ?? whole);
-  matches(t, inspected(file.subarray(0, -1)).report.capture.notes, [/^the last record is cut short: \d+ bytes/]);
+  matches(t, inspected(file.subarray(0, -1)).report.capture.notes, [/^the last record is truncated after \d+ bytes/]);
   const broken = Buffer.concat([capture(datagram(A, B, ping(1))), Buffer.alloc(16, 255)]);
   matches(t, inspected(broken).report, {
     members: [],
@@ -401,7 +401,7 @@ t.test('a merge without labels is told from the ordinary life of a ring', async 
   const renamed = '? address_changed_name';
   const [green, blue] = [tables('g0@1 g1@2 g2@3', 'g1@2 g0@1 g2@3'), tables('b0@4 b1@5', 'b1@5 b0@4')];
   const cases: readonly [string, readonly Row[][], readonly string[]][] = [
-    ['a recycled address', [tables('g0@1 g1@2 g2@3', 'b2@3 b0@4 b1@5')], merge],
+    ['a reused address', [tables('g0@1 g1@2 g2@3', 'b2@3 b0@4 b1@5')], merge],
     ['packets carried a name across first', [tables('g0@1 g1@2 g2@3', 'b2@3 b0@4 b1@5 g1@2')], merge],
     ['the old owner is forgotten', [green, tables('g0@1 g1@2', 'b2@3 b0@4')], merge],
     [
@@ -451,7 +451,7 @@ t.test('the text starts with the findings, fits 80 columns and cuts no name', as
   matches(
     t,
     text,
-    /^Findings \(2\)\n {2}! two rings merged into one through the address 10\.0\.0\.3:7946.*changed its member's name \(g2, b2\).*No labels.*\nLabels/s,
+    /^Findings \(2\)\n {2}! two rings merged into one through the address 10\.0\.0\.3:7946.*member name at .* changed \(g2, b2\).*No cluster labels.*\nLabels/s,
   );
   t.strictSame(
     text.split('\n').filter((line) => line.length > 80),

@@ -19,7 +19,7 @@ const MERGE = capture(
   datagram(A, B, labelled('blue', alive('x', A))),
   datagram(B, A, labelled('green', alive('x', A))),
 );
-const FINDING = /^! x at 10\.0\.0\.1:7946 is gossiped alive with label "blue" and label "green"/m;
+const FINDING = /^! x at 10\.0\.0\.1:7946 is alive in gossip with label "blue" and label "green"/m;
 
 t.test('people get a line for each frame, tables and findings', async (t) => {
   const file = join(t.testdir({ 'a.pcap': MERGE }), 'a.pcap');
@@ -86,7 +86,7 @@ t.test('what cannot be read ends with 1, what was read is shown', async (t) => {
   const cases: readonly [string, RegExp][] = [
     [join(dir, 'nothing'), /^ringfence: .*nothing: no such file\n$/],
     [dir, /: it is a directory\n$/],
-    [join(dir, 'empty.pcap'), /empty\.pcap: there is nothing in it\n$/],
+    [join(dir, 'empty.pcap'), /empty\.pcap: it is empty\n$/],
     [join(dir, 'image.png'), /image\.png: neither pcap, pcapng nor hex text: take a capture/],
     [join(dir, 'note.txt'), /note\.txt at line 2: hex with other characters/],
     [join(dir, 'letter.txt'), /letter\.txt: text without a packet in hex/],
@@ -177,7 +177,7 @@ t.test('SIGINT ends with the summary: a pipe, a FIFO without a writer, a file th
   const waiting = start(['inspect', fifo, '--follow']);
   await eventually('it waits for a writer', async () => waitsForWriter(waiting.child.pid));
   waiting.child.kill('SIGTERM');
-  matches(t, await waiting.finished, { code: 1, stderr: /there is nothing in it/ }, 'nothing was read');
+  matches(t, await waiting.finished, { code: 1, stderr: /it is empty/ }, 'nothing was read');
 });
 
 /** How far it has read `file`. */
@@ -213,7 +213,7 @@ t.test('gzip is read; of a file that is cut short, what is there', async (t) => 
   matches(t, await ringfence(['inspect', join(dir, 'cut')]), {
     code: 1,
     stdout: /^Findings \(3\)/,
-    stderr: /gzip data is cut short/,
+    stderr: /gzip data is truncated/,
   });
 });
 
@@ -229,6 +229,9 @@ t.test('progress shows on a terminal alone, after a while, and is erased', async
     progress.clear();
     return texts;
   };
-  t.strictSame(written(true, 300), ['\r\x1b[Kread 2.0 MB of 4.0 MB (50%); Ctrl-C reports what was read', '\r\x1b[K']);
+  t.strictSame(written(true, 300), [
+    '\r\x1b[Kread 2.0 MB of 4.0 MB (50%); press Ctrl-C for a partial report',
+    '\r\x1b[K',
+  ]);
   t.strictSame([written(false, 300), written(true, 10)], [[], []]);
 });

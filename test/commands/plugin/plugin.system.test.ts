@@ -91,7 +91,7 @@ t.test('gateways that are down are skipped', async (t) => {
     /^Skipped gateway ringfence\/gateway-frozen on node-frozen: /,
     '',
   ]);
-  failsWith(t, await cluster.run('status', '--node', 'node-dead'), /no gateway answers\. See .*container not found/);
+  failsWith(t, await cluster.run('status', '--node', 'node-dead'), /no gateway responds\. See .*container not found/);
   failsWith(t, await cluster.run('status', '--node', 'node-pending'), /no gateway is running on node node-pending/);
 });
 
@@ -185,7 +185,7 @@ t.test('dashboard exits when its gateway dies', async (t) => {
 t.test('check runs on this machine, and gets every -n', async (t) => {
   const cluster = await mockCluster(t, []);
   const result = await cluster.run('-n', 'Not_Valid', 'check', '-n', 'tempo', '--json');
-  matches(t, result, { code: 64, stderr: /^ringfence: check: "Not_Valid" is not the name of a namespace/ });
+  matches(t, result, { code: 64, stderr: /^ringfence: check: "Not_Valid" is not a valid namespace/ });
 });
 
 t.test('bad input gets one line with the fix', async (t) => {

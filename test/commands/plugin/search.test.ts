@@ -54,7 +54,7 @@ t.test('a frozen gateway delays the next probe by NEXT_PROBE_AFTER_MS', async (t
   await clock.pass(NEXT_PROBE_AFTER_MS - 1);
   t.strictSame(probed, ['frozen']);
   await clock.pass(1);
-  matches(t, await result, { found: { pod: { name: 'healthy' } }, unresponsive: [{ why: 'no answer within 2 s' }] });
+  matches(t, await result, { found: { pod: { name: 'healthy' } }, unresponsive: [{ why: 'no response within 2 s' }] });
   t.strictSame(aborted, ['frozen'], 'its probe is stopped');
 });
 
@@ -67,7 +67,7 @@ t.test('a slow gateway is used if no other answers', async (t) => {
 t.test('the search is bounded in time and in probes', async (t) => {
   const { result, probed, clock } = search(...Array(PROBES_MAX).fill('frozen'), 'healthy');
   await clock.pass(PROBES_MAX * NEXT_PROBE_AFTER_MS + PROBE_MAX_MS);
-  matches(t, await result, { found: undefined, unresponsive: Array(PROBES_MAX).fill({ why: /more than 10 s/ }) });
+  matches(t, await result, { found: undefined, unresponsive: Array(PROBES_MAX).fill({ why: /timed out after 10 s/ }) });
   t.equal(probed.length, PROBES_MAX);
 });
 

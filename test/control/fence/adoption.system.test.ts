@@ -244,7 +244,7 @@ t.test(
     /** What the fence's log takes for the time, against ours. */
     const aheadMs = async () => {
       fence.child.kill('SIGHUP');
-      const { time } = await said(fence, /^SIGHUP: the configuration is read again$/, ++reloads);
+      const { time } = await said(fence, /^SIGHUP: reloading the configuration$/, ++reloads);
       return Date.parse(time) - Date.now();
     };
     t.ok(Math.abs(await aheadMs()) < 60_000);

@@ -82,7 +82,7 @@ t.test('every value is taken, and what carries the fence is said', { skip }, asy
   matches(t, status, { engine: 'portable', engineReason: why });
   t.ok(printed.includes(`listen (portable: ${why})`), printed);
   t.ok(log.includes(`"engine":"portable","engineReason":"${why}"`), log);
-  matches(t, log, /engine: has no effect: listen mode has one engine/);
+  matches(t, log, /engine: has no effect: listen mode always uses/);
   lacks(t, log, /flood_guard_missing/);
 });
 
@@ -132,7 +132,7 @@ t.test('many fences need no threads of their own', { skip }, async (t) => {
     fence.child.kill('SIGTERM');
     const { code, stdout } = await fence.finished;
     t.equal(code, 0);
-    t.equal(stdout.match(/"stopped; cut /g)?.length, fences, 'all of them stop');
+    t.equal(stdout.match(/"stopped; closed /g)?.length, fences, 'all of them stop');
     return tasks;
   };
   const alone = await tasksOf(1);

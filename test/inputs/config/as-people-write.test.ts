@@ -46,13 +46,13 @@ function refusal(text: string): string {
 
 t.test('a label out of a template keeps its bytes, and a warning has the one that was meant', async (t) => {
   for (const [written, label, meant, step] of [
-    ['${LABEL:-${NAMESPACE}}', '${NAMESPACE}', 'traces', 'write cluster: "${NAMESPACE}"'],
-    ['${RELEASE:-${NAMESPACE}}', 'tempo}', 'tempo', 'write cluster: "${RELEASE}"'],
-    ['tempo.$NAMESPACE', 'tempo.$NAMESPACE', 'tempo.traces', 'write cluster: "tempo.${NAMESPACE}"'],
-    ['$(ZONE)', '$(ZONE)', '<ZONE>', 'write cluster: "${ZONE}", and give ZONE a value'],
-    ['"%RELEASE%"', '%RELEASE%', 'tempo', 'write cluster: "${RELEASE}"'],
-    ['a.{{ .Release.Namespace }}', 'a.{{ .Release.Namespace }}', 'a.traces', 'write cluster: "a.${NAMESPACE}"'],
-    ['<release>.{namespace}', '<release>.{namespace}', 'tempo.traces', 'write cluster: "${RELEASE}.${NAMESPACE}"'],
+    ['${LABEL:-${NAMESPACE}}', '${NAMESPACE}', 'traces', 'set cluster: "${NAMESPACE}"'],
+    ['${RELEASE:-${NAMESPACE}}', 'tempo}', 'tempo', 'set cluster: "${RELEASE}"'],
+    ['tempo.$NAMESPACE', 'tempo.$NAMESPACE', 'tempo.traces', 'set cluster: "tempo.${NAMESPACE}"'],
+    ['$(ZONE)', '$(ZONE)', '<ZONE>', 'set cluster: "${ZONE}", and give ZONE a value'],
+    ['"%RELEASE%"', '%RELEASE%', 'tempo', 'set cluster: "${RELEASE}"'],
+    ['a.{{ .Release.Namespace }}', 'a.{{ .Release.Namespace }}', 'a.traces', 'set cluster: "a.${NAMESPACE}"'],
+    ['<release>.{namespace}', '<release>.{namespace}', 'tempo.traces', 'set cluster: "${RELEASE}.${NAMESPACE}"'],
     ['${EMPTY}.prod', '.prod', '<EMPTY>.prod', 'give EMPTY a value'],
     ['.prod', '.prod', '<MISSING>.prod', 'fill in the missing part'],
     ['tempo-${ZONE:-}', 'tempo-', 'tempo-<MISSING>', 'fill in the missing part'],
@@ -60,14 +60,14 @@ t.test('a label out of a template keeps its bytes, and a warning has the one tha
       '<no value>.prod',
       '<no value>.prod',
       '<MISSING>.prod',
-      'write cluster: "<MISSING>.prod", and fill in the missing part',
+      'set cluster: "<MISSING>.prod", and fill in the missing part',
     ],
-    ['|\n      tempo', 'tempo\n', 'tempo', 'write cluster: "tempo"'],
-    ['tempo\n      stage:accept', 'tempo stage:accept', 'tempo', 'write cluster: "tempo"'],
-    ['"tempo "', 'tempo ', 'tempo', 'write cluster: "tempo"'],
-    ['tempo\u00a0', 'tempo\u00a0', 'tempo', 'write cluster: "tempo"'],
-    ['“tem\u200bpo”', '“tem\u200bpo”', 'tempo', 'write cluster: "tempo"'],
-    ['zu\u0308rich', 'zu\u0308rich', 'z\\u00fcrich', 'write cluster: "z\\u00fcrich"'],
+    ['|\n      tempo', 'tempo\n', 'tempo', 'set cluster: "tempo"'],
+    ['tempo\n      stage:accept', 'tempo stage:accept', 'tempo', 'set cluster: "tempo"'],
+    ['"tempo "', 'tempo ', 'tempo', 'set cluster: "tempo"'],
+    ['tempo\u00a0', 'tempo\u00a0', 'tempo', 'set cluster: "tempo"'],
+    ['“tem\u200bpo”', '“tem\u200bpo”', 'tempo', 'set cluster: "tempo"'],
+    ['zu\u0308rich', 'zu\u0308rich', 'z\\u00fcrich', 'set cluster: "z\\u00fcrich"'],
     ['${QUOTED}.prod', '"tempo".prod', 'tempo.prod', 'set QUOTED=tempo'],
     ['${CRLF}.prod', 'tempo\r.prod', 'tempo.prod', 'set CRLF=tempo'],
     ['${COMMENTED}', 'tempo # ours', 'tempo', 'set COMMENTED=tempo'],
@@ -98,7 +98,7 @@ t.test('a label out of a template keeps its bytes, and a warning has the one tha
 
 t.test("a gateway's labels", async (t) => {
   matches(t, warnings('gateway: { cluster: "{app}.$NAMESPACE", rings: [{ ring: a, cluster: "wan " }] }'), [
-    /gateway.cluster: SUSPICIOUS .* write cluster: "{app}.{namespace}"/,
+    /gateway.cluster: SUSPICIOUS .* set cluster: "{app}.{namespace}"/,
     /gateway.rings\[0\].cluster: SUSPICIOUS .* meant "wan"/,
   ]);
   matches(t, warnings('gateway: { cluster: "{app}.${NAMESPACE}" }'), [
@@ -109,18 +109,16 @@ t.test("a gateway's labels", async (t) => {
 
 t.test('other values that are taken, but look wrong', async (t) => {
   matches(t, warnings(fence('limits: { streams: 2.000 }')), [
-    containing('2.000 is read as 2; for thousands, write 2000'),
+    containing('2.000 is read as 2; if you mean thousands, use 2000'),
   ]);
-  matches(t, warnings(fence('admit: { dns: [a], names: [$RELEASE-*] }')), [
-    containing('only if it is written ${RELEASE}'),
-  ]);
+  matches(t, warnings(fence('admit: { dns: [a], names: [$RELEASE-*] }')), [containing('only in the form ${RELEASE}')]);
   matches(t, warnings(`${fence('')}admin: { writeToken: $A_VERY_SECRET_TOKEN }`), [
-    /^(?!.*SECRET).*writeToken: is used as it is/,
+    /^(?!.*SECRET).*writeToken: is used unchanged/,
   ]);
   matches(
     t,
     warnings(fence('admit: { cidrs: [fc00::/7, 0.0.0.0/0, ::/0, "::ffff:0:0/96", 128.0.0.0/1] }')),
-    ['0.0.0.0/0 ADMITS EVERY IPv4 ADDRESS', 'EVERY IPv6', 'EVERY IPv4', 'FAR MORE'].map(containing),
+    ['0.0.0.0/0 ALLOWS EVERY IPv4 ADDRESS', 'EVERY IPv6', 'EVERY IPv4', 'FAR MORE'].map(containing),
   );
 });
 
@@ -128,11 +126,12 @@ t.test('a rule or a path that means something else than it seems to', async (t) 
   const admit = (rules: string) => warnings(fence(`admit: { dns: [a], ${rules} }`));
   for (const name of ['ingester-.*', '.*', '^a', 'a|b', 'a-[0-9]', 'a-{1,2}'])
     matches(t, admit(`names: ["${name}"]`), [containing('only * and ? are wildcards')], name);
-  for (const name of ['a-* b-*', 'a,b']) matches(t, admit(`names: ["${name}"]`), [containing('is one pattern')], name);
+  for (const name of ['a-* b-*', 'a,b'])
+    matches(t, admit(`names: ["${name}"]`), [containing('is read as one pattern')], name);
   for (const cidr of ['10.5.0.0', '0.0.0.0', 'fd00::'])
     matches(t, admit(`cidrs: ["${cidr}"]`), [containing('one address')], cidr);
   t.strictSame(admit('names: [a-*, web.*, "*.dc?"], cidrs: [10.5.0.0/32, 10.5.0.10, "::1"]'), []);
-  matches(t, warnings(`${fence('')}stateFile: ~/state`), [containing('write ${HOME}')]);
+  matches(t, warnings(`${fence('')}stateFile: ~/state`), [containing('use ${HOME}')]);
   matches(t, warnings(fence(`encryption: { keyFiles: [${'k'.repeat(43)}=] }`)), [containing('looks like a key')]);
 });
 
@@ -180,31 +179,31 @@ t.test('spellings with one meaning are taken', async (t) => {
 
 t.test('other spellings are refused with their line, the cause and the right one', async (t) => {
   for (const [line, advice] of [
-    ['listen: tempo-0:7946', 'host names are not looked up'],
-    ['listen: 0.0.0.0', 'write "0.0.0.0:PORT"'],
+    ['listen: tempo-0:7946', 'host names are not resolved'],
+    ['listen: 0.0.0.0', 'use "0.0.0.0:PORT"'],
     ['listen: ${EMPTY}:7946', 'its variable is empty'],
-    ['listen: $POD_IP:7946', 'written ${POD_IP}'],
-    ['transparent: { port: ${X:-${PORT}} }', 'a default cannot hold a variable'],
-    ['transparent: { port: 7946/udp }', 'write the port alone: 7946'],
-    ['transparent: { port:7946 }', 'write "port: VALUE"'],
+    ['listen: $POD_IP:7946', 'in the form ${POD_IP}'],
+    ['transparent: { port: ${X:-${PORT}} }', 'a default cannot contain a variable'],
+    ['transparent: { port: 7946/udp }', 'use only the port: 7946'],
+    ['transparent: { port:7946 }', '"port: VALUE"'],
     ['transparent: { port: 7946', 'never closed: add }'],
     ['transparent: { proxy_port: 1 }', 'did you mean proxyPort?'],
     ['limits: { holdBytes: 16MB }', '16MiB'],
     ['limits: { streams: 1,024 }', 'a comma ends a value'],
-    ['stage: {{ .Values.stage }}', 'a template that was not rendered'],
-    ['stage = accept', 'write "stage: VALUE"'],
-    ['stage accept', 'a key lacks its colon'],
+    ['stage: {{ .Values.stage }}', 'an unrendered template'],
+    ['stage = accept', '"stage: VALUE"'],
+    ['stage accept', 'a key is missing its colon'],
     ['admit:', 'it is empty'],
-    ['admit: { cidrs: }', 'without any rule, everyone is admitted'],
+    ['admit: { cidrs: }', 'an empty allowlist allows every address'],
     ['admit: { dns: ["ring.${EMPTY}.svc"] }', 'its variable is empty'],
-    ['admit: { dns: ["http://ring:7946"] }', 'leave out the scheme'],
-    ['admit: { dns: ["http://ring.test"] }', 'leave out the scheme'],
-    ['transparent: { peerPorts: 7947-7950 }', 'no ranges'],
+    ['admit: { dns: ["http://ring:7946"] }', "remove the URL's scheme"],
+    ['admit: { dns: ["http://ring.test"] }', "remove the URL's scheme"],
+    ['transparent: { peerPorts: 7947-7950 }', 'not supported'],
     ['admit: [10.0.0.0/8]', 'its keys are cidrs, dns'],
     ['admit: { cidrs: ${EMPTY} }', 'its variable is empty'],
     ['admit: { names: [*-a] }', 'starts with * needs quotes'],
     ['tls: { caFile: "C:\\Users\\ca" }', 'use single quotes'],
-    ['<<: defaults', 'write <<: *NAME'],
+    ['<<: defaults', 'use <<: *NAME'],
     ['stgae: accept', 'did you mean stage?'],
     ['cluster_label: a', 'did you mean cluster?'],
     ['sends: own', 'did you mean sends under fences[0].app?'],
@@ -249,9 +248,9 @@ t.test('the summary has what will run, and no token', async (t) => {
     'listen: :7946\n    stage: auto\n    admit: { dns: ${RINGFENCE_RING}, grace: 1m30s }\n    shield: no';
   t.strictSame(summarizeConfig(read(`${fence(settings)}admin: { writeToken: secret }`), 1), [
     'ok, 1 fence, 1 WARNING',
-    '  a: cluster "blue", stage auto, listen 0.0.0.0:7946, app 127.0.0.1:7947, 1 admission rule',
-    '    guards inbound gossip only, and goes no higher than accept',
-    '    admits the addresses of ring.test.',
+    '  a: cluster "blue", stage auto, listen 0.0.0.0:7946, app 127.0.0.1:7947, 1 allowlist entry',
+    '    filters inbound gossip only, and cannot advance beyond accept',
+    '    allows the addresses of ring.test.',
     '    the app sends none, takes none; wire none',
     '    admit.grace: 90s',
     '    shield: false',
@@ -261,6 +260,6 @@ t.test('the summary has what will run, and no token', async (t) => {
   matches(
     t,
     summarizeConfig(gateway, 0).join('\n'),
-    containing("ring a: cluster b, stage auto\n    admits the ring's pods and 10.0.0.0/8"),
+    containing("ring a: cluster b, stage auto\n    allows the ring's pods and 10.0.0.0/8"),
   );
 });

@@ -42,7 +42,7 @@ t.test('settings of a fence mean the same for a gateway and for a ring', async (
   matches(
     t,
     notes.map(({ text }) => text),
-    ['g.yaml:7: gateway.transparent.whenDown: gossip passes UNFENCED while this fence is down'],
+    ['g.yaml:7: gateway.transparent.whenDown: gossip is NOT FILTERED while this fence is down'],
   );
 });
 
@@ -56,7 +56,7 @@ const BAD: readonly (readonly [text: string, ...lines: string[]])[] = [
   ['fences: []', 'g.yaml:1: fences: must have at least 1 entries'],
   [
     'gateway: {}\nfences: [{ name: a, cluster: b, transparent: {} }]',
-    'g.yaml:1: gateway: fences and gateway exclude each other: a process runs either the fences listed here or those of a Kubernetes node',
+    'g.yaml:1: gateway: fences and gateway cannot both be set: a process runs either the listed fences or a gateway',
   ],
   ['gateway:\n  selectors: x', 'g.yaml:2: gateway.selectors: unknown key; did you mean selector?'],
   ['gateway:\n  selector: app='],
@@ -85,25 +85,25 @@ const BAD: readonly (readonly [text: string, ...lines: string[]])[] = [
   ],
   [
     'gateway:\n  limits: { idle: 1 }',
-    'g.yaml:2: gateway.limits.idle: a duration is a number with ms, s, m or h, such as 500ms, 1.5s or 1m30s, not 1; if these are seconds, write 1s',
+    'g.yaml:2: gateway.limits.idle: a duration is a number with ms, s, m or h, such as 500ms, 1.5s or 1m30s, not 1; if you mean seconds, use 1s',
   ],
   ['gateway:\n  limits: { idle: 1ms }', 'g.yaml:2: gateway.limits.idle: must be 100ms to 24h, not "1ms"'],
   ...['http://10.0.0.1:8001', 'https://a:b@c', 'https://c?d', 'kubernetes'].map((server): [string, string] => [
     `gateway:\n  api: { server: "${server}" }`,
-    `g.yaml:2: gateway.api.server: must be an https URL, or an http one of this machine, as kubectl proxy has it: http://127.0.0.1:8001, not "${server}"`,
+    `g.yaml:2: gateway.api.server: must be an https URL, or a local http URL such as that of kubectl proxy: http://127.0.0.1:8001, not "${server}"`,
   ]),
   ['gateway:\n  api: { server: "http://127.0.0.1:8001" }'],
   [
     'gateway:\n  listen: 10.0.0.1:7946',
-    'g.yaml:2: gateway.listen: unknown key; the keys here are selector, namespaces, ports, cluster, api, stage, wire, admit, rejectStreams, shield, quarantine, encryption, tls, memory, limits, transparent, app, rings',
+    'g.yaml:2: gateway.listen: unknown key; valid keys here are selector, namespaces, ports, cluster, api, stage, wire, admit, rejectStreams, shield, quarantine, encryption, tls, memory, limits, transparent, app, rings',
   ],
   [
     'gateway:\n  transparent: { port: 7946 }',
-    'g.yaml:2: gateway.transparent.port: unknown key; the keys here are peerPorts, uid, tcpSource, whenDown, dscpMarks, kernelPath',
+    'g.yaml:2: gateway.transparent.port: unknown key; valid keys here are peerPorts, uid, tcpSource, whenDown, dscpMarks, kernelPath',
   ],
   [
     'gateway:\n  transparent: { uid: 1337 }',
-    "g.yaml:2: gateway.transparent.uid: 1337 is Istio's proxy, whose traffic passes every rule: give the fence a uid of its own",
+    "g.yaml:2: gateway.transparent.uid: 1337 is the uid of Istio's proxy, whose traffic is not intercepted: give the fence its own uid",
   ],
   ['gateway:\n  rings:\n    - { stage: auto }', 'g.yaml:3: gateway.rings[0].ring: is missing'],
   [
@@ -116,7 +116,7 @@ const BAD: readonly (readonly [text: string, ...lines: string[]])[] = [
   ],
   [
     'gateway:\n  encryption: { reseal: on }',
-    'g.yaml:2: gateway.encryption.reseal: needs the gossip keys: name them in keyFiles',
+    'g.yaml:2: gateway.encryption.reseal: needs the gossip keys: list their files in keyFiles',
   ],
 ];
 

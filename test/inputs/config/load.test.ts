@@ -114,12 +114,14 @@ t.test('where a fence starts', async (t) => {
   const start = (fence: string) => parseConfig(`fences: [{ name: a, cluster: b, ${fence} }]`, 'f', {});
   const observe = start('transparent: {}, admit: { cidrs: [10.0.0.0/8] }');
   matches(t, observe.fences[0], { stage: undefined, auto: false, floor: 'observe' });
-  const asked = 'the fences of the first peers say where it starts; without an answer at observe';
-  t.strictSame(observe.notes, [{ level: 'info', text: `f:1: fences[0]: no stage is set: ${asked}` }]);
+  const asked = "the peers' fences, and defaults to observe";
+  t.strictSame(observe.notes, [
+    { level: 'info', text: `f:1: fences[0]: no stage is set: the initial stage comes from ${asked}` },
+  ]);
   const translated = start('transparent: {}, wire: own, admit: { cidrs: [10.0.0.0/8] }');
   matches(t, translated.fences[0], { stage: undefined, floor: 'accept' });
   matches(t, translated.notes, [
-    { level: 'info', text: /at accept, because the app and the wire have different label modes/ },
+    { level: 'info', text: /defaults to accept, because the app and wire have different label modes/ },
   ]);
   const auto = parseConfig(
     'stateFile: /s\nfences: [{ name: a, cluster: b, transparent: {}, stage: auto, admit: { cidrs: [10.0.0.0/8] } }]',
@@ -127,7 +129,9 @@ t.test('where a fence starts', async (t) => {
     {},
   );
   matches(t, auto.fences[0], { stage: undefined, auto: true, floor: 'observe' });
-  t.strictSame(auto.notes, [{ level: 'info', text: `f:2: fences[0]: auto: the state file, then ${asked}` }]);
+  t.strictSame(auto.notes, [
+    { level: 'info', text: `f:2: fences[0]: auto: the initial stage comes from the state file, then ${asked}` },
+  ]);
   t.equal(start('transparent: {}, wire: own, app: { sends: own, takes: any }').fences[0]?.floor, 'observe');
   const native = start(
     'listen: "[::1]:1", app: { address: "[::1]:2", sends: own, takes: own }, wire: own, stage: enforce',
@@ -144,13 +148,13 @@ t.test('what deserves a warning', async (t) => {
   const rules = 'admit: { cidrs: [10.0.0.0/8] }';
   t.strictSame(warnings(`stage: accept, ${rules}`), []);
   matches(t, warnings('stage: accept'), [
-    /^f:1: fences\[0\]\.admit: NO ADMISSION RULES at stage accept: unlabelled frames of anyone pass/,
+    /^f:1: fences\[0\]\.admit: NO ALLOWLIST at stage accept: unlabelled gossip from any address is allowed/,
   ]);
-  matches(t, warnings('stage: enforce'), [/outbound frames to anyone pass/]);
+  matches(t, warnings('stage: enforce'), [/outbound gossip to any address is allowed/]);
   t.strictSame(warnings('stage: observe'), [], 'observe lets everyone pass anyway');
   t.strictSame(warnings('admit: { cidrs: [fd00::/8], names: [a-*], grace: 10s }'), []);
   matches(t, warnings('admit: { names: ["a-*"] }'), [
-    /admit\.names: admit.names alone admits every address at which gossip has not named a member yet/,
+    /admit\.names: admit\.names alone allows every address that has no known member yet/,
   ]);
   matches(t, warnings(`${rules}, limits: { inspectBytesPerSecond: 0 }`), [
     /limits\.inspectBytesPerSecond: inspection is off/,
@@ -158,7 +162,7 @@ t.test('what deserves a warning', async (t) => {
   matches(t, warnings(`${rules}, quarantine: true`), [/quarantine: has no effect at observe/]);
   t.strictSame(warnings(`${rules}, quarantine: true, stage: accept`), []);
   t.strictSame(warnings('admit: { dns: [ring.test] }'), []);
-  matches(t, warnings('stage: auto'), [/NO ADMISSION RULES from accept on/]);
+  matches(t, warnings('stage: auto'), [/NO ALLOWLIST at accept or higher/]);
   matches(t, warnings('admit: { dns: [ring.test], names: [a-*] }, limits: { inspectBytesPerSecond: 0 }'), [
     /admit\.names: has no effect while inspection is off/,
     /inspection is off/,
@@ -169,17 +173,20 @@ t.test('what deserves a warning', async (t) => {
     {},
   );
   matches(t, both.notes, [
-    { level: 'info', text: /quarantine: strips no member because of its address/ },
-    { level: 'info', text: /admit\.dns: one matching rule is enough/ },
+    { level: 'info', text: /quarantine: does not remove members because of their address/ },
+    { level: 'info', text: /admit\.dns: one match is enough/ },
   ]);
   const reseal = 'encryption: { keyFiles: [/k], reseal: on }';
   matches(t, warnings(`${rules}, ${reseal}`), [/encryption\.reseal: has no effect at observe/]);
   t.strictSame(warnings(`${rules}, ${reseal}, stage: label`), []);
   const listening = `{ name: a, cluster: b, listen: "127.0.0.1:7946", stage: accept, app: { address: "127.0.0.1:7947" }`;
   const heard = parseConfig(`fences: [${listening}, ${rules}, ${reseal} }]`, 'f', {}).notes;
-  matches(t, heard.at(-1), { level: 'warn', text: /reseal: a listen fence does not see what the app dials/ });
+  matches(t, heard.at(-1), {
+    level: 'warn',
+    text: /reseal: in listen mode the app's outbound connections bypass the fence, so/,
+  });
   const said = parseConfig(`fences: [{ name: a, cluster: b, transparent: {}, stage: label, ${reseal} }]`, 'f', {});
-  matches(t, said.notes[0], { level: 'info', text: /reseal: is safe once every fence of the ring has the keys/ });
+  matches(t, said.notes[0], { level: 'info', text: /reseal: is safe only once every fence of the ring has the keys/ });
   matches(t, said.fences[0]?.encryption, { keyFiles: ['/k'], reseal: true });
   matches(t, warnings(`tls: { clientAuth: true }, ${rules}`), [/clientAuth: has no effect/]);
   matches(t, warnings(`tls: { verifyServer: chain }, ${rules}`), [/verifyServer: has no effect/]);
@@ -187,18 +194,23 @@ t.test('what deserves a warning', async (t) => {
   const spoken = `app: { transport: dskit-tls }, ${rules}`;
   t.strictSame(warnings(`tls: { ${files}, caFile: /a }, ${spoken}`), []);
   matches(t, warnings(`tls: { ${files}, clientAuth: false, verifyServer: none }, ${spoken}`), [
-    /clientAuth: anyone may open TLS/,
-    /verifyServer: no certificate of a member that the fence dials is verified/,
+    /clientAuth: anyone can open a TLS/,
+    /verifyServer: the fence does not verify the certificates of the members that it connects to/,
   ]);
   matches(t, warnings(rules, 'admin: { writeToken: short }'), [
     /^f:2: admin\.writeToken: is shorter than 16 characters$/,
   ]);
   const open = parseConfig('fences: [{ name: a, cluster: b, transparent: { whenDown: open } }]', 'f', {});
-  matches(t, open.notes.at(-1), { level: 'warn', text: /whenDown: gossip passes UNFENCED/ });
+  matches(t, open.notes.at(-1), { level: 'warn', text: /whenDown: gossip is NOT FILTERED/ });
   const label = { name: 'a', cluster: 'b', stage: 'accept', admit: { cidrs: ['10.0.0.0/8'] } };
   const app = { address: '127.0.0.1:7947', sends: 'own', takes: 'own' };
   const notesOf = (more: object) => parseConfig(JSON.stringify({ fences: [{ ...label, ...more }] }), 'f', {}).notes;
-  const past = [{ level: 'warn', text: /^f:1: fences\[0\]\.wire: a listen fence does not see what the app dials/ }];
+  const past = [
+    {
+      level: 'warn',
+      text: /^f:1: fences\[0\]\.wire: in listen mode the app's outbound connections bypass the fence, so/,
+    },
+  ];
   matches(t, notesOf({ listen: '127.0.0.1:7946', app }), past);
   t.strictSame(notesOf({ listen: '127.0.0.1:7946', app, wire: 'own' }), [], 'nothing to translate');
   t.strictSame(notesOf({ transparent: {}, app: { sends: 'own', takes: 'own' } }), [], 'a transparent fence translates');
@@ -233,9 +245,7 @@ t.test('files that cannot be read', async (t) => {
   writeFileSync(join(dir, 'big.yaml'), '#'.repeat(CONFIG_MAX_BYTES + 1));
   t.strictSame(refusal('none.yaml'), ['/none.yaml: cannot be read: no such file']);
   t.strictSame(refusal('d'), ['/d: cannot be read: it is a directory']);
-  matches(t, refusal('big.yaml'), [
-    /^\/big\.yaml: cannot be read: it has 1048577 bytes; a configuration has at most 1048576$/,
-  ]);
+  matches(t, refusal('big.yaml'), [/^\/big\.yaml: cannot be read: it has 1048577 bytes, and the limit is 1048576$/]);
   t.throws(() => loadConfig('/dev/zero', {}), /cannot be read: it is not a regular file/);
 });
 
@@ -383,7 +393,7 @@ const TRANSPARENT = ['transparent: {}'];
 const beside = (second: string, first = 'transparent: {}') =>
   `${fence(first)}  - name: b\n    cluster: b\n    transparent: ${second}\n`;
 const CEILING =
-  'a listen fence sees inbound gossip only, so an app that sends no label (app.sends: none) would stay unlabelled on the wire and be cut off; its ceiling is accept, use transparent to go further';
+  'listen mode cannot label outbound gossip, so an app that sends no cluster label (app.sends: none) would be cut off above accept; use transparent mode to go further';
 
 interface Case {
   readonly name: string;
@@ -400,20 +410,20 @@ const one = (name: string, text: string, line: string, env?: Record<string, stri
 });
 
 const YAML: readonly Case[] = [
-  one('empty file', '', 'f.yaml:1: the file holds no configuration'),
-  one('only a comment', '# nothing\n', 'f.yaml:1: the file holds no configuration'),
+  one('empty file', '', 'f.yaml:1: the file contains no configuration'),
+  one('only a comment', '# nothing\n', 'f.yaml:1: the file contains no configuration'),
   one(
     'a scalar',
     'hello\n',
     'f.yaml:1: must be a mapping, not "hello"; its keys are fences, gateway, admin, stateFile, log',
   ),
   one('broken YAML', 'fences:\n  - name: "traces\n', 'f.yaml:2: YAML: a " in this line is never closed: add "'),
-  one('tab as indentation', 'fences:\n\t- name: x\n', 'f.yaml:2: YAML: a tab indents this line: indent with spaces'),
-  one('key twice', 'log: {}\nlog: {}\n', 'f.yaml:2: YAML: this key is in the same mapping twice: keep one'),
+  one('tab as indentation', 'fences:\n\t- name: x\n', 'f.yaml:2: YAML: this line is indented with a tab: use spaces'),
+  one('key twice', 'log: {}\nlog: {}\n', 'f.yaml:2: YAML: duplicate key: remove one'),
   one(
     'two documents',
     'log: {}\n---\nlog: {}\n',
-    'f.yaml:2: YAML: a second YAML document starts here, but a configuration has only one',
+    'f.yaml:2: YAML: a second YAML document starts here, but a configuration must have only one',
   ),
   one(
     'unknown tag',
@@ -439,7 +449,7 @@ const YAML: readonly Case[] = [
   one('a parser out of stack', `fences: ${'['.repeat(50_000)}`, 'f.yaml:1: YAML: nested too deeply'),
 ];
 
-const NO_SUCH_KEY = `unknown key; the keys here are ${Object.keys(fenceSchema.shape).join(', ')}`;
+const NO_SUCH_KEY = `unknown key; valid keys here are ${Object.keys(fenceSchema.shape).join(', ')}`;
 const SHAPE: readonly Case[] = [
   one('no fences', 'log: { level: info }\n', 'f.yaml:1: fences: is missing'),
   one('an empty list of fences', 'fences: []\n', 'f.yaml:1: fences: must have at least 1 entries'),
@@ -465,7 +475,7 @@ const SHAPE: readonly Case[] = [
   one(
     'a name with capitals',
     'fences:\n  - cluster: a\n    name: Traces\n    transparent: {}\n',
-    'f.yaml:3: fences[0].name: a fence name has 1 to 63 lower-case letters, digits and dashes, and neither starts nor ends with a dash, not "Traces"',
+    'f.yaml:3: fences[0].name: a fence name must have 1 to 63 lower-case letters, digits and dashes, and must not start or end with a dash, not "Traces"',
   ),
   one(
     'wrong word',
@@ -495,12 +505,12 @@ const SHAPE: readonly Case[] = [
   one(
     'a broken duration',
     fence(...LISTEN_LINES, 'limits: { header: 5 }'),
-    'f.yaml:6: fences[0].limits.header: a duration is a number with ms, s, m or h, such as 500ms, 1.5s or 1m30s, not 5; if these are seconds, write 5s',
+    'f.yaml:6: fences[0].limits.header: a duration is a number with ms, s, m or h, such as 500ms, 1.5s or 1m30s, not 5; if you mean seconds, use 5s',
   ),
   one(
     'a duration without unit',
     fence(...LISTEN_LINES, 'limits: { header: "5" }'),
-    'f.yaml:6: fences[0].limits.header: a duration is a number with ms, s, m or h, such as 500ms, 1.5s or 1m30s, not "5"; if these are seconds, write 5s',
+    'f.yaml:6: fences[0].limits.header: a duration is a number with ms, s, m or h, such as 500ms, 1.5s or 1m30s, not "5"; if you mean seconds, use 5s',
   ),
   one(
     'a duration out of bounds',
@@ -515,7 +525,7 @@ const SHAPE: readonly Case[] = [
   one(
     'quarantine without inspection',
     fence(...LISTEN_LINES, 'quarantine: true', 'limits: { inspectBytesPerSecond: 0 }'),
-    'f.yaml:6: fences[0].quarantine: needs inspection, which limits.inspectBytesPerSecond: 0 turns off: no foreigner would be known',
+    'f.yaml:6: fences[0].quarantine: needs inspection to detect foreign members, but limits.inspectBytesPerSecond: 0 turns inspection off',
   ),
   one(
     'a limit of zero',
@@ -530,7 +540,7 @@ const SHAPE: readonly Case[] = [
   one(
     'a network that is none',
     fence(...LISTEN_LINES, 'admit:', '  cidrs:', '    - 10.0.0.0/8', '    - 10.0.0.0/33'),
-    'f.yaml:9: fences[0].admit.cidrs[1]: is neither a network such as 10.0.0.0/8 or fd00::/8 nor an IP address, not "10.0.0.0/33"',
+    'f.yaml:9: fences[0].admit.cidrs[1]: must be an IP address, or a CIDR such as 10.0.0.0/8 or fd00::/8, not "10.0.0.0/33"',
   ),
   {
     name: 'several problems, in the order of the file',
@@ -546,47 +556,47 @@ const LABELS: readonly Case[] = [
   one(
     'a label of 0 bytes',
     'fences:\n  - name: a\n    cluster: ""\n    transparent: {}\n',
-    'f.yaml:3: fences[0].cluster: a label has 1 to 255 bytes of UTF-8, this one has 0',
+    'f.yaml:3: fences[0].cluster: a cluster label must have 1 to 255 bytes of UTF-8, but this one has 0',
   ),
   one(
     'a label of 256 bytes',
     `fences:\n  - name: a\n    cluster: ${'x'.repeat(256)}\n    transparent: {}\n`,
-    'f.yaml:3: fences[0].cluster: a label has 1 to 255 bytes of UTF-8, this one has 256',
+    'f.yaml:3: fences[0].cluster: a cluster label must have 1 to 255 bytes of UTF-8, but this one has 256',
   ),
   one(
     'a label of 86 characters and 258 bytes',
     `fences:\n  - name: a\n    cluster: ${'€'.repeat(86)}\n    transparent: {}\n`,
-    'f.yaml:3: fences[0].cluster: a label has 1 to 255 bytes of UTF-8, this one has 258',
+    'f.yaml:3: fences[0].cluster: a cluster label must have 1 to 255 bytes of UTF-8, but this one has 258',
   ),
 ];
 
 const SURROGATE = one(
-  'half a surrogate pair',
+  'unpaired surrogate',
   'fences:\n  - name: a\n    cluster: "\\ud800"\n    transparent: {}\n',
-  'f.yaml:3: fences[0].cluster: a label is UTF-8, and half a surrogate pair has none',
+  'f.yaml:3: fences[0].cluster: a cluster label must be valid UTF-8, but this one has an unpaired surrogate',
 );
 
 const VARIABLES: readonly Case[] = [
   one(
     'an unset variable',
     'fences:\n  - name: a\n    cluster: "${RELEASE}.x"\n    transparent: {}\n',
-    'f.yaml:3: fences[0].cluster: variable RELEASE is not set (give it a value, or write ${RELEASE:-default})',
+    'f.yaml:3: fences[0].cluster: variable RELEASE is not set (set it, or use ${RELEASE:-default})',
   ),
   one(
     'a variable that no shell would take',
     'fences:\n  - name: a\n    cluster: "${a-b}"\n    transparent: {}\n',
-    'f.yaml:3: fences[0].cluster: a variable is written ${NAME} or ${NAME:-default}',
+    'f.yaml:3: fences[0].cluster: a variable must have the form ${NAME} or ${NAME:-default}',
   ),
   one(
     'an open brace',
     'fences:\n  - name: a\n    cluster: "${RELEASE"\n    transparent: {}\n',
-    'f.yaml:3: fences[0].cluster: a variable is written ${NAME} or ${NAME:-default}',
+    'f.yaml:3: fences[0].cluster: a variable must have the form ${NAME} or ${NAME:-default}',
     { RELEASE: 'x' },
   ),
   one(
     'a name that every object inherits',
     'fences:\n  - name: a\n    cluster: "${toString}"\n    transparent: {}\n',
-    'f.yaml:3: fences[0].cluster: variable toString is not set (give it a value, or write ${toString:-default})',
+    'f.yaml:3: fences[0].cluster: variable toString is not set (set it, or use ${toString:-default})',
   ),
   one(
     'a value cannot become structure',
@@ -601,7 +611,7 @@ const RULES: readonly Case[] = [
   one(
     'both modes',
     fence(...TRANSPARENT, 'listen: "127.0.0.1:7946"'),
-    'f.yaml:5: fences[0].listen: listen and transparent exclude each other: keep one of them',
+    'f.yaml:5: fences[0].listen: listen and transparent cannot both be set: remove one',
   ),
   one(
     'listen without the app',
@@ -611,22 +621,22 @@ const RULES: readonly Case[] = [
   one(
     'app.address with transparent',
     fence(...TRANSPARENT, 'app: { address: "127.0.0.1:7947" }'),
-    'f.yaml:5: fences[0].app.address: is for listen: a transparent fence finds the app at its own address',
+    "f.yaml:5: fences[0].app.address: applies only to listen mode: a transparent fence uses the app's own address",
   ),
   one(
     'the fence as its own app',
     fence('listen: "0.0.0.0:7946"', 'app: { address: "127.0.0.1:7946" }'),
-    'f.yaml:5: fences[0].app.address: is the address that the fence listens on',
+    'f.yaml:5: fences[0].app.address: must differ from the address that the fence listens on',
   ),
   one(
     'a host name to listen on',
     fence('listen: "tempo-0:7946"', 'app: { address: "127.0.0.1:7947" }'),
-    'f.yaml:4: fences[0].listen: must be an IP address and a port from 1 to 65535, such as 10.0.0.1:7946 or [fd00::1]:7946, not "tempo-0:7946"; host names are not looked up: write the address, or a variable as in "${POD_IP}:7946"',
+    'f.yaml:4: fences[0].listen: must be an IP address and a port from 1 to 65535, such as 10.0.0.1:7946 or [fd00::1]:7946, not "tempo-0:7946"; host names are not resolved: use the IP address, or a variable as in "${POD_IP}:7946"',
   ),
   one(
     'IPv6 without brackets',
     fence('listen: "fd00::1:7946"', 'app: { address: "127.0.0.1:7947" }'),
-    'f.yaml:4: fences[0].listen: must be an IP address and a port from 1 to 65535, such as 10.0.0.1:7946 or [fd00::1]:7946, not "fd00::1:7946"; IPv6 needs brackets: write "[fd00::1]:7946"',
+    'f.yaml:4: fences[0].listen: must be an IP address and a port from 1 to 65535, such as 10.0.0.1:7946 or [fd00::1]:7946, not "fd00::1:7946"; IPv6 needs brackets: use "[fd00::1]:7946"',
   ),
   one(
     'port 70000',
@@ -637,12 +647,12 @@ const RULES: readonly Case[] = [
   one(
     'uid 1337',
     fence('transparent: { uid: 1337 }'),
-    "f.yaml:4: fences[0].transparent.uid: 1337 is Istio's proxy, whose traffic passes every rule: give the fence a uid of its own",
+    "f.yaml:4: fences[0].transparent.uid: 1337 is the uid of Istio's proxy, whose traffic is not intercepted: give the fence its own uid",
   ),
   one(
     'a portable transparent fence',
     fence('transparent: {}\n    engine: portable'),
-    'f.yaml:5: fences[0].engine: a transparent fence has no portable engine: leave it out, or use listen',
+    'f.yaml:5: fences[0].engine: a transparent fence has no portable engine: remove this setting, or use listen',
   ),
   one(
     'proxyPort equal to port',
@@ -677,23 +687,23 @@ const RULES: readonly Case[] = [
   one(
     'two transparent fences of one gossip port',
     beside('{}'),
-    'f.yaml:7: fences[1].transparent.port: 7946 is taken: the fence traces has it as port',
+    'f.yaml:7: fences[1].transparent.port: 7946 is already used by the fence traces as port',
   ),
   one(
     'of one proxy port',
     beside('{ port: 8302, proxyPort: 17946 }', 'transparent: { proxyPort: 17946 }'),
-    'f.yaml:7: fences[1].transparent.proxyPort: 17946 is taken: the fence traces has it as proxyPort',
+    'f.yaml:7: fences[1].transparent.proxyPort: 17946 is already used by the fence traces as proxyPort',
   ),
   one(
     "a peer port that is the other app's gossip port",
     beside('{ port: 8302, peerPorts: [8303, 7946] }'),
-    'f.yaml:7: fences[1].transparent.peerPorts: 7946 is taken: the fence traces has it as port',
+    'f.yaml:7: fences[1].transparent.peerPorts: 7946 is already used by the fence traces as port',
   ),
   {
     name: 'of two users',
     text: beside('{ port: 8302, uid: 7947, whenDown: open }'),
     lines: [
-      'f.yaml:7: fences[1].transparent.uid: must be 7946, as for the fence traces: one process and one rule table serve both',
+      'f.yaml:7: fences[1].transparent.uid: must be 7946, as for the fence traces, because both share one process and one nftables table',
     ],
   },
   one(
@@ -704,7 +714,7 @@ const RULES: readonly Case[] = [
   one(
     'resealing without keys',
     fence(...TRANSPARENT, 'encryption: { reseal: on }'),
-    'f.yaml:5: fences[0].encryption.reseal: needs the gossip keys: name them in keyFiles',
+    'f.yaml:5: fences[0].encryption.reseal: needs the gossip keys: list their files in keyFiles',
   ),
   one(
     'one key file twice',
@@ -719,17 +729,17 @@ const RULES: readonly Case[] = [
   one(
     'the admin API on the gossip port',
     `${fence(...LISTEN_LINES)}admin: { address: "0.0.0.0:7946" }\n`,
-    'f.yaml:6: admin.address: port 7946 is a port of the fence traces already',
+    'f.yaml:6: admin.address: port 7946 is already used by the fence traces',
   ),
   one(
     'the admin API on a port that is intercepted',
     `${fence('transparent: { peerPorts: [9000] }')}admin: { address: "10.0.0.1:9000" }\n`,
-    'f.yaml:5: admin.address: port 9000 is a port of the fence traces already',
+    'f.yaml:5: admin.address: port 9000 is already used by the fence traces',
   ),
   one(
     'the admin API on the proxy port',
     `${fence('transparent: { proxyPort: 9746 }')}`,
-    'f.yaml:1: admin.address: port 9746 is a port of the fence traces already',
+    'f.yaml:1: admin.address: port 9746 is already used by the fence traces',
   ),
   one(
     'a token that fits no header; it is not shown',
@@ -738,9 +748,9 @@ const RULES: readonly Case[] = [
   ),
 ];
 
-const CERT = 'is missing: app.transport dskit-tls terminates TLS with it';
-const VERIFIES = 'verifies certificates against it';
-const NO_TLS = 'is for app.transport dskit-tls or alertmanager-tls; auto does not terminate TLS';
+const CERT = 'is missing: app.transport dskit-tls needs it to terminate TLS';
+const VERIFIES = 'needs it to verify certificates';
+const NO_TLS = 'applies only to app.transport dskit-tls or alertmanager-tls; auto does not terminate TLS';
 const TLS: readonly Case[] = [
   ['tls: { certFile: c }', `5: fences[0].tls.certFile: ${NO_TLS}`],
   ['tls: { keyFile: c }', `5: fences[0].tls.keyFile: ${NO_TLS}`],
@@ -776,7 +786,7 @@ const LOCAL: readonly Case[] = [
   one(
     `${line} has no effect`,
     fence(...TRANSPARENT, line),
-    `f.yaml:5: fences[0].${path}: has no effect: a gateway is configured under gateway, in place of fences`,
+    `f.yaml:5: fences[0].${path}: has no effect: to configure a gateway, replace the fences section with gateway`,
   ),
 );
 
@@ -895,7 +905,7 @@ t.test('what could exhaust the reader is refused', async (t) => {
     refusal(`fences:\n  - name: a\n    cluster: "${'${A}'.repeat(2_000)}"\n    transparent: {}\n`, {
       A: 'x'.repeat(1_000),
     })[0],
-    'f.yaml:3: fences[0].cluster: longer than 65536 characters once its variables are filled in',
+    'f.yaml:3: fences[0].cluster: longer than 65536 characters after its variables are expanded',
   );
 });
 

@@ -97,7 +97,7 @@ t.test('taken, or rejected with every reason while the old one stays', async (t)
   await reload.take(textOf({ stage: 'enforce', cluster: 'green', limits: { hold: '1s' } }));
   matches(t, results.at(-1), {
     outcome: 'rejected',
-    why: ['only a restart can change fences.traces.cluster, fences.traces.limits.hold'],
+    why: ['changing fences.traces.cluster, fences.traces.limits.hold requires a restart'],
   });
   t.equal(taken.length, 1, 'not a part of them was taken');
   await reload.take(textOf({ stage: 'enforce' }));
@@ -109,7 +109,7 @@ t.test('what a stage stands against is tried again until it is taken', async (t)
   let why: string | undefined = 'label is not safe';
   const { reload, results, taken, clock } = reloading(async () => why);
   await reload.take(textOf({ stage: 'label' }));
-  matches(t, reload.last(), { successful: false, problem: 'the new configuration waits: label is not safe' });
+  matches(t, reload.last(), { successful: false, problem: 'the new configuration is pending: label is not safe' });
   await clock.pass(10 * TRY_AGAIN_MS);
   t.equal(results.length, 1, 'said once');
   why = undefined;
@@ -201,7 +201,7 @@ t.test('figures that move in what is waited for are no news, a new file is', asy
   await reload.take(textOf({ stage: 'label' }));
   await clock.pass(WAIT_SAID_MS - 1);
   t.equal(results.length, 1);
-  t.not(reload.last().problem, 'the new configuration waits: none for 0 s', 'the status has the latest');
+  t.not(reload.last().problem, 'the new configuration is pending: none for 0 s', 'the status has the latest');
   await clock.pass(TRY_AGAIN_MS);
   t.equal(results.length, 2);
   await reload.take(textOf({ stage: 'enforce' }));

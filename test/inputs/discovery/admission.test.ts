@@ -220,15 +220,19 @@ t.test('a failure and its end are told once each, by name, with what stays', asy
     {
       code: 'dns_failing',
       about: 'never.test',
-      message: 'DNS name never.test: no such name (NXDOMAIN); nobody is admitted by it until it answers',
+      message: 'DNS name never.test: no such name (NXDOMAIN); it adds no addresses to the allowlist until it resolves',
     },
-    { code: 'dns_failing', about: 'ring.test', message: 'DNS name ring.test: SERVFAIL; its last good answer stays' },
+    {
+      code: 'dns_failing',
+      about: 'ring.test',
+      message: 'DNS name ring.test: SERVFAIL; still using its last good answer',
+    },
     {
       code: 'dns_empty',
       about: 'ring.test',
-      message: 'DNS name ring.test: NXDOMAIN; the addresses that it listed stay admitted only for admit.grace',
+      message: 'DNS name ring.test: NXDOMAIN; its previous addresses stay on the allowlist only for admit.grace',
     },
-    { code: 'dns_answers', about: 'ring.test', message: 'DNS answers for ring.test again' },
+    { code: 'dns_answers', about: 'ring.test', message: 'DNS name ring.test resolves again' },
   ]);
   matches(t, it.admission.sources(), [
     { name: 'ring.test', problem: undefined },

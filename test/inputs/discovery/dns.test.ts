@@ -76,8 +76,8 @@ t.test('every failure has words', async (t) => {
   const cases: [number, RegExp][] = [
     [RCODE.servFail, /^A of ring\.test: the server failed \(SERVFAIL\)$/],
     [RCODE.refused, /^A of ring\.test: the server refused \(REFUSED\)$/],
-    [RCODE.notImp, /^A of ring\.test: the server cannot answer this \(NOTIMP\)$/],
-    [RCODE.formErr, /^A of ring\.test: the server did not understand \(FORMERR\)$/],
+    [RCODE.notImp, /^A of ring\.test: the server does not support this query \(NOTIMP\)$/],
+    [RCODE.formErr, /^A of ring\.test: the server rejected the query's format \(FORMERR\)$/],
   ];
   for (const [rcode, message] of cases) {
     for (const type of ['A', 'AAAA']) zone.set(`ring.test ${type}`, { rcode });
@@ -88,7 +88,7 @@ t.test('every failure has words', async (t) => {
     resolvConf: async () => NO_SEARCH,
     clock: SYSTEM_CLOCK,
   });
-  await rejects(t, ask(nobody), { message: 'A of ring.test: no server there (connection refused)' });
+  await rejects(t, ask(nobody), { message: 'A of ring.test: connection refused' });
 });
 
 /** A port of ours that takes nothing: its socket is connected to itself, so that the kernel refuses what others send. */
@@ -113,7 +113,7 @@ t.test('silence and garbage end in time, and are failures', async (t) => {
     const answer = ask(lookup);
     await until('asked', () => asked.length >= before + 2);
     await clock.pass(ANSWER_WAIT_MS);
-    await rejects(t, answer, { message: /^A of ring\.test: (no answer in time|the answer cannot be read)$/ }, what);
+    await rejects(t, answer, { message: /^A of ring\.test: (timed out|malformed response)$/ }, what);
   }
   t.equal(clock.planned(), 0, 'nothing is left behind');
 });

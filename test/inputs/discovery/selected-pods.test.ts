@@ -94,18 +94,18 @@ t.test('a server that refuses cuts nobody', async (t) => {
   api.status = 403;
   for (const watch of api.watches) watch.end();
   await passUntil('the refusal', () => admission.sources()[0]?.problem !== undefined);
-  matches(t, faults, [/^admit\.pods \(app=a in traces\): .* 403: a Role .*; the known pods stay admitted$/]);
+  matches(t, faults, [/^admit\.pods \(app=a in traces\): .* 403: a Role .*; the known pods stay on the allowlist$/]);
   t.ok(admits('10.0.0.1'));
   api.status = 200;
   await passUntil('its end', () => admission.sources()[0]?.problem === undefined);
-  matches(t, faults.at(-1), /the API server answers again$/);
+  matches(t, faults.at(-1), /the API server is responding again$/);
 });
 
 t.test('reloads', async (t) => {
   const { api, admission, admits, clock, configOf, passUntil, faults } = await start(t);
   admission.change(configOf('app=mistyped'));
   await until('the empty list', () => faults.length > 0);
-  matches(t, faults, [/no pod with an address fits the selector/]);
+  matches(t, faults, [/no pod with an address matches the selector/]);
   await clock.pass(61_000);
   t.strictSame([admits('10.0.0.1'), admission.answered()], [true, false], 'a mistyped selector cuts nobody');
   admission.change(configOf('app=b'));
@@ -121,7 +121,7 @@ t.test('its own pod tells the namespace and the server', async (t) => {
   const inPod = { KUBERNETES_SERVICE_HOST: '127.0.0.1' };
   matches(t, open(inPod, folder), { namespaces: ['traces'] });
   matches(t, open(inPod, `${folder}/none`), { why: /automountServiceAccountToken/ });
-  matches(t, open({}, folder), { why: /outside of a pod/ });
+  matches(t, open({}, folder), { why: /the API server's address is unknown outside a pod/ });
 });
 
 t.test('the settings', async (t) => {

@@ -115,16 +115,16 @@ t.test('only who has a certificate of our authority is asked, and a rotated auth
   const { api, requests, write } = await serve(t, status(200, {}));
   write('ca', outsider.cert);
   const refused = await failure(api.get('/', {}, ignore));
-  matches(t, refused.message, /^SERVER has a certificate that cannot be trusted: /);
+  matches(t, refused.message, /^SERVER has an untrusted certificate: /);
   t.ok(refused.cause instanceof Error);
   write('ca', '');
-  matches(t, (await failure(api.get('/', {}, ignore))).message, /cannot be trusted/, 'an empty file trusts nobody');
+  matches(t, (await failure(api.get('/', {}, ignore))).message, /untrusted certificate/, 'an empty file trusts nobody');
   t.strictSame(requests, [], 'and nobody saw our token');
   write('ca', outsider.cert + authority.cert);
   t.strictSame(await api.get('/', {}, ignore), {});
 
   const other = await serve(t, status(200, {}), nameless);
-  matches(t, (await failure(other.api.get('/', {}, ignore))).message, /cannot be trusted: .*127\.0\.0\.1/);
+  matches(t, (await failure(other.api.get('/', {}, ignore))).message, /untrusted certificate: .*127\.0\.0\.1/);
 });
 
 t.test('what the server refuses is told with its own words', async (t) => {
@@ -134,38 +134,39 @@ t.test('what the server refuses is told with its own words', async (t) => {
       status(401, { kind: 'Status', message: 'Unauthorized' }),
       {
         status: 401,
-        message: 'SERVER/v1/pods answers 401: it does not accept our token or certificate: Unauthorized',
+        message: 'SERVER/v1/pods returned HTTP 401: the token or certificate was rejected: Unauthorized',
       },
     ],
     [
       status(403, { kind: 'Status', message: words }),
       {
         status: 403,
-        message: `SERVER/v1/pods answers 403: a Role or ClusterRole must allow us to get, list and watch this: ${words.replace('\n', ' ')}`,
+        message: `SERVER/v1/pods returned HTTP 403: a Role or ClusterRole must allow get, list and watch on this resource: ${words.replace('\n', ' ')}`,
       },
     ],
     [
       status(404, '404 page not found'),
       {
         status: 404,
-        message: 'SERVER/v1/pods answers 404: the resource does not exist, or this is not a Kubernetes API server',
+        message:
+          'SERVER/v1/pods returned HTTP 404: the resource does not exist, or this is not a Kubernetes API server',
       },
     ],
     [
       status(410, {}),
-      { status: 410, message: 'SERVER/v1/pods answers 410: the requested resource version has expired' },
+      { status: 410, message: 'SERVER/v1/pods returned HTTP 410: the requested resource version has expired' },
     ],
     [
       status(429, { message: 'slow down' }, { 'retry-after': '7' }),
       {
         status: 429,
         retryAfterMs: 7_000,
-        message: 'SERVER/v1/pods answers 429: it is overloaded, or limits our request rate: slow down',
+        message: 'SERVER/v1/pods returned HTTP 429: the server is overloaded, or is rate-limiting requests: slow down',
       },
     ],
     [
       status(503, { message: 'x'.repeat(5_000), details: { retryAfterSeconds: 100_000 } }),
-      { status: 503, retryAfterMs: 60_000, message: `SERVER/v1/pods answers 503: ${'x'.repeat(500)}` },
+      { status: 503, retryAfterMs: 60_000, message: `SERVER/v1/pods returned HTTP 503: ${'x'.repeat(500)}` },
     ],
   ];
   for (const [answer, expected] of cases) {
@@ -177,13 +178,13 @@ t.test('what the server refuses is told with its own words', async (t) => {
 
 t.test('nobody else is asked because the server says so', async (t) => {
   const { api, requests } = await serve(t, status(302, '', { location: '/elsewhere' }));
-  t.equal((await failure(api.get('/', {}, ignore))).message, 'SERVER/ answers 302');
+  t.equal((await failure(api.get('/', {}, ignore))).message, 'SERVER/ returned HTTP 302');
   t.equal(requests.length, 1);
 });
 
 t.test('a server that is something else, and one that is not there', async (t) => {
   const { settings, clock, api } = await serve(t, status(200, '<html>'));
-  t.equal((await failure(api.get('/', {}, ignore))).message, 'SERVER/ does not answer as a Kubernetes API server does');
+  t.equal((await failure(api.get('/', {}, ignore))).message, 'SERVER/ does not seem to be a Kubernetes API server');
 
   const other = createTcpServer((socket) => socket.end('SSH-2.0\r\n'));
   await new Promise<void>((resolve) => other.listen(0, '127.0.0.1', resolve));
@@ -209,7 +210,7 @@ t.test('nothing is asked without the token that is meant', async (t) => {
   writeFileSync(empty, '\n');
   for (const [tokenFile, why] of [
     [none, `cannot read ${none} (ENOENT)`],
-    [empty, `${empty} holds no token`],
+    [empty, `${empty} contains no token`],
   ] as const) {
     t.equal((await failure(createApi({ ...settings, tokenFile }, clock).get('/', {}, ignore))).message, why);
   }
@@ -221,21 +222,21 @@ t.test('an answer has its bounds in time and bytes', async (t) => {
   const late = failure(silent.api.get('/', {}, ignore));
   await until('the request', () => silent.requests.length === 1);
   await silent.clock.pass(ANSWER_MAX_MS);
-  t.equal((await late).message, 'SERVER/ gave no complete answer within 65 s');
+  t.equal((await late).message, 'SERVER/ did not send a complete response within 65 s');
   t.equal(silent.clock.planned(), 0);
 
   const mute = await serve(t, () => {});
   const never = failure(mute.api.watch('/', {}));
   await until('the request', () => mute.requests.length === 1);
   await mute.clock.pass(ANSWER_MAX_MS);
-  t.equal((await never).message, 'SERVER/ did not begin to answer within 65 s');
+  t.equal((await never).message, 'SERVER/ did not start to respond within 65 s');
 
   const part = Buffer.alloc(1024 * 1024, ' ');
   const endless = await serve(t, (response) => {
     const more = () => response.destroyed || (response.write(part) ? setImmediate(more) : response.once('drain', more));
     more();
   });
-  const tooLong = `SERVER/ gave an answer of more than ${ANSWER_MAX_BYTES / 1024 / 1024} MiB`;
+  const tooLong = `SERVER/ returned more than ${ANSWER_MAX_BYTES / 1024 / 1024} MiB`;
   t.equal((await failure(endless.api.get('/', {}, ignore))).message, tooLong);
   const events = await endless.api.watch('/', {});
   t.equal((await failure(events[Symbol.asyncIterator]().next())).message, tooLong);
@@ -300,7 +301,7 @@ t.test('a watch that reports an error, and one that makes no sense', async (t) =
   const cases: [string, Partial<ApiError>][] = [
     [JSON.stringify(gone), { status: 410, message: /too old resource version/ as unknown as string }],
     ['{"type":"ERROR"}', { status: 500 }],
-    ['<html>', { message: 'SERVER/ does not answer as a Kubernetes API server does' }],
+    ['<html>', { message: 'SERVER/ does not seem to be a Kubernetes API server' }],
   ];
   for (const [line, expected] of cases) {
     const { api } = await serve(t, (response) => response.end(`${line}\n`));

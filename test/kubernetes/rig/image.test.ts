@@ -190,7 +190,7 @@ t.test('the image', { skip }, async (t) => {
     await until('a fence again', async () => (await fences().catch(() => 0)) > 0);
     const [, command = ''] =
       /`kubectl exec -n ringfence POD -- (.*)`/.exec(readFileSync('docs/operate/remove.md', 'utf8')) ?? [];
-    matches(t, container.exec(...command.split(' ')), /the gateway here has released all pods/);
+    matches(t, container.exec(...command.split(' ')), /the gateway on this node has released all pods/);
     isBare();
     await gateway.process().kill();
 

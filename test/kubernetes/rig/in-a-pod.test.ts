@@ -66,14 +66,14 @@ t.test('a selector and a Role are enough', { skip }, async (t) => {
     );
   };
 
-  await says('without the Role', /namespaces\/traces\/pods answers 403: a Role/);
+  await says('without the Role', /namespaces\/traces\/pods returned HTTP 403: a Role/);
   const [, rights = ''] =
     /```yaml\n(apiVersion: rbac[^`]+)/.exec(readFileSync('docs/operate/admission.md', 'utf8')) ?? [];
   for (const object of parseAllDocuments(rights).map((one) => one.toJS())) {
     const path = `/apis/${object.apiVersion}/namespaces/traces/${object.kind.toLowerCase()}s`;
     await server.call('POST', `${path}?fieldValidation=Strict`, object);
   }
-  await says('with it', /pods of app=tempo in its own namespace: 2 addresses, last answered \S+\n/);
+  await says('with it', /pods of app=tempo in its own namespace: 2 addresses, last updated \S+\n/);
   await setStatus('pod-1', { phase: 'Failed' });
   await says('a pod has finished', /: 1 addresses/);
 
@@ -98,10 +98,10 @@ t.test('a selector and a Role are enough', { skip }, async (t) => {
     matches(
       t,
       (await call('status', '--verbose', '--fleet')).stdout,
-      /^1 fence in 1 ring on 2 nodes\nNO ANSWER from node-2 \(gateway-2\): connection refused.*\n\nfar, as default\/g sees it: accept/,
+      /^1 fence in 1 ring on 2 nodes\nNO RESPONSE from node-2 \(gateway-2\): connection refused.*\n\nfar, as seen by default\/g: accept/,
     );
     const open = (ring: string) => call('stage', 'observe', '--fleet', '--force', '--ring', ring);
-    await t.rejects(open('near'), /there are: far\nNO ANSWER from node-2/);
+    await t.rejects(open('near'), /known rings: far\nNO RESPONSE from node-2/);
     matches(t, (await open('far')).stdout, /^default\/g \(http:.*\): accept -> observe$/m);
     t.equal(far.stage(), 'observe');
   });

@@ -90,7 +90,11 @@ t.test('the elected gateway', { skip }, async (t) => {
         foreigners: [HOSTILE],
       };
       await setSpec({ admit: null });
-      await until('the node is named', ready, /Waiting: The step to accept is not known to be safe: No answer from n2/);
+      await until(
+        'the node is named',
+        ready,
+        /Waiting: Advancing to accept is not known to be safe: No response from n2/,
+      );
       t.strictSame(stages(), ['observe', 'observe']);
       matches(t, (await get(TEMPO)).status, { verdict: 'Merged', foreign: 1, silentNodes: ['n2'] });
       t.ok((await events()).includes(`Merged: tempo.rings has merged with ${HOSTILE}.`), 'names stay text');
@@ -136,9 +140,9 @@ t.test('the elected gateway', { skip }, async (t) => {
     await setSpec({ stage: 'enforce' });
     await until('the ring advances', ready, /AtStage: The ring is at enforce/);
     t.strictSame((await events()).filter((event: string) => event.startsWith('Step')).sort(), [
-      'Step: The ring goes from accept to label.',
-      'Step: The ring goes from label to enforce.',
-      'Step: The ring goes from observe to accept.',
+      'Step: The ring is changing from accept to label.',
+      'Step: The ring is changing from label to enforce.',
+      'Step: The ring is changing from observe to accept.',
     ]);
     t.strictSame((await get(TEMPO)).spec, { quarantine: true, stage: 'enforce' }, 'the spec is as people wrote it');
   });
@@ -165,7 +169,7 @@ t.test('the elected gateway', { skip }, async (t) => {
       rules: rules.filter((rule: KubernetesObject) => rule.verbs[0] !== 'update'),
     });
     await setSpec({ quarantine: false });
-    await until('it says so', () => overviewOf(leader), /says: .*cannot update resource/);
+    await until('it says so', () => overviewOf(leader), /reports: .*cannot update resource/);
     await leader.end('SIGTERM');
     t.equal((await get(LEASE_PATH)).spec.holderIdentity, '');
   });

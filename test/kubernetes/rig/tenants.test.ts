@@ -149,9 +149,9 @@ t.test('a ring among neighbours', { skip }, async (t) => {
       return gateway
         .process()
         .lines()
-        .filter((line) => line.includes('cannot write the GossipRing rings/'));
+        .filter((line) => line.includes('cannot update the GossipRing rings/'));
     };
-    await until('a write is refused', refusals, /answers 403/);
+    await until('a write is refused', refusals, /returned HTTP 403/);
     await sleep(ROUND_MS);
     t.equal((await call('GET', LEASE_PATH)).metadata.annotations?.['ringfence.dev/problem'], undefined);
   });
@@ -169,7 +169,7 @@ t.test('a ring among neighbours', { skip }, async (t) => {
     matches(
       t,
       JSON.stringify(await gateway.get('/api/v1/status')),
-      /gets no fence for the new ring r1000 on port 1000 and 5999 more: a pod may have 16 gossip ports/,
+      /gets no fence for the new ring r1000 on port 1000 and 5999 more: a pod can have at most 16 gossip ports/,
     );
     const third = await addMember('loki-2');
     await until('a new member joins', () => third.join(first), /true/);
@@ -211,7 +211,7 @@ t.test('a ring among neighbours', { skip }, async (t) => {
     const former = gateway.process();
     await startNext(3);
     await former.kill('SIGTERM');
-    await gateway.process().waitFor(/this gateway leads/);
+    await gateway.process().waitFor(/this gateway is now the leader/);
     await sleep(ROUND_MS);
     t.strictSame(
       [(await statusOf()).needsListing, await stranger.join(second)],

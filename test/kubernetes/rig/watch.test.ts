@@ -145,7 +145,7 @@ t.test('a real API server', { skip }, async (t) => {
     matches(
       t,
       problems[0],
-      /\/pods answers 403: a Role or ClusterRole must allow us .*"system:serviceaccount:guarded:gateway"/,
+      /\/pods returned HTTP 403: a Role or ClusterRole must allow .*"system:serviceaccount:guarded:gateway"/,
     );
 
     const roles = '/apis/rbac.authorization.k8s.io/v1/namespaces/guarded';
@@ -167,7 +167,7 @@ t.test('a real API server', { skip }, async (t) => {
     writeFileSync(tokenFile, 'ended');
     watch.start();
     await until('a refusal', () => problems.length === 3);
-    matches(t, problems[2], /answers 401: it does not accept our token/);
+    matches(t, problems[2], /returned HTTP 401: the token or certificate was rejected/);
     t.equal(names(), 'a', 'what is known stays');
     writeFileSync(tokenFile, status.token);
     await until('the new token in use', () => problems.length === 4);

@@ -69,7 +69,7 @@ export async function openReplicas(t: Test, server: ApiServer, folder: string): 
     const env = { PATH: process.env['PATH'], KUBERNETES_SERVICE_HOST: hostname, KUBERNETES_SERVICE_PORT: port };
     const replica = startProcess('setpriv', ['--pdeathsig', 'KILL', ...mounted, ...command], env);
     t.teardown(() => replica.kill());
-    await replica.waitFor(/reviews pods/);
+    await replica.waitFor(/webhook is listening on/);
     const probe = `http://${host}:${portOf(readinessProbe.httpGet.port)}${readinessProbe.httpGet.path}`;
     await until('a ready replica', async () => (await fetch(probe)).ok);
     proxy.target = { host, port: portOf(servicePort.targetPort) };

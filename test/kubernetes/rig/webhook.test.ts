@@ -200,7 +200,7 @@ t.test('the webhook on an API server', { skip }, async (t) => {
     t.equal(await tryPod('traces', member(undefined, { containers: [{ ...APP, ports: [] }] }, {})), 'app');
     t.strictSame(await list('default', 'pods'), []);
     const misspelled = await create('default', member({ [INJECT]: 'enable' }));
-    matches(t, misspelled.metadata.annotations[SKIPPED], /wrong annotation: ringfence.dev\/inject/);
+    matches(t, misspelled.metadata.annotations[SKIPPED], /invalid annotation: ringfence.dev\/inject/);
   });
 
   await t.test('a sidecar from ringfence inject stays as it is', async (t) => {
@@ -243,9 +243,9 @@ t.test('the webhook on an API server', { skip }, async (t) => {
       await upgrade('');
       const { data } = await call('GET', SECRET);
       await replicas.syncFiles('tls.crt');
-      await replica.waitFor(/the last good certificate stays in use/);
+      await replica.waitFor(/still using the last valid certificate/);
       await replicas.syncFiles();
-      await replica.waitFor(/new certificates are in use/);
+      await replica.waitFor(/loaded new certificates/);
       await upgrade('webhook.unfit=deny');
       t.strictSame((await call('GET', SECRET)).data, data, 'an upgrade keeps the certificate');
       t.equal(await trusted(), data['ca.crt'], 'and drops the old CA');
@@ -280,11 +280,11 @@ t.test('the webhook on an API server', { skip }, async (t) => {
 
   await t.test('beside a gateway, as a plain container that has NET_ADMIN and admits pods', async (t) => {
     await replicas.start();
-    matches(t, (await create('traces', member())).metadata.annotations[SKIPPED], /guarded by the gateway/);
+    matches(t, (await create('traces', member())).metadata.annotations[SKIPPED], /protected by the gateway/);
     const { spec, metadata } = await create('default', member(OPTED_IN));
     t.equal(spec.containers[0].name, 'ringfence');
     t.strictSame(spec.containers[0].securityContext.capabilities.add, ['NET_ADMIN', 'NET_RAW']);
     matches(t, metadata.annotations['ringfence.dev/config'], /pods:\s+selector/);
-    await t.rejects(upgrade('gateway.enabled=false'), /leave their kernel rules/);
+    await t.rejects(upgrade('gateway.enabled=false'), /leave their nftables rules/);
   });
 });

@@ -29,7 +29,7 @@ function planAfter({ direction = 'outbound', excerpt = HTTP2, stage = 'observe',
 }
 
 t.test('an app that dials its peers with HTTP/2, and shows no gossip, is skipped', async (t) => {
-  matches(t, planAfter({}), { fences: [], alone: { why: /^speaks HTTP\/2 on port 7946/, isMistake: false } });
+  matches(t, planAfter({}), { fences: [], alone: { why: /^uses HTTP\/2 on port 7946/, isMistake: false } });
 });
 
 t.test('nothing else takes a fence away', async (t) => {

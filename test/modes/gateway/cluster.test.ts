@@ -143,7 +143,7 @@ t.test("the use of the file's pods is a problem until the API server answers", a
   const { cluster, clock, problems } = await open(t, [], stored, undefined, undefined, answered);
   await clock.pass(5_000);
   t.equal(cluster.known()?.pods.length, 1);
-  t.equal(problems.at(-1), 'the API server has not answered yet');
+  t.equal(problems.at(-1), 'the API server has not responded yet');
   answer();
   await clock.pass(1);
   t.equal(problems.at(-1), undefined);

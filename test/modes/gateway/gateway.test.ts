@@ -138,7 +138,7 @@ t.test('a pod that cannot be guarded is tried again, ever more seldom', async (t
   });
   matches(t, gateway.pods(), [{ why: 'a mesh is in the pod' }]);
   await clock.pass(60_000);
-  t.strictSame(lines, ['cannot guard default/a: a mesh is in the pod'], 'said once');
+  t.strictSame(lines, ['cannot fence default/a: a mesh is in the pod'], 'said once');
   world.fails = undefined;
   await clock.pass(31_000);
   t.strictSame(done, ['open ns-a tempo.default']);
@@ -172,7 +172,9 @@ t.test('a pod that a mesh had taken does not return at the stage that its ring o
   t.strictSame(starts(), ['enforce']);
   await after(() => Object.assign(world, { isPortTaken: true }));
   t.strictSame(starts(), []);
-  matches(t, gateway.pods(), [{ why: /^has no fence, because it is in a mesh \(Linkerd\).*skip-inbound-ports/ }]);
+  matches(t, gateway.pods(), [
+    { why: /^has no fence, because it is in a service mesh \(Linkerd\).*skip-inbound-ports/ },
+  ]);
   t.equal(gateway.pods()[0]?.plan.fences.length, 1, 'the leader is told that it lacks a fence');
   await after(() => Object.assign(world, { isPortTaken: false }));
   t.strictSame(starts(), ['observe']);
@@ -186,7 +188,7 @@ t.test('after a power cut the API server names an address that the node has give
   t.strictSame(await listAt('10.0.0.1'), []);
   t.strictSame(
     gateway.pods().map(({ why }) => why),
-    ['is listed at 10.0.0.1, which the node has given to another pod'],
+    ['is listed at 10.0.0.1, but the node has reassigned that address to another pod'],
   );
   t.strictSame(await listAt('10.0.0.2'), ['open ns-a tempo.default']);
 });

@@ -49,7 +49,7 @@ t.test('a ring gossips with itself alone, and every other port stays open', asyn
 });
 
 t.test('rings that labels cannot tell, or that no policy can name', async (t) => {
-  matches(t, policies([tempoPod({ spec: { hostNetwork: true } })]), [{ policies: [], why: /network of their node/ }]);
+  matches(t, policies([tempoPod({ spec: { hostNetwork: true } })]), [{ policies: [], why: /hostNetwork/ }]);
   matches(t, policies([tempoPod()], 'cluster: everything'), [
     { policies: [], why: /cannot be selected by the labels/ },
   ]);

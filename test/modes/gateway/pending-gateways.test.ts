@@ -6,16 +6,16 @@ import { gatewayPod, pendingGatewayPod, podOf } from './pods.ts';
 const pendingOf = (...objects: readonly object[]) => pendingGateways(objects.map(podOf));
 
 t.test('each full node is named, with who guards it and the way on', async (t) => {
-  const wayOn = "Free room on that node, or lower the chart's resources.requests.";
+  const wayOn = "Free up capacity on that node, or lower the chart's resources.requests.";
   const crowded = pendingGatewayPod('b', '0/3 nodes are available: 1 Too many pods, 1 Insufficient memory.');
   t.strictSame(pendingOf(crowded, pendingGatewayPod('a'), gatewayPod('a'), gatewayPod('c')), [
     {
       node: 'a',
-      text: `The gateway for the node a waits for room (Insufficient cpu). An older gateway still guards that node. ${wayOn}`,
+      text: `The gateway for node a is Pending, because the node lacks capacity (Insufficient cpu). An older gateway still protects that node. ${wayOn}`,
     },
     {
       node: 'b',
-      text: `The gateway for the node b waits for room (Too many pods, Insufficient memory). No gateway is ready on that node. ${wayOn}`,
+      text: `The gateway for node b is Pending, because the node lacks capacity (Too many pods, Insufficient memory). No gateway is ready on that node. ${wayOn}`,
     },
   ]);
 });
@@ -32,7 +32,7 @@ t.test('a gateway that is ending, unready or of another installation does not gu
 t.test('another cause is not called a want of room, and is escaped and cut', async (t) => {
   matches(t, pendingOf(pendingGatewayPod('a', `taint\n${'x'.repeat(999)}`)), [
     {
-      text: /^The gateway for the node a cannot be scheduled \(taint\\x0ax{122}\.\.\.\)\. No gateway is ready on that node\.$/,
+      text: /^The gateway for node a cannot be scheduled \(taint\\x0ax{122}\.\.\.\)\. No gateway is ready on that node\.$/,
     },
   ]);
 });

@@ -61,7 +61,7 @@ t.test('a port that no container lists is taken by its number', async (t) => {
   t.strictSame(guarded(tempoPod(bare)), ['default/tempo-ingester-0 tempo.default 7946']);
   matches(t, plan(tempoPod(bare), 'ports: [gossip]'), {
     rings: undefined,
-    alone: { why: /^lists no port that gateway\.ports names/, isMistake: true },
+    alone: { why: /^declares no port that matches gateway\.ports/, isMistake: true },
   });
 });
 
@@ -77,7 +77,9 @@ t.test('settings: those of the ring before those of all, the last entry first; a
   const annotated = { annotations: { 'ringfence.dev/stage': 'enforce', 'ringfence.dev/shield': 'on' } };
   const ofNamespace = { stage: 'observe', 'when-down': 'open', cluster: 'all.{namespace}', port: '7946, 9094' };
   const both = plan(tempoPod(annotated), settings, ofNamespace);
-  matches(t, both.alone, { why: /two rings of one name \(all\.default\), on the ports 7946 and 9094: put \{port\}/ });
+  matches(t, both.alone, {
+    why: /two rings with the same name \(all\.default\), on ports 7946 and 9094: add \{port\}/,
+  });
   matches(t, plan(tempoPod(annotated), settings, { ...ofNamespace, port: '9094' }).fences, [
     { cluster: 'all.default', stage: 'enforce', shield: true, mode: { port: 9094, whenDown: 'open' } },
   ]);
@@ -91,17 +93,17 @@ t.test('a pod without a fence: why, whose mistake that is, and whether its addre
   const cases: readonly (readonly [object, RegExp, boolean, unknown])[] = [
     [{ status: { phase: 'Succeeded' } }, /^has finished$/, false, []],
     [{ status: { podIP: undefined, podIPs: undefined } }, /^has no address yet$/, false, rings],
-    [spec({ hostNetwork: true }), /^is on the network of its node \(hostNetwork\)/, false, rings],
-    [sidecar('ringfence'), /^has a fence of its own, in a sidecar$/, false, rings],
+    [spec({ hostNetwork: true }), /^uses hostNetwork/, false, rings],
+    [sidecar('ringfence'), /^already has a fence in a sidecar$/, false, rings],
 
     [annotation('fence', 'off'), /^has opted out \(ringfence\.dev\/fence: off\)$/, false, rings],
     [annotation('fence', 'no'), /ringfence\.dev\/fence must be one of on, off, true, false, not "no"$/, true, rings],
     [annotation('sends', 'x'), /ringfence\.dev\/sends must be one of none, own, not "x"$/, true, rings],
-    [annotation('port', '0'), /^has a wrong annotation: ringfence\.dev\/port must be 1 to 65535/, true, undefined],
+    [annotation('port', '0'), /^has an invalid annotation: ringfence\.dev\/port must be 1 to 65535/, true, undefined],
     [annotation('cluster', '{'), /ringfence\.dev\/cluster must be text with/, true, undefined],
     [
       { labels: { 'app.kubernetes.io/instance': '' } },
-      /^lacks the label app\.kubernetes\.io\/instance, of which its ring's name is made \(\{app.*\}\): name it by ringfence\.dev\/cluster$/,
+      /^lacks the label app\.kubernetes\.io\/instance, needed for its ring's name \(\{app.*\}\): set the name with ringfence\.dev\/cluster$/,
       true,
       undefined,
     ],
@@ -119,9 +121,9 @@ t.test('a wrong annotation that need not be guessed costs a pod no fence: its ri
   t.equal(alone, undefined);
   matches(t, fences, [{ stage: undefined, auto: false, shield: true }], 'the stage is that of its ring');
   matches(t, warnings, [
-    /^has a wrong annotation in its namespace: ringfence\.dev\/shield must be one of/,
-    /^has a wrong annotation: ringfence\.dev\/stage must be one of observe, .* not "enforec"$/,
-    /^has a wrong annotation: ringfence\.dev\/stge is unknown; there are: fence, cluster/,
+    /^has an invalid annotation on its namespace: ringfence\.dev\/shield must be one of/,
+    /^has an invalid annotation: ringfence\.dev\/stage must be one of observe, .* not "enforec"$/,
+    /^has an invalid annotation: ringfence\.dev\/stge is unknown; valid annotations: fence, cluster/,
   ]);
 });
 
@@ -139,7 +141,7 @@ t.test('settings that exclude each other are named', async (t) => {
   });
   const rings = 'rings: [{ ring: "*:8302", transparent: { peerPorts: [8301] } }]';
   matches(t, plan(consulServerPod(), `${CONSUL}, ${rings}`).alone, {
-    why: /transparent\.peerPorts 8301 is taken: the fence default\/consul-server-0:8301/,
+    why: /transparent\.peerPorts 8301 is already used by the fence default\/consul-server-0:8301/,
   });
 });
 

@@ -103,7 +103,7 @@ t.test('a file that is not ours says so and stops nothing', async (t) => {
   for (const text of ['', '{', '[]', '{"version":2,"pods":[]}', '{"version":1,"pods":[{"uid":1}]}', '{"version":1}']) {
     const { problems, open } = setUp(t, text);
     t.equal((await open()).atStart, undefined, text);
-    matches(t, problems, [/state\.json\.pods is not used: /]);
+    matches(t, problems, [/ignoring .*state\.json\.pods: /]);
   }
   const { file, world, problems, open } = setUp(t);
   writeFileSync(file, 'x');
@@ -111,7 +111,7 @@ t.test('a file that is not ours says so and stops nothing', async (t) => {
   const memory = await open();
   memory.changed();
   await memory.stop();
-  matches(t, problems, [/is not used/, undefined], 'and it is replaced');
+  matches(t, problems, [/ignoring/, undefined], 'and it is replaced');
 });
 
 t.test('the file of a cluster in which nothing changes does not get too old', async (t) => {

@@ -45,8 +45,8 @@ t.test('a ring that may be several is said once', async (t) => {
   t.strictSame([...podIndex.doubts()], []);
   podIndex.take([app('loki'), app('tempo')]);
   podIndex.take([app('loki'), app('tempo')]);
-  matches(t, [...podIndex.doubts()], [['one', /^its members are of several apps \(loki, tempo\)/]]);
-  matches(t, lines, [/^the ring one may be several rings under one name: its members are of several apps/]);
+  matches(t, [...podIndex.doubts()], [['one', /^its members belong to several apps \(loki, tempo\)/]]);
+  matches(t, lines, [/^the ring one may be several rings with the same name: its members belong to several apps/]);
   t.equal(lines.length, 1);
 });
 

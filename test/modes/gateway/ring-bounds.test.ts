@@ -14,7 +14,7 @@ t.test('a full namespace gets no new ring, until one of its rings ends', async (
   const refusals = () => gateway.members().flatMap(({ plan }) => plan.alone?.why ?? []);
   await after(() => (world.pods = old));
   await after(() => (world.pods = [...added, ...old]));
-  t.strictSame(refusals(), ['gets no fence for the new ring new on port 7946: a namespace may have 500 rings']);
+  t.strictSame(refusals(), ['gets no fence for the new ring new on port 7946: a namespace can have at most 500 rings']);
   await after(() => (world.pods = [...added, ...old.slice(1)]));
   t.strictSame(refusals(), []);
 });

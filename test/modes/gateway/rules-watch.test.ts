@@ -45,7 +45,7 @@ t.test('a proof that passes, or cannot be made, ends the row', async (t) => {
     await clock.pass(PROOF_RETRY_MS);
     if (watch.whyBroken() !== undefined) t.fail(`broken after ${world.proofs} proofs`);
   }
-  t.strictSame(lines, ['the kernel rules cannot be tested now: socket: EMFILE']);
+  t.strictSame(lines, ['the nftables rules cannot be tested now: socket: EMFILE']);
 });
 
 t.test("the stage of the peers' fences counts, unless observe is configured", async (t) => {

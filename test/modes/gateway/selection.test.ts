@@ -202,7 +202,9 @@ t.test('a port that the kubelet probes by HTTP gets no fence', async (t) => {
     });
     const { rings, others } = survey([alloy], 'selector: app.kubernetes.io/name=alloy, ports: [12345], stage: enforce');
     t.strictSame(rings, []);
-    matches(t, others, [{ plan: { fences: [], alone: { why: /^serves HTTP on port 12345, as its probes show/ } } }]);
+    matches(t, others, [
+      { plan: { fences: [], alone: { why: /^serves HTTP on port 12345, according to its probes/ } } },
+    ]);
   }
   const containers = [{ name: 'a', readinessProbe: { tcpSocket: { port: 7946 } } }];
   t.strictSame(ringsOf([tempoPod({ name: 'a', spec: { containers } })]), ['tempo.default: a:7946']);
@@ -236,7 +238,7 @@ t.test('a known app that another ring may admit gets no ring of its own', async 
     const settings = `rings: [{ ring: mimir.default, admit: { ${admit} } }]`;
     t.strictSame(ringsOf(pods, settings), ['mimir.default: m:7946']);
     const skipped = {
-      plan: { fences: [], alone: { why: /^may be a member of the ring mimir.default, by its admit/ } },
+      plan: { fences: [], alone: { why: /^may be a member of the ring mimir.default, whose admit/ } },
     };
     matches(t, survey(pods, settings).others, [skipped, skipped]);
   }

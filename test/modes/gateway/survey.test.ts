@@ -42,7 +42,7 @@ t.test(
     matches(
       t,
       survey(lokiPod({ labels }), tempoPod({ labels: { ...labels, 'app.kubernetes.io/name': 'shop' } })).rings,
-      [{ cluster: 'lgtm.default', doubt: /^its members are of several apps \(loki, shop\)/ }],
+      [{ cluster: 'lgtm.default', doubt: /^its members belong to several apps \(loki, shop\)/ }],
     );
   },
 );

@@ -20,7 +20,7 @@ const old = (...pods: string[]): Predecessor[] => [{ name: 'old', guards: new Se
 /** A gateway whose time for the first fences is over. */
 async function open(t: Test, pods: LocalPod[], others: Predecessor[], written = '', namespacesFault?: string) {
   const clock = createFakeClock();
-  const world = { isKnown: false, pods: [local('first', 'gets its fence now')], others };
+  const world = { isKnown: false, pods: [local('first', 'is getting its fence')], others };
   const warnings: string[] = [];
   const probe = createTakeover({
     clock,
@@ -33,7 +33,7 @@ async function open(t: Test, pods: LocalPod[], others: Predecessor[], written = 
   });
   t.strictSame(await probe(), ['the API server has not listed the pods yet: refused']);
   world.isKnown = true;
-  t.strictSame(await probe(), ['ns/first gets its fence now']);
+  t.strictSame(await probe(), ['ns/first is getting its fence']);
   await clock.pass(FIRST_FENCES_MS);
   world.pods = pods;
   return { probe, world, warnings };
@@ -52,10 +52,13 @@ t.test('an update waits for the pods of the old gateway', async (t) => {
   const pods = [local('a', 'fails'), skipped('mistaken', true), skipped('opted-out', false)];
   const { probe, world, warnings } = await open(t, pods, old('ns/a', 'ns/mistaken', 'ns/opted-out'));
   await probe();
-  matches(t, await probe(), ['old guards ns/a, which has no fence here: fails', /^old guards ns\/mistaken/]);
-  matches(t, warnings, [/^this gateway is not ready: old guards ns\/a/]);
+  matches(t, await probe(), [
+    'old protects ns/a, but this gateway has no fence for it: fails',
+    /^old protects ns\/mistaken/,
+  ]);
+  matches(t, warnings, [/^this gateway is not ready: old protects ns\/a/]);
   world.others = [{ name: 'old', guards: 'it is silent' }];
-  matches(t, await probe(), [/^old may guard ns\/a \(it is silent\)/, /mistaken/]);
+  matches(t, await probe(), [/^old may be protecting ns\/a \(it is silent\)/, /mistaken/]);
   world.pods = [local('a')];
   t.strictSame(await probe(), []);
   world.pods = pods;
@@ -112,7 +115,7 @@ t.test('the other gateways of the node are asked for their pods', async (t) => {
   matches(
     t,
     await ask(),
-    [{ name: 'the gateway ready', guards: /does not answer/ }],
+    [{ name: 'the gateway ready', guards: /does not respond/ }],
     'one that has crashed guards nothing',
   );
   matches(t, await ask(() => Promise.reject(new Error('refused'))), [{ guards: /cannot be listed: refused/ }]);

@@ -33,19 +33,19 @@ const viewOf = (pods: readonly LocalPod[], problem?: string) =>
   });
 
 t.test('pods that have a fence, are to get one, and are left alone', async (t) => {
-  const alone = { why: 'has a wrong annotation\n', isMistake: true };
+  const alone = { why: 'has an invalid annotation\n', isMistake: true };
   const view = viewOf([
-    { pod, waits: undefined, plan: { ...FENCED, warnings: ['has a wrong annotation'] }, why: undefined },
+    { pod, waits: undefined, plan: { ...FENCED, warnings: ['has an invalid annotation'] }, why: undefined },
     { pod, waits: undefined, plan: { ...PLAN, alone }, why: undefined },
-    { pod, waits: undefined, plan: FENCED, why: 'gets its fence now' },
+    { pod, waits: undefined, plan: FENCED, why: 'is getting its fence' },
     { pod, waits: undefined, plan: { ...PLAN, rings: undefined, alone }, why: alone.why },
   ]);
   const name = `${pod.namespace}/${pod.name}`;
-  const escaped = 'has a wrong annotation\\x0a';
+  const escaped = 'has an invalid annotation\\x0a';
   t.strictSame(view.pods(), [
-    { name, rings: ['tempo'], state: 'fenced', why: undefined, faults: ['has a wrong annotation'] },
+    { name, rings: ['tempo'], state: 'fenced', why: undefined, faults: ['has an invalid annotation'] },
     { name, rings: ['tempo'], state: 'fenced', why: undefined, faults: [escaped] },
-    { name, rings: ['tempo'], state: 'waiting', why: 'gets its fence now', faults: [] },
+    { name, rings: ['tempo'], state: 'waiting', why: 'is getting its fence', faults: [] },
     { name, rings: [], state: 'alone', why: escaped, faults: [] },
   ]);
   t.strictSame([...view.doubts()], [['a\\x22', 'why']]);

@@ -66,7 +66,7 @@ t.test('a gateway answers only a signed question, and the leader takes only a si
   };
   const told = [{ ring: 'tempo', digest: 'a', roster }];
   const leader = follower.leaderOf('tempo');
-  t.equal(await ask('another token', told), 'its gateway refuses: wrong token');
+  t.equal(await ask('another token', told), 'its gateway refused the request: wrong token');
   t.equal(leader.fencesAt('10.0.0.7'), undefined);
   t.strictSame(await ask(TOKEN, told), reportOf('n1'));
   matches(t, leader.fencesAt('10.0.0.7'), { outcome: 'fences', fences: [{ member: 'member-10.0.0.7' }] });
@@ -90,7 +90,7 @@ t.test('a gateway answers only a signed question, and the leader takes only a si
     /is not signed with the write token$/,
     'nor a report that is replayed',
   );
-  t.equal(await (await open())(), 'its gateway is of an earlier release');
+  t.equal(await (await open())(), 'its gateway runs an earlier release');
   t.equal((await follower.answer('{"nonce": 1}', TOKEN)).status, 400);
 });
 
@@ -135,8 +135,8 @@ t.test(
 );
 
 t.test("the address of a node's gateway proves nothing, and during an update the fuller report counts", async (t) => {
-  matches(t, await setUp({ a: reportOf('n2') }).round(), { silence: /another node's gateway answers/ });
-  matches(t, await setUp({}).round(), { silence: 'no gateway runs there' });
+  matches(t, await setUp({ a: reportOf('n2') }).round(), { silence: /another node's gateway responds/ });
+  matches(t, await setUp({}).round(), { silence: 'no gateway is running there' });
   const both = { a: reportOf('n1'), b: reportOf('n1', reportedRing([reportedFence('10.0.0.1')])), c: 'it has ended' };
   matches(t, await setUp(both).round(), { isFresh: true, last: { address: 'b' } });
 });

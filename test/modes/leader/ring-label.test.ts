@@ -39,7 +39,7 @@ t.test('it keeps its label, and accepts no second one', async (t) => {
     'the label is no text': [[{ ...at('', 'observe'), appLabel: 'ff' }]],
     'it has a control character': [[at('a\u001bb', 'observe')]],
     'above observe, an app has not shown its label': [[at('made'), at(undefined)]],
-    'a member has no fence': [[at('made')], { isFullyFenced: false }],
+    'a member has no reachable fence': [[at('made')], { isFullyFenced: false }],
     'an operator has advanced the ring past its configured stage': [[at('made')], { configuredStages: ['accept'] }],
     'no fence knows its stage': [[{ ...at('made', 'observe'), starting: true }]],
     'gossip may be encrypted': [[{ ...at('made'), hasKeys: true }]],
@@ -108,7 +108,9 @@ t.test('a label that another ring has too is taken, and proves nothing', async (
   const othersWith = (label: string) => (label === 'copied' ? ['staging'] : []);
   matches(t, decided([fence('copied')], { othersWith, admittedByLabel: undefined }), {
     ...{ label: 'copied', isLabelShared: true },
-    labelProblem: containing('staging has the label "copied" too. From accept on, the fences keep the rings apart'),
+    labelProblem: containing(
+      'staging also has the cluster label "copied". At accept or higher, the fences can tell the rings apart',
+    ),
   });
   const before = { label: 'copied' };
   const enforced = (change: Partial<LabelFacts>) =>
@@ -120,7 +122,7 @@ t.test('a label that another ring has too is taken, and proves nothing', async (
   );
   matches(t, enforced({ admittedByLabel: ['10.9.0.1'] }), {
     isLabelShared: undefined,
-    labelProblem: containing('nothing else admits 10.9.0.1'),
+    labelProblem: containing('the allowlist does not include 10.9.0.1'),
   });
   t.equal(enforced({ admittedByLabel: undefined }).isLabelShared, undefined, 'nor while the members are not known');
   for (const fences of [[], [{ ...fence(undefined, 'observe', before), starting: true }]])

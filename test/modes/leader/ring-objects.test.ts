@@ -76,19 +76,19 @@ t.test('a wrong spec leaves the ring with the last one that was accepted', async
   const kept = { written: status.settings, spec: status.settings };
   matches(t, accept({ admit: { cidrs: ['10.0.0.0/99\n'] } }), { ...kept, refusal: /^spec\.admit\.cidrs\[0\] [ -~]+$/ });
   matches(t, accept({ encryption: { keyFiles: ['/etc/shadow'] } }), { ...kept, refusal: /unknown key/ });
-  matches(t, accept({ wire: 'own' }), { ...kept, refusal: /^it does not fit a\/on-n1: stage / });
+  matches(t, accept({ wire: 'own' }), { ...kept, refusal: /^it conflicts with the settings of a\/on-n1: stage / });
   const pending = { ...ring, pods: ring.pods.map((one) => ({ ...one, pod: { ...one.pod, addresses: [] } })) };
   matches(
     t,
     acceptSpec(object('a', '', { wire: 'own' }), pending, GATEWAY),
-    { refusal: /^it does not fit/ },
+    { refusal: /^it conflicts with the settings of/ },
     'also before it runs',
   );
   const plan = planPod(member('a', 'n1'), GATEWAY, () => ({ wire: 'own' }));
   matches(
     t,
     plan,
-    { fences: [{ labelModes: { wire: 'none' } }], warnings: [/^runs without the spec/] },
+    { fences: [{ labelModes: { wire: 'none' } }], warnings: [/^ignores its GossipRing's spec/] },
     'a later pod keeps a fence',
   );
 });
@@ -174,7 +174,7 @@ t.test('a ring is ruled from where its members run, or last ran', async (t) => {
   const inRollout = ringOf([running('b')], [spanning, duplicate]);
   t.equal(inRollout.object, spanning);
   matches(t, acceptSpec(spanning, inRollout, GATEWAY), {
-    refusal: /no member runs in this namespace, so write it in b/,
+    refusal: /no member runs in this namespace, so set the spec on the GossipRing in b/,
   });
   t.equal(ringOf([running('b')], [spanning, { ...duplicate, generation: 2 }]).namespace, 'b');
 });

@@ -14,7 +14,7 @@ const node = (name: string, change: Partial<ReportedRing> = {}): NodeFacts => ({
   ...{ node: name, waiting: [], isFresh: true, silence: undefined },
   report: reportedRing([reportedFence(name)], change),
 });
-const SILENT = { node: 'n3', waiting: [], report: undefined, isFresh: false, silence: 'no gateway runs there' };
+const SILENT = { node: 'n3', waiting: [], report: undefined, isFresh: false, silence: 'no gateway is running there' };
 const MERGED = {
   kind: 'merged',
   head: 'tempo has merged with loki',
@@ -73,7 +73,7 @@ t.test('the worst verdict of any node counts, and each foreigner once', async (t
   matches(t, status, { verdict: 'Merged', foreign: 2, silentNodes: ['n3'] });
   t.equal(
     messageOf(status),
-    'tempo has merged with loki. 2 of its 5 members belong to loki. No answer from n3 (no gateway runs there).',
+    'tempo has merged with loki. 2 of its 5 members belong to loki. No response from n3 (no gateway is running there).',
   );
   t.equal(
     statusOf([node('n1', { verdict: { ...ISOLATED, kind: 'of a later release' } }), node('n2')]).verdict,
@@ -84,7 +84,10 @@ t.test('the worst verdict of any node counts, and each foreigner once', async (t
 t.test('a silent node is named, and keeps the ring from being isolated and from advancing', async (t) => {
   const status = statusOf([node('n1', ACCEPTING), SILENT], ACCEPT);
   t.strictSame([status.verdict, status.step], ['Unsure', undefined]);
-  t.equal(messageOf(status), 'The step to accept is not known to be safe: No answer from n3 (no gateway runs there).');
+  t.equal(
+    messageOf(status),
+    'Advancing to accept is not known to be safe: No response from n3 (no gateway is running there).',
+  );
 });
 
 t.test('a step needs the word of every fence, under the present settings', async (t) => {
@@ -92,8 +95,11 @@ t.test('a step needs the word of every fence, under the present settings', async
   t.strictSame(statusOf([ready, node('n2', ACCEPTING)], ACCEPT).step, { from: 'observe', to: 'accept' });
   t.equal(statusOf([ready, node('n2')], ACCEPT).step, undefined, 'a node has judged by the former settings');
   t.equal(statusOf([ready, { ...ready, isFresh: false }], ACCEPT).step, undefined, 'a node has missed one question');
-  const opening = statusOf([ready, { ...ready, report: undefined, waiting: ['traces/b gets its fence now'] }], ACCEPT);
-  t.strictSame([opening.step, opening.next?.against], [undefined, ['traces/b gets its fence now']]);
+  const opening = statusOf(
+    [ready, { ...ready, report: undefined, waiting: ['traces/b is getting its fence'] }],
+    ACCEPT,
+  );
+  t.strictSame([opening.step, opening.next?.against], [undefined, ['traces/b is getting its fence']]);
 });
 
 t.test('who stands against a step is named once, within bounds, and changing figures are no change', async (t) => {
@@ -140,7 +146,7 @@ t.test('while no app gossips, the ring is where it was', async (t) => {
 t.test('a ring is not ready with fences two stages apart, and not isolated while a pod has no fence', async (t) => {
   const apart = statusOf([node('n1'), node('n2', { fences: [reportedFence('a', { stage: 'label' })] })]);
   t.equal(conditionsOf(apart)[0], 'Ready False StagesApart');
-  t.equal(statusOf([node('n1'), { ...node('n2'), waiting: ['traces/b gets its fence now'] }]).verdict, 'NoMergeSeen');
+  t.equal(statusOf([node('n1'), { ...node('n2'), waiting: ['traces/b is getting its fence'] }]).verdict, 'NoMergeSeen');
   const unfenced = statusOf([{ ...node('n1'), report: undefined, waiting: ['traces/b cannot be entered'] }]);
   matches(t, unfenced.conditions[1]?.message, /The pod traces\/b cannot be entered\.$/, 'also without a next step');
   const starting = statusOf([node('n1', { fences: [reportedFence('a', { starting: true })] })]);
@@ -170,7 +176,9 @@ t.test('only a stage in the spec or a written quarantine parts two living releas
   const ofPods = [{ stage: 'auto', source: 'gateway.stage' }] as const;
   const waiting = statusOf(on(merged), { ofPods });
   t.equal(waiting.step, undefined);
-  matches(t, waiting.next?.against, [/^It gossips with another release.* For one ring, .* For two, .* of both$/]);
+  matches(t, waiting.next?.against, [
+    /^It gossips with another release.* To keep them as one ring, .* To separate them, .* in both specs$/,
+  ]);
   t.equal(statusOf(on(merged), { ofPods, spec: { stage: 'auto' } }).step, undefined, 'auto in a spec decides nothing');
   t.equal(statusOf(on(merged), { ofPods: [{ stage: 'label', source: 'gateway.stage' }] }).step, undefined);
   t.equal(statusOf(on({ ...merged, ...ACCEPTING }), ACCEPT).step?.to, 'accept');
@@ -191,7 +199,7 @@ t.test('a ring that is scaled to zero keeps its stage', async (t) => {
 });
 
 t.test('a gateway that waits for room is named, and the ring stays ready', async (t) => {
-  const message = 'The gateway for the node n1 waits for room.';
+  const message = 'The gateway for node n1 waits for room.';
   const [before, after] = [
     statusOf([node('n1')]),
     statusOf([node('n1')], { gatewayProblems: [found('gateway_pending', message, 'n1')] }),
@@ -229,7 +237,7 @@ t.test('a ring whose pods another ring admits leaves observe only by a stage in 
   t.ok(statusOf(nodes, { ofPods }).step, 'without doubt it advances');
   matches(t, statusOf(nodes, { ofPods, doubt }), {
     step: undefined,
-    next: { against: [/ring loki, or write stage: enforce/] },
+    next: { against: [/ring loki, or set stage: enforce/] },
   });
   t.ok(statusOf([node('n1', ACCEPTING)], { ...ACCEPT, doubt }).step);
 });
@@ -280,7 +288,7 @@ t.test(
   async (t) => {
     const before = statusOf([lowered('n1'), lowered('n2')], AUTO);
     const advanced = nodeAfter('n1', undefined, { stage: 'accept' });
-    const waiting = ['traces/b gets its fence now'];
+    const waiting = ['traces/b is getting its fence'];
     t.equal(statusOf([{ ...advanced, waiting }], { ...AUTO, before }).manualStep?.kind, 'ended');
     const starting = { ...node('n2'), report: undefined, waiting };
     t.equal(statusOf([advanced, starting], { ...AUTO, before }).manualStep?.kind, 'down');
@@ -306,7 +314,7 @@ t.test('a new --fleet command replaces a step down at one gateway whose pods hav
 });
 
 t.test('a pod that waits only for its annotated stage does not keep the ring from advancing to it', async (t) => {
-  const waiting = ['traces/a has new settings that are not in force yet'];
+  const waiting = ['traces/a has new settings that are not applied yet'];
   const stepWith = (waitingForStage: readonly string[]) =>
     statusOf([{ ...node('n1', ACCEPTING), waiting, waitingForStage }], ACCEPT).step;
   t.strictSame([stepWith([]), stepWith(waiting)], [undefined, { from: 'observe', to: 'accept' }]);

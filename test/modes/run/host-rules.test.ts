@@ -53,7 +53,12 @@ t.test('rules are restored at the next look after a flush, and at the next test 
   host.hasChanged = true;
   await clock.pass(LOOK_MS);
   t.equal(host.installs, 3);
-  matches(t, logged, [/changed the kernel rules/, /changed the kernel rules/], 'a harmless routing rule is not logged');
+  matches(
+    t,
+    logged,
+    [/changed the nftables or routing rules/, /changed the nftables or routing rules/],
+    'a harmless routing rule is not logged',
+  );
 });
 
 t.test('a repair that fails is logged once, and tried again', async (t) => {
@@ -74,7 +79,7 @@ t.test('a clash that breaks no self-test is logged within a minute, and once', a
   t.equal(host.installs, 0);
   host.clash = 'the uplink is a bridge';
   await clock.pass(CLASH_MS + LOOK_MS);
-  t.strictSame(logged, ['the kernel rules clash: the uplink is a bridge']);
+  t.strictSame(logged, ["the fence's rules conflict with another program's: the uplink is a bridge"]);
   await clock.pass(2 * CLASH_MS);
   t.equal(logged.length, 1);
 });

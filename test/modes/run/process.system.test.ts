@@ -116,14 +116,14 @@ t.test('a path that is slow stays ready; one that fails or hangs does not, and h
   const readiness = createReadyChecks([failing, slow], recorder().log);
   const pass = startByHand(readiness);
   await pass(2);
-  t.strictSame(readiness.of('a'), ['readiness cannot be told: EMFILE 2']);
+  t.strictSame(readiness.of('a'), ['cannot determine readiness: EMFILE 2']);
   t.strictSame(readiness.of('b'), ['not started yet']);
   answers.pop()?.([]);
   await settle();
   await pass(SILENT_TICKS_MAX);
   t.strictSame(readiness.of('b'), []);
   await pass(1);
-  t.strictSame(readiness.of('b'), ['the data path does not answer']);
+  t.strictSame(readiness.of('b'), ['the data path is not responding']);
   t.equal(answers.length, 1, 'checks do not pile up');
   answers.pop()?.([]);
   await settle();
@@ -173,12 +173,8 @@ t.test('run warns when there are too few', { skip: requireLinux() }, async (t) =
   };
   const many = run('streams: 100, sessions: 1000');
   t.equal(many.status, 1, many.stderr);
-  matches(
-    t,
-    many.stdout,
-    /"level":"warn".*this process may open 1000 files, and the limits of its fences add up to 1392: raise/,
-  );
+  matches(t, many.stdout, /"level":"warn".*the open file limit is 1000, but the fences may need 1392, .*: raise/);
   const few = run('streams: 100, sessions: 100');
-  matches(t, [few.status, few.stdout], [1, /ringfence starts/]);
-  lacks(t, few.stdout, /may open/);
+  matches(t, [few.status, few.stdout], [1, /ringfence is starting/]);
+  lacks(t, few.stdout, /open file limit/);
 });

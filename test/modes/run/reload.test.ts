@@ -27,7 +27,7 @@ import { including, matches } from '../../matches.ts';
 // Most of it is waiting for looks at the files.
 t.jobs = 8;
 
-const IN_FORCE = /^the configuration was read again and is in force$/;
+const IN_FORCE = /^the configuration was reloaded and applied$/;
 const successful = (where: Place) => metric(where, 'config_last_reload_successful');
 
 t.test('SIGHUP waits for no look of the watch', async (t) => {
@@ -53,7 +53,7 @@ t.test('SIGHUP waits for no look of the watch', async (t) => {
   process.emit('SIGHUP', 'SIGHUP');
   // No timer runs meanwhile.
   await settle();
-  matches(t, told, [/^SIGHUP: the configuration is read again$/, IN_FORCE]);
+  matches(t, told, [/^SIGHUP: reloading the configuration$/, IN_FORCE]);
 });
 
 t.test('SIGHUP takes the file at once; what is wrong with it leaves everything as it was', async (t) => {
@@ -66,7 +66,7 @@ t.test('SIGHUP takes the file at once; what is wrong with it leaves everything a
 
   where.write({ stage: 'accept', admit: { cidrs: ['10.0.0.0/8'] } });
   fence.child.kill('SIGHUP');
-  await said(fence, /^SIGHUP: the configuration is read again$/);
+  await said(fence, /^SIGHUP: reloading the configuration$/);
   await said(fence, IN_FORCE);
   t.equal(await ask(where, PING), undefined, 'the address is not admitted any more');
   const before = app.seen.length;
@@ -74,11 +74,11 @@ t.test('SIGHUP takes the file at once; what is wrong with it leaves everything a
   t.equal(app.seen.length, before + 1, 'an own frame passes');
 
   const wrong: readonly [string, RegExp][] = [
-    ['{', /rejected, the old one stays: .*fence\.yaml:1: /],
+    ['{', /rejected, so the previous one stays in use: .*fence\.yaml:1: /],
     [where.text({ stage: 'strict' }), /stage: must be one of observe, accept, label, enforce, auto/],
-    [where.text({ stage: 'label' }), /label is not possible: a listen fence/],
-    [where.text({ stage: 'accept', cluster: 'green' }), /only a restart can change fences\.traces\.cluster/],
-    ['', /the file holds no configuration/],
+    [where.text({ stage: 'label' }), /label is not possible: listen mode/],
+    [where.text({ stage: 'accept', cluster: 'green' }), /changing fences\.traces\.cluster requires a restart/],
+    ['', /the file contains no configuration/],
   ];
   for (const [text, why] of wrong) {
     writeFileSync(where.file, text);
@@ -86,7 +86,7 @@ t.test('SIGHUP takes the file at once; what is wrong with it leaves everything a
     await said(fence, why);
     t.equal(await successful(where), 0);
     matches(t, await get(where, '/api/v1/status'), {
-      fences: [{ stage: 'accept', notes: including(/the new configuration is rejected/) }],
+      fences: [{ stage: 'accept', notes: including(/the new configuration was rejected/) }],
     });
   }
   t.equal(await ask(where, PING), undefined, 'the old rules are in force');
@@ -141,12 +141,12 @@ t.test(
     fence.child.kill('SIGHUP');
     await said(
       fence,
-      /^the new configuration is not in force yet: traces: accept is not known to be safe yet \(wait about \d+ s\): waiting for the next push\/pull/,
+      /^the new configuration is not applied yet, and will be retried: traces: accept is not known to be safe yet \(wait about \d+ s\): waiting for the next push\/pull/,
     );
     t.equal(await metric(where, 'ready_to_advance{fence="traces",to="accept"}'), 0);
     t.equal(await successful(where), 0);
     matches(t, await get(where, '/api/v1/status'), {
-      fences: [{ stage: 'observe', notes: including(/the new configuration waits/) }],
+      fences: [{ stage: 'observe', notes: including(/the new configuration is pending/) }],
     });
     t.ok((await pushPull(where)).length > 0, 'a member table passes');
     await said(fence, /^stage advanced from observe to accept by the configuration; readiness: safe/);
@@ -177,7 +177,10 @@ t.test('of a file for two fences nothing is in force while the stage of one wait
   const fence = await run(t, where);
   where.write({}, both({ stage: 'observe' }, { stage: 'accept' }));
   fence.child.kill('SIGHUP');
-  await said(fence, /^the new configuration is not in force yet: f1: accept is not known to be safe/);
+  await said(
+    fence,
+    /^the new configuration is not applied yet, and will be retried: f1: accept is not known to be safe/,
+  );
   const brief = () => get(where, '/api/v1/adoption?brief=true');
   matches(t, await brief(), { fences: [{ stage: 'accept' }, { stage: 'observe' }] }, 'neither has moved');
   where.write({}, both({ stage: 'observe' }, { stage: 'observe' }));

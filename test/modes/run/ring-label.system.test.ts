@@ -131,7 +131,7 @@ t.test('a taken label outlives a restart and a reload, and a written cluster win
   const sidecar = await run(t, where, { [TAKE_APP_LABEL_VARIABLE]: 'true' });
   matches(t, await adoption(where), { cluster: 'blue', label: hex('mine'), stage: 'accept' });
   where.write({ shield: false }, { stateFile });
-  await said(sidecar, /^the configuration was read again and is in force/);
+  await said(sidecar, /^the configuration was reloaded and applied/);
   matches(t, await adoption(where), { label: hex('mine'), ringKey: hex('blue') });
   sidecar.child.kill('SIGKILL');
   await sidecar.finished;

@@ -62,7 +62,7 @@ t.test('a plain container comes first and holds the app back; kubectl still take
   matches(t, spec.containers[0].lifecycle.postStart.exec.command.join(' '), /await .*:9000$/);
   t.equal(metadata.annotations['kubectl.kubernetes.io/default-container'], 'app');
   const job = injectPod(member({}, { restartPolicy: 'OnFailure' }), { ...OPTIONS, plainContainer: true });
-  matches(t, job, { kind: 'unfit', why: /would never end/ });
+  matches(t, job, { kind: 'unfit', why: /would never finish/ });
 });
 
 t.test('netAdmin adds NET_ADMIN to a transparent fence, and changes nothing else', async (t) => {
@@ -119,7 +119,7 @@ t.test('admission follows the annotations, and only admit.pods brings a token', 
   ]);
   t.ok(names(pod.spec.initContainers[1].volumeMounts).includes('ringfence-account'));
   lacks(t, JSON.stringify(injected(member({ 'admit-pods': 'off' }), { admitPods: true })), 'serviceAccountToken');
-  matches(t, injectPod(member(), OPTIONS), { warnings: [/has no admission rule/] });
+  matches(t, injectPod(member(), OPTIONS), { warnings: [/has no allowlist/] });
 });
 
 t.test('listen mode needs no rights, on either address family', async (t) => {
@@ -206,23 +206,23 @@ t.test('a member that cannot have a sidecar is told why, and the way out', async
     [member({ 'linkerd.io/inject': 'enabled' }), /Linkerd.*skip-outbound-ports/],
     [member(), /Istio/, { namespaceLabels: { 'istio-injection': 'enabled' } }],
     [member(), /dataplane-mode: none/, { namespaceLabels: { 'istio.io/dataplane-mode': 'ambient' } }],
-    [member(), /baseline.*ReplicaSet.*listen mode.*cannot go beyond accept/, level('baseline')],
-    [member({ 'app-port': '7947', stage: 'enforce' }), /ceiling is accept/],
-    [member({ 'app-port': '7946' }), /bind the app to another port/],
-    [member({}, withPorts({ web: 9746 })), /9746 taken by its container app.*admin-port/],
-    [member({ fence: 'on' }), /asks a gateway/],
+    [member(), /baseline.*ReplicaSet.*listen mode.*cannot advance beyond accept/, level('baseline')],
+    [member({ 'app-port': '7947', stage: 'enforce' }), /cut off above accept/],
+    [member({ 'app-port': '7946' }), /bind the app to a different port/],
+    [member({}, withPorts({ web: 9746 })), /9746 for its container app.*admin-port/],
+    [member({ fence: 'on' }), /requests a gateway's fence/],
     [member({}, { containers: [APP, { name: 'ringfence' }] }), /was not injected/],
     [member({}, { volumes: [{ name: 'ringfence-state' }] }), /rename it/],
-    [member({ uid: '5' }, { securityContext: { runAsUser: 5 } }), /would pass unfenced/],
-    [member({}, withPorts({ serflan: 8301, serfwan: 8302 })), /put \{port\} into ringfence.dev\/cluster/],
+    [member({ uid: '5' }, { securityContext: { runAsUser: 5 } }), /would bypass the fence/],
+    [member({}, withPorts({ serflan: 8301, serfwan: 8302 })), /add \{port\} to ringfence.dev\/cluster/],
     [member({ inject: 'on' }, {}, {}), /lacks the label app.kubernetes.io\/instance/],
     [member({ stage: 'strict' }), /stage must be one of/],
     [member({ inject: true }, {}, {}), /in quotes/],
     [member({ 'admit-dns': '10.0.0.1' }), /is an address/],
-    [member({ 'admit-dns': '{zone}.ring' }), /lacks a label/],
-    [member({ cluster: 'ring', 'admit-pods': 'on' }), /write a selector/],
-    [member({ 'admit-pods': `a in (\${RINGFENCE_TOKEN:-x})` }), /take for a variable/],
-    [member({}, {}, { ...LABELS, 'app.kubernetes.io/instance': `\${HOME:-x}` }), /take for a variable/],
+    [member({ 'admit-dns': '{zone}.ring' }), /lacks a pod label/],
+    [member({ cluster: 'ring', 'admit-pods': 'on' }), /set a selector/],
+    [member({ 'admit-pods': `a in (\${RINGFENCE_TOKEN:-x})` }), /treat as a variable/],
+    [member({}, {}, { ...LABELS, 'app.kubernetes.io/instance': `\${HOME:-x}` }), /treat as a variable/],
     [member({ transport: 'dskit-tls' }), /ringfence.dev\/secret/],
     [member({ 'memory-request': '1Gi' }), /more memory.*512Mi/],
     [member({}, { volumes: { name: 'data' } }), /spec.volumes must be a list/],

@@ -53,7 +53,7 @@ t.test('an update keeps the Service and the settings of the first run, and a mis
   t.strictSame(configOf(outcomes[0]?.pod), configOf(podOf(before)));
   t.equal(configOf(rewrite(text, { settings: { stage: '' } }).outcomes[0]?.pod).fences[0]?.stage, undefined);
   t.equal(rewrite(text, { podSecurity: 'baseline' }).text, text);
-  matches(t, rewrite(text, { settings: { cluster: 'new' } }).outcomes, [{ warnings: [/CHANGES ITS LABEL/] }]);
+  matches(t, rewrite(text, { settings: { cluster: 'new' } }).outcomes, [{ warnings: [/CHANGES ITS CLUSTER LABEL/] }]);
   matches(t, rewrite(text, { settings: { inject: 'disabled' } }).outcomes, [{ action: 'removed' }]);
 });
 
@@ -76,16 +76,16 @@ t.test('what would go wrong later is said now', async (t) => {
       /^$/,
     ],
     [[workload(), service({ publishNotReadyAddresses: false })], /set publishNotReadyAddresses/],
-    [[workload(member({ 'admit-dns': 'my-ring' })), service()], /the Service of its ring is ring/],
+    [[workload(member({ 'admit-dns': 'my-ring' })), service()], /its ring's Service is ring/],
     [[workload(member({ 'ringfence.io/stage': 'auto' }))], /annotation ringfence.io\/stage, which has no effect/],
     [[workload(member({}, {}, { ...LABELS, 'ringfence.dev/inject': 'disabled' }))], /label .*has no effect/],
     [
       [workload(member({}, { containers: [{ ...APP, ports: [{ containerPort: 7946, hostPort: 7946 }] }] }))],
       /hostPort.*admit-cidrs/,
     ],
-    [[workload(), policy(7946)], /port 9746 closed/],
+    [[workload(), policy(7946)], /port 9746 blocked/],
     [[workload(), policy(7946), policy(9746)], /^$/],
-    [[workload(member(), 'Pod', { uid: '1' })], /exists already/],
+    [[workload(member(), 'Pod', { uid: '1' })], /already exists/],
     [[workload(member(), 'Job', { annotations: { 'ringfence.dev/stage': 'auto' } })], /move it to the pod template/],
     [
       [workload(member(), 'Pod', { ownerReferences: [{ controller: true, kind: 'Job', name: 'a' }] })],
@@ -103,12 +103,12 @@ t.test('a change or removal that would cut members off is reported', async (t) =
   const cases: [Record<string, string>, object, RegExp][] = [
     [{ stage: 'observe' }, { settings: { stage: 'enforce' } }, /CUTS OFF.*accept first/],
     [{ stage: 'enforce' }, { settings: { stage: 'accept' } }, /CUTS OFF.*label first/],
-    [{ stage: 'auto' }, { settings: { stage: 'observe' } }, /observe unchecked/],
+    [{ stage: 'auto' }, { settings: { stage: 'observe' } }, /observe without a safety check/],
     [{ stage: 'enforce' }, { settings: { stage: 'label' } }, /^$/],
     [{}, { settings: { stage: 'auto' } }, /^$/],
     [{ wire: 'own' }, { settings: { wire: '' } }, /LOSES SETTINGS.*--set wire=own/],
     [{ stage: 'auto' }, { uninject: true }, /IS CUT OFF.*advances/],
-    [{ wire: 'own' }, { uninject: true }, /IS CUT OFF.*uses a label/],
+    [{ wire: 'own' }, { uninject: true }, /IS CUT OFF.*uses a cluster label/],
     [{ 'app-port': '7947' }, { uninject: true }, /IS CUT OFF.*advertises/],
     [{ stage: 'enforce', sends: 'own', takes: 'own' }, { uninject: true }, /^$/],
   ];
@@ -135,7 +135,7 @@ t.test('what seems to gossip and gets no fence is reported', async (t) => {
 t.test("a pod's annotation wins over --set, and the report says so", async (t) => {
   const [outcome] = rewrite([workload(member({ stage: 'auto' }))], { settings: { stage: 'observe' } }).outcomes;
   t.equal(configOf(outcome?.pod).fences[0]?.stage, 'auto');
-  matches(t, outcome?.warnings, [/win over --set: change ringfence.dev\/stage/]);
+  matches(t, outcome?.warnings, [/override --set: change ringfence.dev\/stage/]);
 });
 
 t.test('an update of one workload still admits the rest of its ring', async (t) => {
@@ -218,14 +218,14 @@ t.test('the command joins files, and prints no manifest when it fails', async (t
   const file = `${t.testdir({ 'a.json': JSON.stringify(workload()) + JSON.stringify(service()) })}/a.json`;
   const skipped = inject(unfit, file, '-', '--unfit', 'skip');
   t.strictSame(kinds(String(skipped.stdout)), ['Deployment', 'Service', 'DaemonSet']);
-  matches(t, skipped, { status: 0, stderr: /^SKIPPED +DaemonSet \?\[2J is on the network/m });
+  matches(t, skipped, { status: 0, stderr: /^SKIPPED +DaemonSet \?\[2J uses hostNetwork/m });
   const cases: [string | Buffer, string[], number, RegExp][] = [
     [unfit, [file, '-'], 1, /^REFUSED .*--unfit skip/s],
     ['', [], 1, /the input is empty/],
     ['', [file, 'missing.yaml'], 1, /missing.yaml: cannot be read: no such file/],
     [Buffer.alloc(INPUT_MAX_MIB * 2 ** 20 + 1), [], 1, /more than 32 MiB/],
     ['', ['--set', 'stage=strict'], 64, /--set stage must be one of/],
-    ['', ['--image', 'ringfence:'], 64, /Name an image/],
+    ['', ['--image', 'ringfence:'], 64, /Specify an image/],
   ];
   for (const [input, args, status, stderr] of cases)
     matches(t, inject(input, ...args), { status, stderr, stdout: { length: 0 } });
@@ -269,7 +269,7 @@ t.test("a workload that is left out is warned of if it runs the members' image, 
     other('pager', { image: 'pager', ports }, { 'app.kubernetes.io/name': 'alertmanager' }),
   ]);
   matches(t, missed, [
-    /^Deployment reader GETS NO FENCE, but runs the image of its release's members/,
-    /^Deployment pager GETS NO FENCE, but is a ring of its own .* ringfence\.dev\/cluster: "\{app/,
+    /^Deployment reader GETS NO FENCE, but runs the same image as its release's members/,
+    /^Deployment pager GETS NO FENCE, but is a separate ring .* ringfence\.dev\/cluster: "\{app/,
   ]);
 });

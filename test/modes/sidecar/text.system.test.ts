@@ -140,7 +140,7 @@ t.test('bad input is refused with its place and cause', async (t) => {
     [POD.replaceAll('\n', '\r'), /CR alone/],
     [POD.replace(' ', '\u00a0'), /non-breaking space/],
     ['replicas: 3\n', /no document has a kind/],
-    ['&list {kind: List, items: [*list]}', /holds itself/],
+    ['&list {kind: List, items: [*list]}', /refers to itself/],
     [`a0: &a0 x\n${laughs}`, /alias count/],
     [`[${'&a x, *a, '.repeat(1_001)}]`, /more than 1000 aliases/],
     ['['.repeat(20_000), /not valid YAML/],

@@ -45,7 +45,7 @@ t.test('an unfit member is skipped or denied, with its reason', async (t) => {
     [/Istio/, withValue(member(), ['metadata', 'labels', 'sidecar.istio.io/inject'], 'true')],
     [/Linkerd/, member(), { mesh: { 'linkerd.io/inject': 'enabled' } }],
     [/port 9746/, beside({ name: 'exporter', ports: [{ containerPort: 9746 }] })],
-    [/in its namespace: ringfence.dev\/stage/, member(), { annotations: { stage: 'on\n\x1b[2J' } }],
+    [/on its namespace: ringfence.dev\/stage/, member(), { annotations: { stage: 'on\n\x1b[2J' } }],
   ];
   for (const [words, pod, namespace] of cases) {
     const skipped = decideOn(pod, namespace);
@@ -80,7 +80,7 @@ t.test('a mesh that came after the sidecar', async (t) => {
 t.test('beside a gateway', async (t) => {
   const beside = (gateway: object, annotations?: object) =>
     decideOn(member(annotations), {}, { gateway: parseConfig(JSON.stringify({ gateway }), 'file', {}).gateway });
-  matches(t, beside({}), { outcome: 'skipped', why: /guarded by the gateway/ });
+  matches(t, beside({}), { outcome: 'skipped', why: /protected by the gateway/ });
   t.equal(beside({}, { [INJECT]: 'enabled' }).outcome, 'injected');
   t.equal(beside({ namespaces: ['logs'] }).outcome, 'injected');
   t.equal(beside({ selector: 'app=loki' }).outcome, 'injected');
@@ -125,8 +125,8 @@ t.test('only the creation of a pod is reviewed', async (t) => {
 t.test('a body that is no review is refused with its cause', async (t) => {
   matches(t, readReview('{"password'), /^the body is not JSON$/);
   matches(t, readReview('null'), /not an AdmissionReview of admission.k8s.io\/v1$/);
-  matches(t, readReview(reviewOf(member()).replace('io/v1', 'io/v1beta1')), /apiVersion is missing or wrong/);
-  matches(t, readReview(reviewOf(member(), { namespace: 'a,b' })), /request.namespace is missing or wrong/);
+  matches(t, readReview(reviewOf(member()).replace('io/v1', 'io/v1beta1')), /apiVersion is missing or invalid/);
+  matches(t, readReview(reviewOf(member(), { namespace: 'a,b' })), /request.namespace is missing or invalid/);
   matches(t, readReview(reviewOf(null)), /needs request.namespace and request.object/);
 });
 
@@ -165,7 +165,7 @@ t.test('a known app keeps its sidecar beside a gateway that knows the app too', 
   const { gateway } = parseConfig('gateway: {}', 'file', {});
   const { outcome, warnings } = decideOn(member(undefined, { containers }, named('alertmanager')), {}, { gateway });
   t.equal(outcome, 'injected');
-  matches(t, warnings?.at(-1), /annotate it ringfence\.dev\/cluster: alertmanager\.r\.traces$/);
+  matches(t, warnings?.at(-1), /annotate it with ringfence\.dev\/cluster: alertmanager\.r\.traces$/);
 });
 
 t.test('a pod that runs a known app and is left out is warned of', async (t) => {

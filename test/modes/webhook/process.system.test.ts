@@ -76,7 +76,10 @@ t.test('it is not ready, and guesses nothing, until it may read namespaces', asy
   matches(t, await post(REVIEW), { status: 500, error: /ClusterRole must allow/ });
   apiStatus = 200;
   await eventually('ready', async () => (await admin('/readyz')) === '200 ok\n');
-  matches(t, await post(reviewOf(member(), { namespace: 'missing' })), { status: 500, error: /no namespace missing/ });
+  matches(t, await post(reviewOf(member(), { namespace: 'missing' })), {
+    status: 500,
+    error: /namespace missing does not exist/,
+  });
 });
 
 t.test('a label counts before the watch reports it; reviews are logged and counted, dry runs are not', async (t) => {
@@ -118,10 +121,10 @@ t.test('idle connections shut out no review', async (t) => {
 
 t.test('a start that cannot work says why', async (t) => {
   const cases = [
-    [[], 64, /outside of a pod .* --api-server/],
+    [[], 64, /the API server's address is unknown outside a pod: .* --api-server/],
     [['--api-server', 'localhost'], 64, /--api-server must be an https URL/],
     [[...API, '--listen', '9443'], 64, /--listen must be an IP address and a port/],
-    [[...API, '--key-file', next.keyFile], 78, /next.key: it is not the key of the certificate/],
+    [[...API, '--key-file', next.keyFile], 78, /next.key: it does not match the certificate/],
     [API, 1, /the webhook cannot listen on .* in use/],
   ] as const;
   for (const [more, code, stderr] of cases) {
@@ -131,10 +134,10 @@ t.test('a start that cannot work says why', async (t) => {
 
 t.test('half of a rotation keeps the old pair', async (t) => {
   copyFileSync(next.certFile, served.certFile);
-  await logged(/the last good certificate stays in use/);
+  await logged(/still using the last valid certificate/);
   matches(t, await post(REVIEW, { ca: oldCa.cert }), PATCHED);
   copyFileSync(next.keyFile, served.keyFile);
-  await logged(/new certificates are in use/);
+  await logged(/loaded new certificates/);
   matches(t, await post(REVIEW, { ca: newCa.cert }), PATCHED);
 });
 

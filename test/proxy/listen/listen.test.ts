@@ -139,7 +139,7 @@ t.test('a start fails with a clear message for a port in use and for an address 
   app.udp.socket.close();
   await rejects(t, startPath(made, { host: '192.0.2.1', port: 7946, ...at(1) }), {
     code: 'EADDRNOTAVAIL',
-    message: 'cannot listen on 192.0.2.1:7946 (TCP): no interface of this machine has that address',
+    message: 'cannot listen on 192.0.2.1:7946 (TCP): no interface on this machine has that address',
   });
 });
 

@@ -124,7 +124,8 @@ for (const maxVersion of ['TLSv1.3', 'TLSv1.2'] as const) {
       matches(t, made.faults, [
         {
           code: 'tls_handshake_failed_inbound',
-          message: /the peer 127\.0\.0\.1:\d+ could not open TLS to this fence: (no client certificate|[A-Z0-9_]+)$/,
+          message:
+            /the peer 127\.0\.0\.1:\d+ could not open a TLS connection to this fence: (no client certificate|[A-Z0-9_]+)$/,
         },
       ]);
       t.equal(fence.dials(), 0);
@@ -210,7 +211,7 @@ interface Name {
 }
 
 const NAMES: readonly Name[] = [
-  { title: 'the name that the app asked for', server: 'member', servername: 'member.test', passes: true },
+  { title: 'the name that the app requested', server: 'member', servername: 'member.test', passes: true },
   { title: 'without a name, the address', server: 'member', servername: '', passes: true },
   { title: 'another name', server: 'member', servername: 'other.test', passes: false },
   {

@@ -10,7 +10,7 @@ export const gatewayState = (change: Partial<GatewayState> = {}): GatewayState =
   pods: () => [],
   addressesOf: () => [],
   apiServer: () => ({ isKnown: true, lastAnswerMs: 5_000, problem: undefined }),
-  cluster: () => ({ why: 'the chart has not installed this gateway', isStandalone: true }),
+  cluster: () => ({ why: 'this gateway was not installed by the Helm chart', isStandalone: true }),
   doubts: () => new Map(),
   podAt: () => undefined,
   podsOf: () => [],

@@ -35,7 +35,7 @@ t.test('rings first, then pods by name, then the API server', async (t) => {
     gateway: gatewayState({
       pods: () => [
         ...['a', 'b', 'c'].map((name) => podState({ name: `default/${name}`, rings: ['tempo'] })),
-        podState({ name: 'default/d', rings: ['loki'], faults: ['has a wrong annotation'] }),
+        podState({ name: 'default/d', rings: ['loki'], faults: ['has an invalid annotation'] }),
         podState({ name: 'default/e', rings: ['mimir'], state: 'alone', why: 'is left alone' }),
       ],
       doubts: () => new Map([['loki', 'several apps']]),
@@ -62,7 +62,7 @@ t.test('rings first, then pods by name, then the API server', async (t) => {
     ],
     apiServer: { isKnown: true, lastAnswer: '1970-01-01T00:00:05.000Z', problem: null },
   });
-  t.strictSame(gateway?.pods[3]?.problems, ['has a wrong annotation', 'no app']);
+  t.strictSame(gateway?.pods[3]?.problems, ['has an invalid annotation', 'no app']);
   matches(t, gateway?.pods[4], { name: 'default/e', state: 'alone', why: 'is left alone', problems: [] });
   matches(t, JSON.parse((await get('/api/v1/rejections', state)).body), {
     fences: startingWith([{ rejections: [{ why: '10.0.0.9 is x' }] }]),

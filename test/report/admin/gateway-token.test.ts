@@ -109,7 +109,7 @@ t.test('a gateway with a fixed token is understood both ways, until that token e
   await write('third');
   for (const talk of pairs) matches(t, await talk(), [{ node: 'n' }, { fences: [] }]);
   await clock.pass(FORMER_TOKEN_LIFE_MS + 1);
-  for (const talk of pairs) t.strictSame(await talk(), ['its gateway refuses: wrong token', 'wrong token']);
+  for (const talk of pairs) t.strictSame(await talk(), ['its gateway refused the request: wrong token', 'wrong token']);
 });
 
 t.test("the next token is tried after the code wrong_token, or an earlier release's words for it", async (t) => {

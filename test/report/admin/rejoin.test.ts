@@ -54,7 +54,7 @@ t.test('nothing is joined for a remote client, a wrong body, or pods that may be
     matches(t, await post(view, body), { status: 400 }, body);
   }
   matches(t, await post(view, '{"ring":"mimir"}'), { status: 404, error: /loki, tempo$/ });
-  const gateway = gatewayState({ doubts: () => new Map([['tempo', 'its members are of several apps']]) });
+  const gateway = gatewayState({ doubts: () => new Map([['tempo', 'its members belong to several apps']]) });
   matches(t, await post({ ...view, gateway }, '{"ring":"tempo"}'), { status: 409, error: /may be several rings/ });
   t.strictSame(asked, []);
 });

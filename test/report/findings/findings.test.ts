@@ -38,7 +38,7 @@ t.test('a step that only another node objects to is not safe on the page', async
       against: {
         rows: [
           { cuts: true, text: /^vm-1 10\.7\.0\.1/ },
-          { cuts: false, text: /^No answer from n9/ },
+          { cuts: false, text: /^No response from n9/ },
         ],
       },
     },

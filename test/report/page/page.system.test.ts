@@ -41,11 +41,11 @@ async function open(t: Test, url: string): Promise<Visit> {
 t.test('the demo tells its story, and a merge shows as it happens', { skip }, async (t) => {
   const demo = start(['demo', '--merge', '--port', '0', '--net', '127.0.61', '--gossip-port', `${await freePort()}`]);
   t.teardown(() => demo.child.kill('SIGKILL'));
-  const url = await eventually('the URL', async () => /Watch it at +(\S+)\n/.exec(demo.output())?.[1]);
+  const url = await eventually('the URL', async () => /Web UI: +(\S+)\n/.exec(demo.output())?.[1]);
   const { page, sees, commands, audit } = await open(t, url);
-  await sees('.story', 'The fence of blue-2 turns it away');
+  await sees('.story', 'The fence of blue-2 rejects the connection');
   await sees('h1', /merged/);
-  await sees('.story', 'The two rings are one');
+  await sees('.story', 'and the rings merge');
   await page.click('.rings button:has(b:text("tempo-blue"))');
   await sees('#arrivals', /green-0.*From tempo-green. Introduced by/);
   await sees('#knocks', /another cluster's label.*green-0.*labelled tempo-green/);
@@ -338,12 +338,12 @@ t.test("a gateway shows other nodes' rings, and their names stay text", { skip }
 
 t.test('a gateway shows its pods, also before it has a ring', { skip }, async (t) => {
   const rings = new Rings({ clock: SYSTEM_CLOCK });
-  const pods = [podState({ name: 'default/b', state: 'alone', why: 'uses the network of its node' })];
+  const pods = [podState({ name: 'default/b', state: 'alone', why: 'uses the hostNetwork' })];
   const state = { ...processWith(rings), gateway: gatewayState({ pods: () => pods }) };
   const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: 0 }, writeToken: TOKEN });
   t.teardown(admin.stop);
   const { page, sees, audit } = await open(t, `http://127.0.0.1:${admin.address.port}/`);
-  await sees('#pods tr', /default\/b.*skipped.*network of its node/);
+  await sees('#pods tr', /default\/b.*skipped.*hostNetwork/);
   rings.add(fenceOf('a', 'tempo', []));
   rings.add(fenceOf('c', 'tempo', [['d', '10.0.0.4']], false));
   await sees('#stages h2', 'Do not advance');

@@ -95,7 +95,7 @@ async function callOnce(call: AdminCall, token: string, signal: AbortSignal): Pr
     const answer = parse(await readBounded(response));
     if (response.status === 200) return answer;
     const reason = (answer as { error?: unknown } | null)?.error;
-    const why = typeof reason === 'string' ? reason : `answered ${response.status}`;
+    const why = typeof reason === 'string' ? reason : `returned HTTP ${response.status}`;
     throw new AdminRefusal(response.status, answer, lineOf(url, why));
   } catch (error) {
     if (error instanceof CliError) throw error;
@@ -113,7 +113,7 @@ export async function probeAdmin(call: Pick<AdminCall, 'admin' | 'path'>): Promi
     const response = await fetch(url, { redirect: 'error', signal: AbortSignal.timeout(TIMEOUT_MS) });
     const lines = (await readBounded(response)).trim().split('\n');
     if (response.status === 200) return undefined;
-    return response.status === 503 ? lines.join('; ') : `${url.pathname} answered ${response.status}`;
+    return response.status === 503 ? lines.join('; ') : `${url.pathname} returned HTTP ${response.status}`;
   } catch (error) {
     return reasonOf(error, TIMEOUT_MS);
   }
@@ -169,7 +169,7 @@ async function readBounded(response: Response): Promise<string> {
   let size = 0;
   for await (const chunk of (response.body ?? []) as AsyncIterable<Uint8Array>) {
     size += chunk.length;
-    if (size > ANSWER_MAX_BYTES) throw new Error(`the answer is longer than ${ANSWER_MAX_BYTES} bytes`);
+    if (size > ANSWER_MAX_BYTES) throw new Error(`the response is larger than ${ANSWER_MAX_BYTES} bytes`);
     chunks.push(chunk);
   }
   return Buffer.concat(chunks).toString('utf8');
@@ -179,13 +179,13 @@ function parse(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
-    throw new Error('the answer is not JSON: is this the admin API of a fence?');
+    throw new Error('the response is not JSON: is this the admin API of a fence?');
   }
 }
 
 export function reasonOf(error: unknown, timeoutMs: number): string {
   if (!(error instanceof Error)) return String(error);
-  if (error.name === 'TimeoutError') return `no answer within ${Math.round(timeoutMs)} ms`;
+  if (error.name === 'TimeoutError') return `no response within ${Math.round(timeoutMs)} ms`;
   const { cause } = error;
   if (!(cause instanceof Error)) return error.message;
   const code = (cause as NodeJS.ErrnoException).code;
@@ -236,13 +236,16 @@ export function againstLines(rows: unknown): readonly AgainstLine[] {
 }
 
 export function noSuchFence(fence: string, names: readonly string[]): CliError {
-  return new CliError(EXIT.failure, [oneLine(`ringfence: no fence named ${fence}; there are: ${names.join(', ')}`)]);
+  return new CliError(EXIT.failure, [oneLine(`ringfence: no fence named ${fence}; known fences: ${names.join(', ')}`)]);
 }
 
 /** `rings` holds the existing ring names, as the API shows them. `notes` are extra lines for the error. */
 export function noSuchRing(ring: string, rings: readonly unknown[], notes: readonly string[] = []): CliError {
   const names = [...new Set(rings.map(String))].join(', ') || 'none';
-  return new CliError(EXIT.failure, [oneLine(`ringfence: no ring named ${ring} here; there are: ${names}`), ...notes]);
+  return new CliError(EXIT.failure, [
+    oneLine(`ringfence: no ring named ${ring} here; known rings: ${names}`),
+    ...notes,
+  ]);
 }
 
 /** Requests only the given fence if there is one, because a response lists up to a thousand members per fence. */
@@ -273,7 +276,7 @@ export async function askAdoption(
   const answer = await callAdmin(call);
   const fences = adoptionFences(answer, only);
   if (fences === undefined)
-    throw new CliError(EXIT.failure, ['ringfence: the answer to /api/v1/adoption is not that of a fence']);
+    throw new CliError(EXIT.failure, ['ringfence: the response to /api/v1/adoption did not come from a fence']);
   return { answer: fieldsOf(answer), fences };
 }
 

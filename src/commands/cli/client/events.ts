@@ -19,8 +19,8 @@ const RETRY_MS = 1_000;
 const NO_FENCE = 'is this the admin API of a fence?';
 
 const REFUSALS: Readonly<Record<number, string>> = {
-  404: 'answered 404: this fence is too old for watch, or it is not a fence; try ringfence status',
-  503: 'answered 503: too many pages and watches are open',
+  404: 'returned HTTP 404: this fence is too old for watch, or it is not a fence; try ringfence status',
+  503: 'returned HTTP 503: too many browser tabs and watch commands are connected',
 };
 
 interface Source {
@@ -61,15 +61,15 @@ async function* readStream(url: URL, token: string, signal: AbortSignal, clock: 
   const ending = new AbortController();
   const end = () => ending.abort();
   const expectMore = () =>
-    clock.after(SILENCE_MAX_MS, () => ending.abort(new Error(`silent for ${SILENCE_MAX_MS / 1_000} s`)));
+    clock.after(SILENCE_MAX_MS, () => ending.abort(new Error(`no data for ${SILENCE_MAX_MS / 1_000} s`)));
   let cancel = expectMore();
   signal.addEventListener('abort', end);
   try {
     const headers = { accept: 'text/event-stream', ...(token === '' ? {} : { authorization: `Bearer ${token}` }) };
     const response = await fetch(url, { headers, redirect: 'error', signal: ending.signal });
-    if (response.status !== 200) throw new Error(REFUSALS[response.status] ?? `answered ${response.status}`);
+    if (response.status !== 200) throw new Error(REFUSALS[response.status] ?? `returned HTTP ${response.status}`);
     if (response.body === null || !response.headers.get('content-type')?.startsWith(headers.accept)) {
-      throw new Error(`the answer is not an event stream: ${NO_FENCE}`);
+      throw new Error(`the response is not an event stream: ${NO_FENCE}`);
     }
     for await (const chunk of response.body.pipeThrough(new TextDecoderStream(), { signal: ending.signal })) {
       cancel();

@@ -109,7 +109,7 @@ export async function listGateways(
   timeoutMs: number,
 ): Promise<readonly GatewayAt[] | string> {
   const selection = openSelection(GATEWAY_PODS, SYSTEM_CLOCK);
-  if ('why' in selection) return "run this in a gateway's pod (kubectl exec) to ask them";
+  if ('why' in selection) return "run this in a gateway's pod (kubectl exec) to query them";
   const signal = AbortSignal.timeout(timeoutMs);
   try {
     const pods = await listPods(selection.api, GATEWAY_PODS.selector, selection.namespaces, signal);
@@ -119,7 +119,7 @@ export async function listGateways(
         : { node: its, name, admin: address && adminAt(address, admin) },
     );
   } catch (error) {
-    if (signal.aborted) return `the API server gave no answer within ${timeoutMs} ms`;
+    if (signal.aborted) return `the API server did not respond within ${timeoutMs} ms`;
     if (error instanceof ApiError) return error.message;
     throw error;
   }
@@ -145,7 +145,7 @@ export async function askOtherGateways(
     const ask = async (gateway: GatewayAt) => {
       const answer = gateway.admin === undefined ? 'has no address yet' : await askGateway(gateway.admin);
       if (typeof answer === 'string') {
-        failed.set(gateway.node, oneLine(`NO ANSWER from ${gateway.node} (${gateway.name}): ${answer}`));
+        failed.set(gateway.node, oneLine(`NO RESPONSE from ${gateway.node} (${gateway.name}): ${answer}`));
         return;
       }
       // During an update, a node has two gateways, and one is still starting or stopping its fences. Prefer the one
@@ -155,7 +155,7 @@ export async function askOtherGateways(
     };
     const askListed = async () => {
       const listed = await listGateways(admin, node, LIST_MAX_MS);
-      if (typeof listed === 'string') notAsked.push(oneLine(`Other nodes were not asked: ${listed}`));
+      if (typeof listed === 'string') notAsked.push(oneLine(`Other nodes were not queried: ${listed}`));
       else await askEach(listed, ask);
     };
     Promise.all([askEach(told, ask), askListed()]).then(resolve, reject);

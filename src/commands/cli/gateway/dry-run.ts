@@ -42,8 +42,8 @@ export async function dryRun(file: string, flags: DryRunFlags): Promise<number> 
 export function openApi(file: string, { api }: GatewayFile): WritableApi {
   const settings = api ?? settingsInPod(process.env);
   if (settings !== undefined) return createApi(settings, SYSTEM_CLOCK);
-  const how = 'set gateway.api.server, for example to http://127.0.0.1:8001 beside kubectl proxy';
-  throw new CliError(EXIT.config, [`${file}: outside of a pod no API server is known: ${how}`]);
+  const how = 'run kubectl proxy, and set gateway.api.server to http://127.0.0.1:8001';
+  throw new CliError(EXIT.config, [`${file}: the API server's address is unknown outside a pod: ${how}`]);
 }
 
 /** Lists the pods that may currently be members. Rejects with a CliError. */
@@ -96,7 +96,7 @@ function formatSurvey({ rings, others }: Survey, { selector, namespaces }: Gatew
   if (pods.size + siblingPods.size === 0) {
     const where = `${namespaces.length === 0 ? 'any namespace' : namespaces.join(', ')}${node === undefined ? '' : ` on the node ${node}`}`;
     const labels = selector?.join(' or ') ?? `${MEMBER_LABEL.key}=${MEMBER_LABEL.value} or those of a known app`;
-    return `No pod in ${where} has the labels ${labels}: set gateway.selector to those of the members.`;
+    return `No pod in ${where} has the labels ${labels}: set gateway.selector to match the members' pod labels.`;
   }
   const fenced = new Set(rings.flatMap(({ members }) => members.filter(({ fence }) => fence).map(({ pod }) => pod)));
   const width = Math.max(...[...pods, ...siblingPods].map((pod) => nameOf(pod).length));
@@ -105,7 +105,7 @@ function formatSurvey({ rings, others }: Survey, { selector, namespaces }: Gatew
     [`${fenced.size} of ${count(pods.size, 'pod')} would be fenced, in ${count(rings.length, 'ring')}`],
     ...rings.map(({ cluster, members, siblings, doubt }) => [
       `${cluster}: ${members.filter(({ fence }) => fence).length} of ${count(members.length, 'member')}`,
-      ...(doubt === undefined ? [] : [`  DOUBTFUL: ${doubt}`]),
+      ...(doubt === undefined ? [] : [`  MAY BE SEVERAL RINGS: ${doubt}`]),
       ...members.flatMap((member) => [
         line(member, memberText(member)),
         ...member.plan.warnings.map((warning) => line(member, `WARNING: ${warning}`)),
@@ -115,7 +115,7 @@ function formatSurvey({ rings, others }: Survey, { selector, namespaces }: Gatew
     ]),
     ...(others.length === 0
       ? []
-      : [['In no ring that is known:', ...others.map((one) => line(one, `NO FENCE: ${one.plan.alone?.why}`))]]),
+      : [['Not in any known ring:', ...others.map((one) => line(one, `NO FENCE: ${one.plan.alone?.why}`))]]),
   ];
   return parts.map((lines) => lines.map((text) => text.replace(/[^\x20-\x7e]/g, '?')).join('\n')).join('\n\n');
 }
@@ -133,7 +133,7 @@ function unfencedPortLines(members: readonly Member[]): string[] {
 function memberText({ pod, port, fence, plan }: Member): string {
   if (fence === undefined) return `NO FENCE: ${plan.alone?.why}`;
   const upTo = (fence.goal ?? 'enforce') === 'enforce' ? '' : ` up to ${fence.goal}`;
-  return `port ${port}, stage ${stageOf(fence) ?? 'found out at the start'}${upTo}, on ${pod.node}`;
+  return `port ${port}, stage ${stageOf(fence) ?? 'determined at startup'}${upTo}, on ${pod.node}`;
 }
 
 function siblingText({ pod, port, fence, plan }: Member): string {

@@ -32,10 +32,10 @@ export async function removeNodeRules(directory: string): Promise<number> {
       if (await removeGatewayRules(openPodKernel(calls, join(directory, name)))) removed++;
     } catch (error) {
       if (NO_NAMESPACE.has((error as NodeJS.ErrnoException).code)) return;
-      failed.push(`ringfence: the rules in ${name} stay: ${oneLine((error as Error).message)}`);
+      failed.push(`ringfence: could not remove the rules in ${name}: ${oneLine((error as Error).message)}`);
     }
   });
-  process.stdout.write(`removed the rules of gateways from ${removed} of ${names.length} network namespaces\n`);
+  process.stdout.write(`removed gateway rules from ${removed} of ${names.length} network namespaces`);
   for (const line of failed) process.stderr.write(`${line}\n`);
   return failed.length === 0 ? EXIT.ok : EXIT.failure;
 }
@@ -44,7 +44,7 @@ export async function removeNodeRules(directory: string): Promise<number> {
 async function retireGateway(): Promise<void> {
   try {
     await callAdmin({ admin: DEFAULT_ADMIN, path: '/api/v1/retire', body: {}, timeoutMs: RETIRE_MS });
-    process.stdout.write('the gateway here has released all pods, until it is started again\n');
+    process.stdout.write('the gateway on this node has released all pods, and will not fence any until it restarts\n');
   } catch {
     // No gateway runs here, or it could not remove everything. The caller removes whatever is left.
   }
@@ -54,7 +54,7 @@ function readNames(directory: string): readonly string[] {
   try {
     return readdirSync(directory);
   } catch (cause) {
-    const why = `${directory} cannot be read: --netns says where the container runtime keeps network namespaces`;
+    const why = `cannot read ${directory}: set --netns to the directory where the container runtime keeps network namespaces`;
     throw new CliError(EXIT.failure, [`ringfence: ${why}`], { cause });
   }
 }

@@ -44,9 +44,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
   const api = openApi(file, settings);
   const nodeName = flags.node ?? process.env['NODE_NAME'] ?? '';
   if (nodeName === '') {
-    throw new CliError(EXIT.usage, [
-      'ringfence: which node is this? --node NAME, or NODE_NAME in the environment, says it',
-    ]);
+    throw new CliError(EXIT.usage, ['ringfence: the node name is missing: pass --node NAME, or set NODE_NAME']);
   }
   const clock = SYSTEM_CLOCK;
   const assembly = new GatewayAssembly({ config, settings, nodeName, clock });
@@ -57,7 +55,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
   try {
     log.info(
       { version: VERSION, node: process.versions.node, pid: process.pid },
-      `ringfence guards the node ${nodeName}`,
+      `ringfence gateway started on node ${nodeName}`,
     );
     for (const { level, text } of config.notes) log[level]({}, text);
     const calls = await loadCalls();

@@ -28,7 +28,7 @@ export function printCompletion(program: Command, shell: string): number {
   const render = SHELLS.get(shell);
   if (render === undefined) {
     const known = [...SHELLS.keys()].join(', ');
-    throw new CliError(EXIT.usage, [`ringfence: no completion for ${oneLine(shell)}; there are: ${known}`]);
+    throw new CliError(EXIT.usage, [`ringfence: no completion for ${oneLine(shell)}; supported shells: ${known}`]);
   }
   process.stdout.write(render(syntaxOf(program), program.commands.map(syntaxOf)));
   return EXIT.ok;

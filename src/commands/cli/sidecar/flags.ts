@@ -23,7 +23,7 @@ export function addSidecarFlags(command: Command, unfit: SidecarFlags['unfit']):
     .option('--net-admin', 'also give the sidecar NET_ADMIN, which it needs on nodes with Linux before 5.17')
     .option(
       '--admit-pods',
-      "admit a ring's pods through the API server if no annotation gives an admission rule (needs a Role)",
+      "allow a ring's pods, as listed by the API server, if no annotation sets an allowlist (needs a Role)",
     )
     .addOption(
       new Option('--unfit <action>', 'what to do with a member that cannot have a sidecar')
@@ -34,5 +34,5 @@ export function addSidecarFlags(command: Command, unfit: SidecarFlags['unfit']):
 
 function parseImage(text: string): string {
   if (/^[\w[][\w.:/@[\]-]{0,511}$/.test(text) && !/[:/@]$/.test(text)) return text;
-  throw new InvalidArgumentError(`Name an image, such as registry.example/${DEFAULT_IMAGE}.`);
+  throw new InvalidArgumentError(`Specify an image, such as registry.example/${DEFAULT_IMAGE}.`);
 }

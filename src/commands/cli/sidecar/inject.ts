@@ -26,7 +26,7 @@ export async function inject(files: readonly string[], flags: InjectFlags, isDef
   const settings = Object.fromEntries((flags.set ?? []).map(parseSetting));
   if (!LEVELS.includes(flags.podSecurity ?? 'privileged'))
     throw usage(`--pod-security must be one of ${LEVELS.join(', ')}`);
-  if (files.length === 0 && process.stdin.isTTY) throw usage('name files of manifests, or pipe them in');
+  if (files.length === 0 && process.stdin.isTTY) throw usage('pass manifest files as arguments, or pipe them in');
   try {
     const inputs = await readInputs(files.length === 0 ? ['-'] : files);
     const result = rewriteManifests(inputs, { ...flags, settings, isDefaultImage });
@@ -51,7 +51,7 @@ async function writeOutput(bytes: Buffer): Promise<void> {
 
 function parseSetting(setting: string): [name: string, value: string] {
   const [, key, value = ''] = /^([^=]+)=(.*)$/s.exec(setting) ?? [];
-  if (key === undefined) throw usage(`--set ${setting}: write NAME=VALUE, such as stage=auto`);
+  if (key === undefined) throw usage(`--set ${setting}: use NAME=VALUE, such as stage=auto`);
   const name = key.replace(ANNOTATION_PREFIX, '');
   const read = parseAnnotation(name, value);
   const isReset = value === '' && Object.hasOwn(ANNOTATIONS, name);

@@ -17,7 +17,7 @@ function line(word: string, text: string): string {
 export function refusalLines(unfit: readonly Outcome[]): string[] {
   return [
     ...grouped(unfit, ({ why = '' }) => [why]).map((text) => line('REFUSED', text)),
-    'ringfence: inject: nothing was written. With --unfit skip, such workloads stay as they are and the others get their sidecars',
+    'ringfence: inject: nothing was written. Use --unfit skip to leave these workloads unchanged and inject the others',
   ];
 }
 
@@ -58,7 +58,7 @@ function outcomeText({ workload: { object, target }, sidecar, why }: Outcome): s
 
 function ringText({ cluster, port, admit: { dns = [], cidrs = [], pods } = {} }: FencedRing): string {
   const rules = [...dns, ...cidrs, ...(pods === undefined ? [] : [`pods with ${pods.selector.join(' or ')}`])];
-  return `ring ${cluster}, port ${port}, admits ${rules.join(' and ') || 'everyone'}`;
+  return `ring ${cluster}, port ${port}, allows ${rules.join(' and ') || 'everyone'}`;
 }
 
 function notes(outcomes: readonly Outcome[], { uninject }: ManifestOptions): string[] {
@@ -67,7 +67,7 @@ function notes(outcomes: readonly Outcome[], { uninject }: ManifestOptions): str
   const all: [applies: boolean | undefined, text: string][] = [
     [
       removes,
-      'Take the ring down to observe, one stage at a time, before you apply this: fences at label or enforce cut off a member without a label.',
+      'Before you apply this, lower the ring to observe, one stage at a time. Fences at label or enforce cut off a member without the cluster label.',
     ],
     [
       outcomes.some(({ action, workload }) => action === 'removed' && workload.object.metadata['uid'] !== undefined),
@@ -77,25 +77,25 @@ function notes(outcomes: readonly Outcome[], { uninject }: ManifestOptions): str
       fenced.some(({ around }) => around.namespace === undefined),
       `${SOME_NAMESPACE} stands for the namespace in which the pod will run.`,
     ],
-    [uninject && !removes, 'No sidecar was there to remove.'],
+    [uninject && !removes, 'There was no sidecar to remove.'],
     [
       !uninject && outcomes.every(({ action }) => action === 'untouched'),
-      `NOTHING WAS INJECTED. Annotate the members' pod templates ${ANNOTATION_PREFIX}inject: enabled, or use --all. Pods that an operator makes need the webhook.`,
+      `NOTHING WAS INJECTED. Annotate the members' pod templates with ${ANNOTATION_PREFIX}inject: enabled, or use --all. Pods that a Kubernetes operator creates need the webhook.`,
     ],
     [
       fenced.some(({ values }) => values.stage === undefined && values['config-map'] === undefined),
-      "No stage is set: a fence follows its ring's other fences, and the first ones only observe. With --set stage=auto they advance when it is safe.",
+      "No stage is set, so a new fence takes the stage of the ring's other fences, or observe if there are none. With --set stage=auto, the fences advance when it is safe.",
     ],
     [
       fenced.some(
         (target) => !isListenMode(target) && target.around.namespaceLabels?.[POD_SECURITY_LABEL] === undefined,
       ),
-      'Pod Security baseline and restricted refuse these pods (NET_ADMIN, NET_RAW), which shows only in the events of their ReplicaSet or other owner. Check first: kubectl get namespaces -L ' +
+      'The Pod Security levels baseline and restricted reject these pods (NET_ADMIN, NET_RAW). The error appears only in the events of their ReplicaSet or other owner. Check first: kubectl get namespaces -L ' +
         POD_SECURITY_LABEL,
     ],
     [
       outcomes.some(({ sidecar }) => injectedWith(sidecar?.pod)?.image === DEFAULT_IMAGE),
-      `The image ${DEFAULT_IMAGE} names no registry. Unless your nodes have it, the pods cannot start: set --image.`,
+      `The image ${DEFAULT_IMAGE} has no registry. Unless your nodes already have it, the pods cannot start: set --image.`,
     ],
   ];
   return all.filter(([applies]) => applies).map(([, text]) => text);

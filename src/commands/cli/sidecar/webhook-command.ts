@@ -6,13 +6,13 @@ import type { WebhookFlags } from './webhook.ts';
 export function addWebhookCommand(program: Command, finish: (code: Promise<number>) => Promise<void>): void {
   const command = program
     .command('webhook')
-    .description('add the sidecar to new pods that opt in, as an admission webhook of Kubernetes')
-    .requiredOption('--cert-file <file>', 'PEM certificate, read again when it changes')
+    .description('run the Kubernetes admission webhook that adds the sidecar to pods that opt in')
+    .requiredOption('--cert-file <file>', 'PEM certificate, reloaded when it changes')
     .requiredOption('--key-file <file>', 'its PEM private key')
     .option('--listen <address>', 'the HTTPS address that the API server calls (POST /inject)', '[::]:9443')
     .option('--admin-address <address>', 'the plain HTTP address of /healthz, /readyz and /metrics', '127.0.0.1:9746')
     .option('--api-server <url>', 'the URL of kubectl proxy, when running outside a pod')
-    .option('--gateway-config <file>', "the gateways' configuration, to tell which pods they guard");
+    .option('--gateway-config <file>', "the gateways' configuration, which shows the webhook which pods they protect");
   addSidecarFlags(command, 'skip')
     .addOption(
       new Option('--log-level <level>', 'the lowest level that is logged')

@@ -53,7 +53,7 @@ export async function runWebhook({ logLevel, logFormat, ...flags }: WebhookFlags
     const webhook = await open({ ...options, log });
     limitHeapGrowth();
     const fields = { version: VERSION, admin: formatEndpoint(webhook.adminAddress), ...sidecar };
-    log.info(fields, `ringfence reviews pods at https://${formatEndpoint(webhook.address)}/inject`);
+    log.info(fields, `ringfence webhook is listening on https://${formatEndpoint(webhook.address)}/inject`);
     return await Promise.race([untilSignalled(webhook, signals, log), crashed]);
   } finally {
     log.close();
@@ -72,7 +72,7 @@ function apiSettingsOf(server: string | undefined): ApiSettings {
   const settings = server === undefined ? settingsInPod(process.env) : { server };
   if (settings === undefined) {
     const how = 'run kubectl proxy, and add --api-server http://127.0.0.1:8001';
-    throw new CliError(EXIT.usage, [`ringfence: outside of a pod no API server is known: ${how}`]);
+    throw new CliError(EXIT.usage, [`ringfence: the API server's address is unknown outside a pod: ${how}`]);
   }
   const issue = apiSchema.safeParse(settings).error?.issues[0];
   if (issue !== undefined) throw new CliError(EXIT.usage, [`ringfence: --api-server ${issue.message}`]);
@@ -93,7 +93,7 @@ async function open(options: WebhookOptions): Promise<Webhook> {
 async function untilSignalled(webhook: Webhook, signals: Signals, log: Log): Promise<number> {
   const signal = await signals.next();
   webhook.drain();
-  log.info({ signal }, `${signal}: reviews are answered for ${DRAIN_MS / 1_000} s more`);
+  log.info({ signal }, `${signal}: serving admission requests for another ${DRAIN_MS / 1_000} s before stopping`);
   await Promise.race([sleep(DRAIN_MS).then(webhook.stop), signals.next()]);
   return EXIT.ok;
 }

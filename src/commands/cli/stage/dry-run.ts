@@ -13,7 +13,7 @@ export async function dryRun(stage: Stage, check: CheckStep): Promise<number> {
   const { reasons } = checked;
   if (reasons.length > 0) {
     throw new Refusal([
-      toned('bad', `ringfence: the step to ${stage} would be refused (dry run)`),
+      toned('bad', `ringfence: the change to ${stage} would be refused (dry run)`),
       ...listReasons(reasons),
     ]);
   }

@@ -70,7 +70,7 @@ export async function fleetOf(flags: FleetFlags): Promise<Fleet> {
   if (meant.some((fence) => keyOf(fence) !== keyOf(first))) {
     const names = [...new Set(rings)].join(', ');
     throw new CliError(EXIT.failure, [
-      oneLine(`ringfence: this process guards several rings; choose one with --ring: ${names}`),
+      oneLine(`ringfence: this process has several rings; choose one with --ring: ${names}`),
     ]);
   }
   // Members whose fences are in this process need no separate request, because they change stage together.

@@ -114,9 +114,9 @@ export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Pr
   const isPassedOn = fleet.gateways !== undefined && rows.length > 0 && said.some(({ isOk }) => !isOk);
   const follows = remark(
     'note',
-    'a gateway of the chart that has missed this command follows by itself when it is back',
+    'if a gateway of the Helm chart missed this command, it applies it automatically when it is reachable again',
   );
-  return finish(said, 'NOT OPENED', THERE, [...restartWarnings(rows), ...(isPassedOn ? [follows] : [])]);
+  return finish(said, 'FAILED', THERE, [...restartWarnings(rows), ...(isPassedOn ? [follows] : [])]);
 }
 
 /**
@@ -168,7 +168,10 @@ export async function checkFleet(stage: string, flags: FleetFlags, timeMs: numbe
     const said = sayRound(flags, fleet, { ...goal, mayBeSilent }, { ...checked, answers });
     const moved = [...answers.values()].flatMap(rowsOf).filter(({ error }) => error === undefined);
     // Omit `fence_ahead` objections: a fence that was ahead has taken the same step by now, or is listed as not moved.
-    return finish(said, 'NOT MOVED', there, [...namedMembers('cuts', moved, 'fence_ahead'), ...restartWarnings(moved)]);
+    return finish(said, 'FAILED', there, [
+      ...namedMembers('cuts off', moved, 'fence_ahead'),
+      ...restartWarnings(moved),
+    ]);
   };
   const fences = [...checked.answers.values()].flatMap(rowsOf);
   return { fences, reasons: linesOf(results, false), refusal: refusalOf(stage, results, there), take };
@@ -179,9 +182,9 @@ function refusalOf(stage: string, results: readonly Said[], there: Text): Refusa
   if (refusals.length === 0) return undefined;
   const haveAllAnswered = results.every(({ isOk, isRefusedStep }) => isOk || isRefusedStep);
   return new Refusal([
-    toned('bad', `ringfence: no fence went to ${stage}, because the ring takes the step as a whole`),
+    toned('bad', `ringfence: no fence changed to ${stage}, because all fences of the ring must change together`),
     ...listReasons(refusals),
-    ...(haveAllAnswered ? [] : [['Where a member has no fence that answers, run this at each fence instead: ', there]]),
+    ...(haveAllAnswered ? [] : [['If a member has no reachable fence, run this on each fence instead: ', there]]),
   ]);
 }
 
@@ -203,7 +206,7 @@ function needToken({ token }: FleetFlags, { members }: Fleet, goal: Goal, there:
   throw new Refusal([
     toned('bad', why),
     ...others.map(({ name, address }) => `  ${name ?? '-'} ${address}`),
-    ['without a token, run this here and at each of these members: ', there],
+    ['without a token, run this here and on each of these members: ', there],
   ]);
 }
 
@@ -281,15 +284,15 @@ async function ask(call: AdminCall): Promise<Answer> {
  * `check`.
  */
 function versionHint(answer: Fields, { signs }: AdminCall): string {
-  if (isWrongToken(answer) && signs) return ', or a version that does not know --fleet';
+  if (isWrongToken(answer) && signs) return ', or a version that does not support --fleet';
   return textOf(answer['error'])?.startsWith('the body may hold')
-    ? ' (this version cannot check a step: update it, or go fence by fence)'
+    ? ' (this version cannot check a stage change: upgrade it, or change one fence at a time)'
     : '';
 }
 
 /** Retries the request until the fences at that address give a final response, or time runs out. Never rejects. */
 async function insist(call: AdminCall, untilMs: number): Promise<Answer> {
-  let answer: Answer = { why: 'no time was left to ask it', isRefusal: false };
+  let answer: Answer = { why: 'timed out before it was contacted', isRefusal: false };
   for (let leftMs = untilMs - performance.now(); leftMs > 0; leftMs = untilMs - performance.now()) {
     const next = await ask({ ...call, timeoutMs: leftMs });
     // The last attempt may simply have run out of time, so an earlier refusal is more informative.
@@ -307,7 +310,10 @@ function finish(said: readonly Said[], head: string, there: Text, remarks: reado
   print([...linesOf(said, true).map((line) => paragraph('', line, 4)), ...remarks]);
   const failed = linesOf(said, false);
   if (failed.length === 0) return EXIT.ok;
-  throw new Refusal([...failed.map((line) => paragraph(toned('bad', `${head}  `), line)), ['run there: ', there]]);
+  throw new Refusal([
+    ...failed.map((line) => paragraph(toned('bad', `${head}  `), line)),
+    ['run this on each of them: ', there],
+  ]);
 }
 
 function linesOf(said: readonly Said[], isOk: boolean): readonly string[] {
@@ -316,7 +322,7 @@ function linesOf(said: readonly Said[], isOk: boolean): readonly string[] {
 
 function sayRound(flags: FleetFlags, fleet: Fleet, goal: Goal, round: Round): readonly Said[] {
   const { admin, more } = fleet;
-  const answerOf = (url = ''): Answer => round.answers.get(url) ?? { why: 'it was not asked', isRefusal: false };
+  const answerOf = (url = ''): Answer => round.answers.get(url) ?? { why: 'it was not contacted', isRefusal: false };
   const sayRows = (answer: Answer, where: string) =>
     rowsOf(answer).map((row) => sayFence(`${textOf(row['fence']) ?? 'this fence'} (${where})`, row, goal));
   const first = answerOf(admin);
@@ -330,7 +336,7 @@ function sayRound(flags: FleetFlags, fleet: Fleet, goal: Goal, round: Round): re
     // A gateway that the leader did not report may have no pod of the ring. If it does, that member's own line shows
     // the failure.
     const isOk = !goal.needsGateways || !fleet.gateways?.told.some((one) => one.node === node);
-    return [{ isOk, text: `the gateway of ${node}: ${answer.why}` }];
+    return [{ isOk, text: `the gateway on ${node}: ${answer.why}` }];
   });
   const members = unguarded(fleet, round);
   return [
@@ -340,10 +346,11 @@ function sayRound(flags: FleetFlags, fleet: Fleet, goal: Goal, round: Round): re
     ...members
       .filter((member) => !goal.isForeign(member))
       .map((member) => sayMember(member, answerOf(adminAt(member.address, admin)), goal)),
-    ...members
-      .filter(goal.isForeign)
-      .map((member) => ({ isOk: true, text: `${whoText(member)}: seems to belong to another cluster, not asked` })),
-    ...(more > 0 ? [{ isOk: false, text: `${more} more members were not asked` }] : []),
+    ...members.filter(goal.isForeign).map((member) => ({
+      isOk: true,
+      text: `${whoText(member)}: skipped, because it seems to belong to another cluster`,
+    })),
+    ...(more > 0 ? [{ isOk: false, text: `${more} more members were not contacted` }] : []),
   ];
 }
 
@@ -358,15 +365,15 @@ function sayMember(asked: Member, answer: Answer, goal: Goal): Said {
     const skipped =
       whySkipped === undefined || answer.isRefusal
         ? ''
-        : ` (Gateways skip this pod, because it ${whySkipped}. Run nothing there unless it has a fence.)`;
+        : ` (Gateways skip this pod, because it ${whySkipped}. No action is needed unless it has a fence.)`;
     // An error response proves that something runs at the address, even if gossip reports the member as dead.
     if (answer.isRefusal || !goal.mayBeSilent(asked)) return { isOk: false, text: `${who}: ${answer.why}${skipped}` };
     return {
       isOk: true,
-      text: `${who}: ${isGone ? 'dead or left' : 'not a member'} according to gossip, and no fence answers`,
+      text: `${who}: ${isGone ? 'dead or left' : 'not a member'} according to gossip, and no fence responds`,
     };
   }
-  if (answer.length === 0) return { isOk: true, text: `${who}: its fence guards another cluster, and was skipped` };
+  if (answer.length === 0) return { isOk: true, text: `${who}: skipped, because its fence belongs to another cluster` };
   // A fence that has not seen its app gossip yet does not know its member's name.
   const own =
     name === undefined
@@ -379,15 +386,14 @@ function sayMember(asked: Member, answer: Answer, goal: Goal): Said {
     .find(({ isOk }) => !isOk);
   if (failed !== undefined) return failed;
   if (own !== undefined) return sayFence(who, own, goal);
-  return { isOk: isGone, text: `${who}: the fence there guards another member` };
+  return { isOk: isGone, text: `${who}: the fence at that address belongs to another member` };
 }
 
 function sayFence(who: string, row: Fields, { stages }: Goal): Said {
   const { from, stage, error } = row;
   if (isStarting(row))
-    return { isOk: true, text: `${who}: its app does not gossip yet, and it will take the ring's stage` };
+    return { isOk: true, text: `${who}: its app has not gossiped yet; the fence will start at the ring's stage` };
   if (error !== undefined) return { isOk: false, text: `${who}: ${textOf(error)}`, isRefusedStep: true };
-  if (!stages.includes(stage))
-    return { isOk: false, text: `${who}: it says that its stage is ${textOf(stage) ?? 'none'}` };
+  if (!stages.includes(stage)) return { isOk: false, text: `${who}: it reports stage ${textOf(stage) ?? 'none'}` };
   return { isOk: true, text: from === stage ? `${who}: already at ${stage}` : `${who}: ${from} -> ${stage}` };
 }

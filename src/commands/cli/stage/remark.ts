@@ -3,7 +3,7 @@ import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { toned } from '../../../base/terminal/text.ts';
 import { type Fields, textOf } from '../client/admin.ts';
 
-const TONES = { cuts: 'bad', 'would cut': 'bad', unknown: 'warn', warning: 'warn', note: 'dim' } as const;
+const TONES = { 'cuts off': 'bad', 'would cut off': 'bad', unknown: 'warn', warning: 'warn', note: 'dim' } as const;
 
 export type RemarkKind = keyof typeof TONES;
 

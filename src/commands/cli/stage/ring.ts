@@ -22,13 +22,13 @@ export function sayRing(stage: string, rows: readonly Fields[]): number {
     from === now ? `already at ${textOf(now)}` : `${textOf(from)} -> ${textOf(now)}`,
   );
   const said = [...ways].map(([way, ours]) => `${ring}: ${way}, ${ours.length} of ${rows.length} fences on this node`);
-  print([...said.map((line) => toned('good', line)), ...namedMembers('cuts', went), ...restartWarnings(went)]);
+  print([...said.map((line) => toned('good', line)), ...namedMembers('cuts off', went), ...restartWarnings(went)]);
   if (refused.length === 0) return EXIT.ok;
   const reasons = groupBy(refused, reasonOf);
   throw new Refusal([
-    toned('bad', `ringfence: ${ring}: ${refused.length} of ${rows.length} fences did not go to ${stage}`),
+    toned('bad', `ringfence: ${ring}: ${refused.length} of ${rows.length} fences did not change to ${stage}`),
     ...[...reasons].map(([why, ours]) => paragraph('  ', `${namesOf(ours)}: ${why}`, 4)),
-    ...namedMembers('would cut', refused),
+    ...namedMembers('would cut off', refused),
   ]);
 }
 

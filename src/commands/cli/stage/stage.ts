@@ -46,7 +46,9 @@ export interface StageFlags {
 export async function setStage(name: string, flags: StageFlags): Promise<number> {
   const stage = STAGES.find((known) => known === name);
   if (stage === undefined) {
-    throw new CliError(EXIT.usage, [oneLine(`ringfence: no stage named ${name}; there are: ${STAGES.join(', ')}`)]);
+    throw new CliError(EXIT.usage, [
+      oneLine(`ringfence: no stage named ${name}; the stages are: ${STAGES.join(', ')}`),
+    ]);
   }
   const check: CheckStep = (step) => (flags.fleet === true ? checkFleet(step, flags) : checkHere(step, flags));
   if (flags.wait !== undefined) return waitForStage(stage, { check, timeoutMs: waitMs(flags) });
@@ -57,7 +59,7 @@ export async function setStage(name: string, flags: StageFlags): Promise<number>
 
 function waitMs({ wait = '', force, dryRun: isDryRun }: StageFlags): number {
   const refuse = (why: string) => new CliError(EXIT.usage, [`ringfence: ${why}`]);
-  if (force === true) throw refuse('--wait takes only safe steps, so it cannot be combined with --force');
+  if (force === true) throw refuse('--wait makes only safe stage changes, so it cannot be combined with --force');
   if (isDryRun === true) throw refuse('--wait cannot be combined with --dry-run');
   const timeoutMs = parseDuration(wait);
   if (timeoutMs === undefined) throw refuse('--wait takes a duration such as --wait=30s or --wait=20m');
@@ -91,7 +93,7 @@ async function stepHere(stage: Stage, flags: StageFlags): Promise<number> {
   const [name, before, to] = [fence, from, now].map((part) => oneLine(String(part)));
   print([
     before === to ? `${name}: already at ${to}` : toned('good', `${name}: ${before} -> ${to}`),
-    ...named('cuts', cuts, unknown, againstTotal),
+    ...named('cuts off', cuts, unknown, againstTotal),
     ...noted(notes),
     ...restartWarnings([fieldsOf(answer)]),
   ]);
@@ -121,7 +123,7 @@ async function ringKeyAt({ admin, token, ring, fence }: StageFlags): Promise<str
   if (others.every(({ cluster }) => cluster === found['cluster'])) return keyOf(found);
   const names = [...new Set(rings)].join(', ');
   throw new CliError(EXIT.failure, [
-    oneLine(`ringfence: this process guards several rings; choose one with --ring: ${names}`),
+    oneLine(`ringfence: this process has several rings; choose one with --ring: ${names}`),
   ]);
 }
 
@@ -131,7 +133,11 @@ async function ask(call: Parameters<typeof callAdmin>[0]): Promise<unknown> {
   } catch (error) {
     if (!(error instanceof AdminRefusal)) throw error;
     const { against, unknown, againstTotal, notes } = fieldsOf(error.answer);
-    const lines = [toned('bad', error.message), ...named('would cut', against, unknown, againstTotal), ...noted(notes)];
+    const lines = [
+      toned('bad', error.message),
+      ...named('would cut off', against, unknown, againstTotal),
+      ...noted(notes),
+    ];
     throw new Refusal(lines, { cause: error });
   }
 }

@@ -103,7 +103,9 @@ class StageWait {
    */
   #obstacle(step: Stage, { lowest, highest }: Position): string | undefined {
     const wouldLower = this.#direction === 'up' && isBelow(step, highest);
-    return wouldLower ? `the fences are at ${lowest} to ${highest}, and this step would lower some` : undefined;
+    return wouldLower
+      ? `the fences range from ${lowest} to ${highest}, and this change would lower some of them`
+      : undefined;
   }
 
   /** Takes the step. Resolves with the reason if a fence refuses despite the earlier check. */

@@ -35,7 +35,9 @@ export function fenceLines(fence: FenceStatus, { step, ring, verdict }: Context)
     ...mergeLines(fence, true),
     ...noteLines('problem'),
     ...noteLines('warning'),
-    ...fence.foreignLabels.map((one) => row(toned('warn', 'foreign label'), `${one?.label} (${one?.count} frames)`)),
+    ...fence.foreignLabels.map((one) =>
+      row(toned('warn', 'foreign label'), `${one?.label} (seen ${count(Number(one?.count), 'time')})`),
+    ),
     ...adoptionLines(fence.adoption, step, ring),
     ...figureLines(fence),
     ...holdLines(fence),
@@ -77,18 +79,21 @@ function figureLines(fence: FenceStatus): Block[] {
   const { frames, streams, ring, inspectionSkipped } = fence;
   const states = Object.entries(frames).map(([state, total]) => `${state} ${total?.pass}/${total?.reject}`);
   const lines = [
-    row('frames', `${states.join(', ')} (passed/rejected)`),
+    row('traffic', `${states.join(', ')} (allowed/rejected)`),
     row('rejected', counts(fence.rejected)),
     row('would reject', `${counts(fence.wouldReject)} (at a later stage)`),
     row('would cut off', `${counts(fence.wouldStrand)} (at a later stage)`),
-    row('fall-backs', `${fence.fallbacks}`),
+    row('label stopped', `${fence.fallbacks}`),
     row('dropped', counts(fence.dropped)),
-    row('open', `${fence.sessions} sessions, streams ${streams.inbound} in, ${streams.outbound} out`),
+    row(
+      'open',
+      `${fence.sessions} UDP sessions; connections: ${streams.inbound} inbound, ${streams.outbound} outbound`,
+    ),
     row('foreign peers', `${fence.foreignPeers}`),
   ];
   if (Object.keys(inspectionSkipped).length > 0) lines.push(row('not inspected', counts(inspectionSkipped)));
   if (ring === null) return lines;
-  const seen = `foreign sightings ${ring.foreignSightings}, KV keys ${ring.kvKeys}, ring instances ${ring.instances}`;
+  const seen = `foreign members seen ${ring.foreignSightings}, KV keys ${ring.kvKeys}, hash ring instances ${ring.instances}`;
   return [...lines, row('members', `${counts(ring.members)}; ${seen}`)];
 }
 
@@ -100,26 +105,26 @@ function holdLines({ away, marks }: FenceStatus): Block[] {
   const { seconds, passed, dropped, note } = fieldsOf(away);
   const { arriving, missing } = fieldsOf(marks);
   const members = Number(arriving) + Number(fieldsOf(missing)['total']);
-  const frames = `the kernel passed ${textOf(passed)}, dropped ${textOf(dropped)}`;
+  const frames = `the kernel fallback passed ${textOf(passed)}, dropped ${textOf(dropped)}`;
   return [
     ...(typeof seconds === 'number' && note === null
-      ? [row('away', `${Math.round(seconds)} s in the last hour; ${frames}`)]
+      ? [row('downtime', `${Math.round(seconds)} s in the last hour; ${frames}`)]
       : []),
-    ...(members > 0 ? [row('DSCP marks', `arrive from ${textOf(arriving)} of ${count(members, 'member')}`)] : []),
+    ...(members > 0 ? [row('DSCP marks', `received from ${textOf(arriving)} of ${count(members, 'member')}`)] : []),
   ];
 }
 
 function settingLines({ app, quarantine, encryption, ...fence }: FenceStatus): Block[] {
   const down = app.idle ? 'idle' : toned('bad', 'DOWN');
-  const health = app.up === null ? 'not tried yet' : app.up ? 'up' : down;
+  const health = app.up === null ? 'not checked yet' : app.up ? 'up' : down;
   const lines = [
     row('path', `${fence.mode} (${fence.engine}: ${fence.engineReason})`),
     row('app', [health, `; sends ${app.sends}, takes ${app.takes}; wire ${fence.wire}`]),
-    row('admission', fence.admissionRules ? 'by rules' : toned('warn', 'NO RULES: everyone')),
+    row('allowlist', fence.admissionRules ? 'configured' : toned('warn', 'NO ALLOWLIST: all addresses are allowed')),
   ];
   const { on, foreigners, stripped, dropped } = quarantine;
   if (on)
-    lines.push(row('quarantine', `on: ${foreigners} foreigners, ${stripped} entries stripped, ${dropped} dropped`));
+    lines.push(row('quarantine', `on: ${foreigners} foreign members, ${stripped} entries removed, ${dropped} dropped`));
   const { keys, reseal, problem } = encryption;
   if (keys > 0) lines.push(row('encryption', [`${keys} keys, reseal ${reseal ? 'on' : 'off'}`, problemText(problem)]));
   return lines;
@@ -131,16 +136,17 @@ function problemText(problem: unknown): Text {
 
 function adoptionLines(adoption: unknown, step: unknown, ring: RingOverview | undefined): Block[] {
   const { origin, since, starting, auto, waitsFor, next, fallbacks, ambiguous, removable, dns } = fieldsOf(adoption);
-  if (textOf(origin) === undefined) return [row('adoption', 'not reported: the fence runs another version')];
+  if (textOf(origin) === undefined)
+    return [row('stage details', 'not reported, because the fence runs a different version')];
   const { yes, why } = fieldsOf(removable);
   const unknown = starting === true ? ['; ', toned('warn', 'STARTING: the stage is not known yet')] : '';
   return [
     ...listOf(fallbacks).map(fallbackLine),
     ...(next === null ? [] : nextLines(next, step, ring)),
-    ...(auto === true ? [row('auto', waitsFor === null ? 'on' : `waits: ${textOf(waitsFor)}`)] : []),
+    ...(auto === true ? [row('auto', waitsFor === null ? 'on' : `waiting to enter ${textOf(waitsFor)}`)] : []),
     row('since', [`${textOf(since)} (${textOf(origin)})`, unknown]),
     ...listOf(dns).map(dnsLine),
-    ...(ambiguous === 0 ? [] : [row('ambiguous', `${textOf(ambiguous)} addresses with several members`)]),
+    ...(ambiguous === 0 ? [] : [row('ambiguous', `${textOf(ambiguous)} addresses are shared by several members`)]),
     row('removable', `${yes === true ? 'yes' : 'no'}: ${textOf(why)}`),
   ];
 }
@@ -163,12 +169,15 @@ function nextLines(next: unknown, step: unknown, ring: RingOverview | undefined)
 function fallbackLine(entry: unknown): Block {
   const { name, address, last } = fieldsOf(entry);
   const who = [textOf(name), textOf(address)].filter((part) => part !== undefined).join(' ');
-  return row(toned('bad', 'FELL BACK'), `${who}, last without the label ${textOf(last)}`);
+  return row(
+    toned('bad', 'NO LABEL'),
+    `${who} stopped sending the cluster label; last unlabelled gossip at ${textOf(last)}`,
+  );
 }
 
 function dnsLine(entry: unknown): Block {
   const { name, lastSuccess, problem, addresses } = fieldsOf(entry);
   const head = isPodsSource(fieldsOf(entry)) ? 'API server' : 'DNS';
-  const when = lastSuccess === null ? 'never answered' : `last answered ${textOf(lastSuccess)}`;
+  const when = lastSuccess === null ? 'no successful lookup yet' : `last updated ${textOf(lastSuccess)}`;
   return row(head, [`${textOf(name)}: ${textOf(addresses)} addresses, ${when}`, problemText(problem)]);
 }

@@ -69,7 +69,7 @@ export function belongingLines(ring: RingOverview | undefined, said: Verdict | u
     ...(isSaid(ring.verdict, said) ? [] : [field('verdict', sentenceOf(ring.verdict), width)]),
     ...(ring.living.total === 0 ? [] : [field('belongs', livingText(ring), width)]),
     ...named.map((one) => field(toned('bad', 'FOREIGN'), `${one.name} ${formatEndpoint(one)}: ${one.evidence}`, width)),
-    ...(more > 0 ? [field('', `and ${more} more; --fleet --verbose has all`, width)] : []),
+    ...(more > 0 ? [field('', `and ${more} more; see --fleet --verbose`, width)] : []),
   ];
 }
 
@@ -89,7 +89,7 @@ export function stepLines(step: unknown, indent: number): Block[] {
   const { against, againstTotal, notes } = fieldsOf(step);
   const line = (head: Text, text: string) => paragraph([' '.repeat(indent), head], text);
   const lines = againstLines(against).map(({ cuts, text }) =>
-    line(cuts ? toned('bad', 'cuts     ') : toned('warn', cuts === undefined ? 'against  ' : 'unknown  '), text),
+    line(cuts ? toned('bad', 'cuts off ') : toned('warn', cuts === undefined ? 'blocks   ' : 'unknown  '), text),
   );
   const more = typeof againstTotal === 'number' ? againstTotal - lines.length : 0;
   const said = listOf(notes).flatMap((note) => textOf(note) ?? []);

@@ -35,7 +35,7 @@ const MISSING_MAX = 3;
 /** A fence's response is shown with its age once it is older than this. */
 const FENCE_FRESH_MS = 5_000;
 
-const HEADS = ['NAME', 'ADDRESS', 'STATE', 'BELONGS', 'FENCE', 'PINGS', 'SENT LABEL', 'SENT WITHOUT', 'WHY'];
+const HEADS = ['NAME', 'ADDRESS', 'STATE', 'BELONGS', 'FENCE', 'PINGS', 'SENT LABEL', 'SENT UNLABELLED', 'WHY'];
 const KEYS = ['NAME', 'STATE', 'BELONGS', 'FENCE'];
 
 /**
@@ -73,7 +73,7 @@ export async function printFleet(flags: StatusFlags): Promise<number> {
 function fleetSummary(rings: readonly RingOverview[], verdict: Verdict | undefined): Block[][] {
   const shown = rings.map((ring) => {
     const stages = ring.ladder.rungs.flatMap(({ stage, fences }) => (fences === 0 ? [] : `${fences} at ${stage}`));
-    const subtitle = `${count(ring.living.total, 'living member')}; known fences: ${stages.join(', ')}`;
+    const subtitle = `${count(ring.living.total, 'live member')}; known fences: ${stages.join(', ')}`;
     return { ring, fences: [], subtitle, detailFlags: '--verbose' };
   });
   return summaryParts(shown, { verdict, membersMax: MEMBERS_MAX });
@@ -147,7 +147,7 @@ function ringOf([first = {}, ...others]: readonly Fields[]): Fields {
   }
   const members = [...found.values()];
   const more = Number(first['membersTotal']) - listOf(first['members']).length;
-  const name = `${textOf(first['cluster'])}, as ${textOf(first['name'])} sees it`;
+  const name = `${textOf(first['cluster'])}, as seen by ${textOf(first['name'])}`;
   return { ...first, name, members, membersTotal: members.length + Math.max(0, more) };
 }
 
@@ -192,7 +192,7 @@ function rowOf(member: Fields, atMs: number, listed: string): readonly Text[] {
   const { outcome, problem } = fieldsOf(fence);
   const why = [
     belongs === 'foreign' ? textOf(member['evidence']) : undefined,
-    outcome === 'unknown' ? `Its fence is unknown: ${textOf(problem) ?? '?'}.` : undefined,
+    outcome === 'unknown' ? `Cannot verify its fence: ${textOf(problem) ?? '?'}.` : undefined,
   ];
   return [
     clipped(textOf(name) ?? '-', NAME_MAX_CHARS),
@@ -221,19 +221,19 @@ function ago(value: unknown, atMs: number): string | undefined {
 
 /** Describes the result of labelled pings. UDP and TCP are shown separately only if they differ. */
 function pingText(probe: unknown, atMs: number): Text {
-  if (probe === null || probe === undefined) return 'not asked';
+  if (probe === null || probe === undefined) return 'not probed';
   const { packet, stream } = fieldsOf(probe);
   const [udp, tcp] = [leg(packet, atMs), leg(stream, atMs)];
   const text = udp === tcp || udp === '-' ? tcp : `UDP ${udp}, TCP ${tcp}`;
-  return toned(text.includes('SILENT') ? 'bad' : undefined, text);
+  return toned(text.includes('NO REPLY') ? 'bad' : undefined, text);
 }
 
 function leg(value: unknown, atMs: number): string {
   if (value === null || value === undefined) return '-';
   const { answered, asked, silentSince } = fieldsOf(value);
   const silent = ago(silentSince, atMs);
-  if (silent !== undefined) return `SILENT since ${silent.replace(/ ago$/, '')}`;
-  return ago(answered, atMs) === undefined ? (textOf(asked) === undefined ? 'not asked' : 'asked') : 'answers';
+  if (silent !== undefined) return `NO REPLY for ${silent.replace(/ ago$/, '')}`;
+  return ago(answered, atMs) === undefined ? (textOf(asked) === undefined ? 'not probed' : 'waiting') : 'replies';
 }
 
 function fenceText(value: unknown, atMs: number): string {
@@ -243,6 +243,6 @@ function fenceText(value: unknown, atMs: number): string {
     const isOld = typeof at === 'string' && atMs - Date.parse(at) > FENCE_FRESH_MS;
     return `${textOf(stage) ?? '?'}${isOld ? `, ${ago(at, atMs)}` : ''}`;
   }
-  if (outcome === 'none') return 'none answers';
-  return outcome === undefined ? 'not asked' : 'unknown';
+  if (outcome === 'none') return 'no response';
+  return outcome === undefined ? 'not queried' : 'unknown';
 }

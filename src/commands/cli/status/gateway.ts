@@ -6,6 +6,7 @@
 import { groupBy } from '../../../base/process/group-by.ts';
 import { type Block, field, paragraph } from '../../../base/terminal/layout.ts';
 import { count, type Text, toned } from '../../../base/terminal/text.ts';
+import { trafficText } from '../../../control/adoption/readiness/texts.ts';
 import { STAGES, type Stage } from '../../../core/policy/stage.ts';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
 import type { Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
@@ -94,7 +95,7 @@ export function podParts(gateway: Fields, ring: string | undefined, bound: PodLi
 }
 
 const NO_PODS = [
-  'No pod here has the labels of gateway.selector or of a known app: ',
+  'No pod on this node matches gateway.selector or a known app. ',
   toned('command', 'ringfence gateway --dry-run -c FILE'),
   ' lists the members in the cluster.',
 ];
@@ -121,7 +122,7 @@ function ringLines(ring: Fields, judged: RingOverview | undefined, said: Verdict
     ...findings(toned('bad', 'ALARM'), alarms),
     ...findings(toned('warn', 'warning'), warnings),
     ...(hasAlarms(ring) ? toDoLines(judged) : []),
-    ...(doubt === undefined ? [] : [line(toned('warn', 'DOUBTFUL'), doubt)]),
+    ...(doubt === undefined ? [] : [line(toned('warn', 'warning'), doubt)]),
     ...nextLines(ring, judged),
     ...noteLines('', fieldsOf(ring['next'])['marksNote']),
     ...peers.map((row) => rejectedLine(fieldsOf(row), fieldsOf(ring['stages']))),
@@ -139,7 +140,7 @@ function noteLines(head: string, note: unknown): readonly Block[] {
 
 /** On a gateway, quarantine needs no allowlist, because the gateway knows each ring's pods. */
 const SPLIT_ADVICE =
-  'annotate the pods or their namespace with ringfence.dev/quarantine=on, and go to accept (docs/oncall/merged-rings.md)';
+  'annotate the pods or their namespace with ringfence.dev/quarantine=on, and advance to accept (docs/oncall/merged-rings.md)';
 
 function toDoLines(judged: RingOverview | undefined): readonly Block[] {
   if (!judged?.merge?.certain) return [line('to do', SPLIT_ADVICE)];
@@ -175,7 +176,7 @@ function nextLines(ring: Fields, judged: RingOverview | undefined): readonly Blo
   if (to === undefined) return [];
   const waitsFor = textOf(next['waitsFor']);
   if (next['auto'] === true)
-    return [line('next', `advances by itself${waitsFor === undefined ? '' : `; ${waitsFor}`}`)];
+    return [line('next', `advances automatically${waitsFor === undefined ? '' : `; ${waitsFor}`}`)];
   if (next['readiness'] === 'safe') {
     const offered = judged?.ladder.next;
     const command =
@@ -203,7 +204,7 @@ function nextLines(ring: Fields, judged: RingOverview | undefined): readonly Blo
 function objectionLine({ text, fences }: Fields, total: unknown): string {
   const names = listOf(fences).map(textOf);
   const who =
-    [1, 2].includes(names.length) && names.length !== total ? ` (says the fence of ${names.join(' and ')})` : '';
+    [1, 2].includes(names.length) && names.length !== total ? ` (reported by the fence of ${names.join(' and ')})` : '';
   return `${textOf(text)}${who}`;
 }
 
@@ -213,13 +214,13 @@ function rejectedLine(
 ): Block {
   const stage = textOf(wouldRejectAt);
   const isPast = STAGES.findIndex((one) => one in stages) >= STAGES.indexOf(stage as Stage);
-  const head = stage === undefined ? 'rejected' : toned('warn', isPast ? 'passed' : 'passes');
+  const head = stage === undefined ? 'rejected' : toned('warn', 'allowed');
   const until = stage === undefined ? '' : isPast ? `; that was before ${stage}` : `; ${stage} will reject it`;
-  const sent = textOf(label) === '' ? '' : ` with the label "${textOf(label)}"`;
+  const sent = textOf(label) === '' ? '' : ` with the cluster label "${textOf(label)}"`;
   const ways = listOf(directions).map((direction) => (direction === 'outbound' ? 'to' : 'from'));
   return line(
     head,
-    `${textOf(why) ?? textOf(address)}: ${count(Number(frames), 'frame')} ${ways.join(' and ')} it${sent}, ${textOf(reason)}${until}`,
+    `${textOf(why) ?? textOf(address)}: ${trafficText(Number(frames))} ${ways.join(' and ')} it${sent}, ${textOf(reason)}${until}`,
   );
 }
 
@@ -237,13 +238,13 @@ function apiServerLine({ isKnown, lastAnswer, problem }: Fields, nowMs: number):
   const at = textOf(lastAnswer);
   const heard =
     at === undefined
-      ? 'not heard yet'
-      : `last heard ${Math.max(0, Math.round((nowMs - Date.parse(at)) / 1_000))} s ago`;
+      ? 'no response yet'
+      : `last response ${Math.max(0, Math.round((nowMs - Date.parse(at)) / 1_000))} s ago`;
   if (isKnown !== true)
     return toned('warn', `API server: has not listed the pods yet${why === undefined ? '' : `: ${why}`}`);
   if (why === undefined) return `API server: ok, ${heard}`;
   return [
     toned('bad', 'API server: PROBLEM'),
-    `, ${heard}: ${why}. Admitted pods stay admitted; new pods on other nodes are not known`,
+    `, ${heard}: ${why}. Known pods stay on the allowlist, but new pods on other nodes are not discovered`,
   ];
 }

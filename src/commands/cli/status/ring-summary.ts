@@ -78,7 +78,7 @@ function mergeLines({ arrivals, warnings }: Merge): Block[] {
 function alarmLine({ cluster, members, at, text }: Arrival): Block {
   const names = members.rows.map(({ name }) => name).sort();
   const time = `${at.slice(0, 19).replace('T', ' ')} UTC`;
-  return line(toned('bad', 'ALARM'), `${namesText(names, members.total)} came in from ${cluster} at ${time}. ${text}`);
+  return line(toned('bad', 'ALARM'), `${namesText(names, members.total)} joined from ${cluster} at ${time}. ${text}`);
 }
 
 /** Members of this ring that have no fence, or have stopped sending the label. */
@@ -91,8 +91,12 @@ function memberLines({ ring, fences }: ShownRing): Block[] {
     .flatMap(({ name, address }) => textOf(name) ?? textOf(address) ?? []);
   const names = namesText([...new Set(fellBack)].sort());
   return [
-    ...(unfenced.length === 0 ? [] : [line(toned('warn', 'no fence'), `No fence answers at ${namesText(unfenced)}.`)]),
-    ...(names === '' ? [] : [line(toned('bad', 'FELL BACK'), `${names} sent the label, and then frames without it.`)]),
+    ...(unfenced.length === 0
+      ? []
+      : [line(toned('warn', 'no fence'), `No fence responds for ${namesText(unfenced)}.`)]),
+    ...(names === ''
+      ? []
+      : [line(toned('bad', 'NO LABEL'), `${names} sent the cluster label earlier, but then sent gossip without it.`)]),
   ];
 }
 
@@ -100,11 +104,16 @@ function deniedLines({ outsiders, knocks }: RingOverview): Block[] {
   if (outsiders.total === 0) return [];
   const who = ({ name, address, cluster }: Outsider) =>
     `${name === null ? '' : `${name} `}${address} (${cluster === null ? 'no label' : `label ${cluster}`})`;
-  const senders = `Frames from ${namesText(outsiders.rows.map(who), outsiders.total)}`;
+  const senders = `Traffic from ${namesText(outsiders.rows.map(who), outsiders.total)}`;
   if (outsiders.rows.every(({ letIn }) => letIn === 0)) return [line('rejected', `${senders}.`)];
   return knocks.kind === 'let_in'
-    ? [line(toned('warn', 'let in'), `${senders}. Some passed at observe; accept rejects them.`)]
-    : [line('rejected', `${senders}. Some passed while the ring was at observe.`)];
+    ? [
+        line(
+          toned('warn', 'allowed'),
+          `${senders}. Some was allowed, because observe does not filter; accept rejects it.`,
+        ),
+      ]
+    : [line('rejected', `${senders}. Some was allowed while the ring was at observe.`)];
 }
 
 /**
@@ -119,7 +128,9 @@ function nextLines(shown: ShownRing, isTroubled: boolean, isOnly: boolean): Bloc
     const isRemovable = removable.length > 0 && removable.every((yes) => yes === true);
     return [
       ...(ring.ladder.stage === 'enforce' ? [] : [line('next', sentenceOf(advice))]),
-      ...(isRemovable ? [line('removable', 'Every member sends the label itself, so the fence can be removed.')] : []),
+      ...(isRemovable
+        ? [line('removable', 'Every member sends the cluster label itself, so the fence can be removed.')]
+        : []),
     ];
   }
   const [waitsFor] = fences.flatMap(({ adoption }) => textOf(fieldsOf(adoption)['waitsFor']) ?? []);
@@ -132,16 +143,21 @@ function nextLines(shown: ShownRing, isTroubled: boolean, isOnly: boolean): Bloc
     ]),
     ...obstacleLines(next, detailFlags),
     ...(isOnly ? bounded(notes, notes.length, detailFlags) : notesPointer(next, detailFlags)),
-    ...(next.auto ? [line('auto', waitsFor === undefined ? 'advances by itself' : `waits: ${waitsFor}`)] : []),
+    ...(next.auto
+      ? [line('auto', waitsFor === undefined ? 'advances automatically' : `waiting to enter ${waitsFor}`)]
+      : []),
   ];
 }
 
 function notesPointer({ to, notes }: NextStep, flags: string): Block[] {
-  return notes.length === 0 ? [] : [line('', `The step to ${to} has ${count(notes.length, 'note')}; see ${flags}`)];
+  return notes.length === 0
+    ? []
+    : [line('', `The safety check for ${to} has ${count(notes.length, 'note')}; see ${flags}`)];
 }
 
 function stepText({ to, wait }: NextStep, readiness: string, isTroubled: boolean): Text {
-  if (readiness === 'safe' && isTroubled) return `Check the findings above. The step to ${to} would cut off no member.`;
+  if (readiness === 'safe' && isTroubled)
+    return `Check the findings above. Advancing to ${to} would not cut off any of your members.`;
   const what = readiness === 'unknown' ? 'not known to be safe' : READINESS[readiness];
   return toned(readinessTone(readiness), `${to} is ${what}${waitSuffix(wait)}.`);
 }

@@ -44,7 +44,7 @@ export interface StatusFlags {
 /** Rejects with a CliError if there is no response, or if no fence has that name. */
 export async function printStatus(flags: StatusFlags): Promise<number> {
   const answer = await callAdmin({ admin: flags.admin, path: withRecheck('/api/v1/status'), token: flags.token });
-  if (!isStatus(answer)) throw new CliError(EXIT.failure, ['ringfence: the answer is not the status of a fence']);
+  if (!isStatus(answer)) throw new CliError(EXIT.failure, ["ringfence: the response is not a fence's status"]);
   if (flags.json === true) {
     process.stdout.write(`${JSON.stringify({ ...answer, fences: pickFences(answer.fences, flags) }, null, 2)}\n`);
     return EXIT.ok;
@@ -55,7 +55,7 @@ export async function printStatus(flags: StatusFlags): Promise<number> {
   if (overview !== undefined && elsewhere !== undefined) {
     printReport(elsewhere.verdict, [
       clusterLines(overview, flags.ring),
-      ['This node has no fence in the ring; --fleet lists its members.'],
+      ['This node has no fence in this ring. Use --fleet to list its members.'],
     ]);
     return EXIT.ok;
   }

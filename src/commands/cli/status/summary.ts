@@ -82,10 +82,10 @@ function ringTable(rings: readonly ShownRing[]): Block[] {
 }
 
 function nextCell({ merge, problems, verdict, ladder: { next, advice } }: RingOverview): Text {
-  if (verdict.kind === 'cut_off') return toned('bad', 'let the member in');
-  if (merge !== null) return toned('bad', merge.certain ? 'part the rings' : 'check the warning');
+  if (verdict.kind === 'cut_off') return toned('bad', 'reconnect the member');
+  if (merge !== null) return toned('bad', merge.certain ? 'separate the rings' : 'check the warning');
   if (verdict.code === 'wrong_address') return toned('bad', 'correct the address');
-  if (verdict.kind === 'split') return toned('bad', verdict.code === 'never_met' ? 'name the peers' : 'rejoin');
+  if (verdict.kind === 'split') return toned('bad', verdict.code === 'never_met' ? 'configure peers' : 'rejoin');
   if (next === null) return '-';
   if (advice.kind === 'safe' && (problems.length > 0 || verdict.kind === 'unsure')) return next.to;
   return toned(readinessTone(advice.kind), `${next.to}: ${READINESS[advice.kind]}`);

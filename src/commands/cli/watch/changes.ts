@@ -53,13 +53,12 @@ export function createChanges(): (update: Update) => Text[] {
     if (update.kind === 'time') return [];
     const wasLost = isLost;
     isLost = update.kind === 'lost';
-    if (update.kind === 'lost')
-      return wasLost ? [] : [[toned('bad', 'CONNECTION LOST'), `, trying again: ${update.why}`]];
+    if (update.kind === 'lost') return wasLost ? [] : [[toned('bad', 'CONNECTION LOST'), `, retrying: ${update.why}`]];
     const now = new Map(factsOf(update.overview).map((fact) => [fact.key, fact]));
     const changed = [...now.values()].filter((fact) => versionOf(fact) !== versionOf(before.get(fact.key)));
     const ended = [...before.values()].flatMap(({ key, end }) => (now.has(key) ? [] : (end ?? [])));
     before = now;
-    return [...(wasLost ? ['connected again'] : []), ...changed.map(({ text }) => text), ...ended];
+    return [...(wasLost ? ['reconnected'] : []), ...changed.map(({ text }) => text), ...ended];
   };
 }
 
@@ -91,11 +90,11 @@ function factsOf({ verdict, rings, gateway, away }: Overview): Fact[] {
 function ringFacts(ring: RingOverview): Fact[] {
   const { verdict, ladder, members, rejections } = ring;
   return [
-    { key: 'verdict', text: sentenceOf(verdict), version: verdict.head, end: 'has no fence here any more' },
+    { key: 'verdict', text: sentenceOf(verdict), version: verdict.head, end: 'no longer has a fence here' },
     ...[...findingsAt(ring, 'problem'), ...findingsAt(ring, 'warning')].map(findingFact),
     { key: 'stage', text: [`stage ${ladder.stage}. `, headOf(ladder.advice)] },
     ...(ladder.next?.against.rows ?? []).map((one) => {
-      const text = `against ${ladder.next?.to}: ${whoText(one) || 'the ring'}: ${one.text}`;
+      const text = `blocks ${ladder.next?.to}: ${whoText(one) || 'the ring'}: ${one.text}`;
       return {
         key: `against ${ladder.next?.to} ${one.key ?? withoutFigures(text)}`,
         text,
@@ -136,5 +135,5 @@ function awayFact(away: AwayOverview): Fact {
 function findingFact(finding: ShownFinding): Fact {
   const { level, text } = finding;
   const head = level === 'problem' ? toned('bad', 'PROBLEM: ') : toned('warn', 'warning: ');
-  return { key: `finding ${keyOf(finding)}`, text: [head, text], version: '', end: `${level} ended: ${text}` };
+  return { key: `finding ${keyOf(finding)}`, text: [head, text], version: '', end: `${level} cleared: ${text}` };
 }

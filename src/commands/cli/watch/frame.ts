@@ -114,7 +114,7 @@ function headLines({ overview, nowMs, lost }: Known, ring: RingOverview | undefi
   const said = linesOf([sentenceOf(ring?.verdict ?? verdict)], columns);
   return [
     spread(toned('dim', title), state, columns),
-    ...(lost === undefined ? [] : [[toned('bad', 'CONNECTION LOST'), `, trying again: ${lost}`]]),
+    ...(lost === undefined ? [] : [[toned('bad', 'CONNECTION LOST'), `, retrying: ${lost}`]]),
     ...(ring !== undefined && rings.length > 1
       ? [spread(verdict.head === ring.verdict.head ? '' : headOf(verdict), toned('dim', which), columns), '']
       : []),

@@ -33,7 +33,7 @@ export function awayLines(away: AwayOverview | null | undefined): Block[] {
 }
 
 export function awayText({ head, until, text }: AwayOverview): string {
-  return `${head}. That ended at ${timeOfDay(until)} UTC. ${text}`;
+  return `${head}. This ended at ${timeOfDay(until)} UTC. ${text}`;
 }
 
 /** Returns a block for each of the first `max` rows, and a count of the rest. */
@@ -77,17 +77,17 @@ export function rejectionsView({ knocks, rejections }: RingOverview): Block[] {
 export function rejectionText(row: RejectionRow): Text {
   const { kind, direction, label, reason, wouldRejectAt } = row;
   return [
-    wouldRejectAt === null ? toned('warn', 'rejected') : toned('bad', 'passed'),
-    ` ${count(row.count, kind)} ${direction === 'inbound' ? 'from' : 'to'} ${whoText(row)}`,
-    label === null ? '' : ` with the label "${label}"`,
+    wouldRejectAt === null ? toned('warn', 'rejected') : toned('bad', 'allowed'),
+    ` ${count(row.count, kind === 'stream' ? 'connection' : kind)} ${direction === 'inbound' ? 'from' : 'to'} ${whoText(row)}`,
+    label === null ? '' : ` with the cluster label "${label}"`,
     `: ${reason}`,
-    wouldRejectAt === null ? '' : `; ${wouldRejectAt} will reject that`,
+    wouldRejectAt === null ? '' : `; ${wouldRejectAt} will reject it`,
   ];
 }
 
 export function allView(overview: Overview, shown: RingOverview | undefined): Block[] {
   const { rings, gateway, away } = overview;
-  const heads = ['RING', 'VERDICT', 'STAGE', 'DENIED', 'PROBLEMS'];
+  const heads = ['RING', 'VERDICT', 'STAGE', 'REJECTED', 'PROBLEMS'];
   const rows = rings.map(({ id, verdict, knocks, ladder, problems }) => [
     ...[toned(id === shown?.id ? 'chosen' : undefined, id), shortOf(verdict), shortOf(ladder.advice)],
     ...[shortOf(knocks), toned('bad', problems.join(' '))],

@@ -5,6 +5,7 @@
 
 import { type Block, linesOf, paragraph } from '../../../base/terminal/layout.ts';
 import { clipped, count, joined, padded, type Text, toned } from '../../../base/terminal/text.ts';
+import { trafficText } from '../../../control/adoption/readiness/texts.ts';
 import type {
   GatewayOverview,
   Ladder,
@@ -61,8 +62,8 @@ function picture(ring: RingOverview): Block {
 }
 
 function knockLine({ cluster, members, rejected, letIn }: OutsideCluster): Block {
-  const passed = letIn === 0 ? '' : [', ', toned('bad', `${letIn} let in`)];
-  const figures = `: ${count(members, 'sender')}, ${count(rejected, 'frame')} rejected`;
+  const passed = letIn === 0 ? '' : [', ', toned('bad', `${letIn} allowed`)];
+  const figures = `: ${count(members, 'sender')}, ${trafficText(rejected)} rejected`;
   return paragraph(toned('warn', '<- '), [clipped(cluster ?? 'no label', BESIDE_MIN), figures, passed]);
 }
 
@@ -71,7 +72,7 @@ function mergeLines({ certain, head, arrivals, warnings, remedy }: Merge): Block
     toned(certain ? 'bad' : 'warn', `${head}.`),
     ...listed(
       arrivals,
-      ({ cluster, members, text }) => paragraph('  ', `${members.total} of ${cluster}. ${text}`),
+      ({ cluster, members, text }) => paragraph('  ', `${members.total} from ${cluster}. ${text}`),
       CLUSTERS_MAX,
     ),
     ...listed(warnings, (warning) => paragraph('  ', warning), CLUSTERS_MAX),
@@ -95,7 +96,7 @@ function ladderLines({ stage, rungs, advice, next }: Ladder): Block[] {
     (one) => {
       const who = whoText(one);
       return paragraph(
-        one.cuts ? toned('bad', '  cuts     ') : toned('warn', '  unknown  '),
+        one.cuts ? toned('bad', '  cuts off ') : toned('warn', '  unknown  '),
         who === '' ? one.text : `${who}: ${one.text}`,
       );
     },

@@ -46,7 +46,7 @@ async function* chosenUpdates(all: AsyncIterable<Update>, choice: Choice): Async
     const rings = chosenRings(update.overview, choice);
     if (isFirst && rings.length === 0) throw notFound(update.overview, choice);
     isFirst = false;
-    const head = `${choice.fence ?? choice.ring} has no fence here any more`;
+    const head = `${choice.fence ?? choice.ring} no longer has a fence here`;
     const verdict = rings[0]?.verdict ?? { kind: 'unsure', head, text: '', short: '' };
     yield { ...update, overview: { ...update.overview, verdict, rings } };
   }

@@ -33,7 +33,7 @@ export interface CaptureFailure {
 export type CaptureReason = keyof typeof CAPTURE_SENTENCES;
 
 export const CAPTURE_SENTENCES = {
-  empty: 'there is nothing in it',
+  empty: 'it is empty',
   not_a_capture:
     'neither pcap, pcapng nor hex text: take a capture with tcpdump -w FILE, or pipe one raw packet in with xxd',
   zip: 'a zip archive: unpack it, or pipe it in with unzip -p',
@@ -52,25 +52,25 @@ export const CAPTURE_SENTENCES = {
     'a pcap record claims more bytes than any capture holds: the file is damaged, as by the -t of kubectl, docker or ssh; copy it again without a terminal',
   block_length: 'a pcapng block has an impossible length',
   byte_order: 'a pcapng section has no byte-order mark',
-  interface_unknown: 'a pcapng packet names an interface that was not described',
+  interface_unknown: 'a pcapng packet refers to an undefined interface',
   interfaces_limit: 'a pcapng section has too many interfaces',
   no_hex: 'text without a packet in hex: take a capture with tcpdump -w FILE, or print one with tcpdump -x',
   app_log:
     'a log, not a capture: look up memberlist\'s lines in docs/oncall/messages.md. To find merged or split rings, run "ringfence check" on Kubernetes, or take a capture with tcpdump -w FILE',
   member_list:
-    'a member list, not a capture: on Kubernetes, "ringfence check" compares such lists with the pods and finds merged or split rings. Elsewhere take a capture with tcpdump -w FILE. docs/oncall/messages.md explains the lines of the app\'s log',
+    'a member list, not a capture: on Kubernetes, "ringfence check" compares member lists with the pods to find merged or split rings. Elsewhere, take a capture with tcpdump -w FILE. docs/oncall/messages.md explains the app\'s log messages',
   summaries_only: 'summaries of packets without their bytes: run tcpdump or tshark with -w FILE, or with -x',
   base64: 'base64, not hex: decode a capture with base64 -d, and one packet with base64 -d | xxd',
   hex_line: 'hex with other characters among its digits: copy the line again',
   hex_odd: 'a packet with an odd number of hex digits: copy it again',
   hex_offset: 'a row whose offset does not follow from the rows before it: copy the whole dump of each packet',
-  hex_repeat: 'a * for repeated rows, and no offsets that tell how many: run od with -v',
+  hex_repeat: 'a * for repeated rows, but no offsets that show how many: run od with -v',
   hex_octal: 'a dump in octal or decimal: run od with -Ax -tx1',
   hex_bits: 'a dump in bits: run xxd without -b',
-  hex_cut: 'a gossip packet that is cut short or changed: copy all of its bytes',
-  hex_of_file: 'hex of a whole capture file: give the file itself, which xxd -r restores (bare digits: xxd -r -p)',
-  hex_of_fields: "tshark's JSON with the hex of every field: give the capture file, or print it with tshark -x alone",
-  hex_of_stream: 'the payload of a connection without its frames: give the capture file, or print it with tshark -x',
+  hex_cut: 'a truncated or altered gossip packet: copy all of its bytes',
+  hex_of_file: 'hex of a whole capture file: pass the file itself, which xxd -r restores (bare digits: xxd -r -p)',
+  hex_of_fields: "tshark's JSON with the hex of every field: pass the capture file, or print it with tshark -x alone",
+  hex_of_stream: 'the payload of a connection without its frames: pass the capture file, or print it with tshark -x',
   hex_unknown:
     'hex that is neither a network frame nor a gossip packet: copy a whole frame or a UDP payload, byte by byte',
   hex_length: 'a line or a frame of hex text is too long',

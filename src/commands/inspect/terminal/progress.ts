@@ -29,7 +29,7 @@ export class Progress {
     this.#isShown = true;
     const share =
       totalBytes < this.#bytes ? '' : ` of ${megabytes(totalBytes)} (${Math.floor((100 * this.#bytes) / totalBytes)}%)`;
-    const line = `read ${megabytes(this.#bytes)}${share}; Ctrl-C reports what was read`;
+    const line = `read ${megabytes(this.#bytes)}${share}; press Ctrl-C for a partial report`;
     // Clip the line, because a wrapped line could not be erased.
     this.#terminal.write(ERASE_LINE + draw(clipped(line, columns - 1)));
   }

@@ -45,7 +45,7 @@ function section(title: string, keys: number, heads: readonly string[], rows: re
 function verdictLines(report: Report): Block[] {
   const { findings, observations, labels } = report;
   const unlabelled =
-    'No labels: nothing in this gossip tells one ring from another. Give each ring a label (docs/operate/stages.md).';
+    'No cluster labels: nothing in this gossip identifies its ring. Give each ring a label (docs/operate/stages.md).';
   const hasMerged = findings.some(({ kind }) => kind === 'rings_merged' || kind === 'merged_tuple');
   return [
     headline(report),
@@ -54,7 +54,7 @@ function verdictLines(report: Report): Block[] {
     ...observations.slice(0, OBSERVATIONS_SHOWN).flatMap((observation) => findingLines(observation, '  ? ')),
     ...moreLines(observations.length, OBSERVATIONS_SHOWN),
     ...(labels.length === 1 && labels[0]?.label === null ? [paragraph('  ', unlabelled)] : []),
-    ...(hasMerged ? ['  docs/oncall/merged-rings.md explains how to part the rings.'] : []),
+    ...(hasMerged ? ['  docs/oncall/merged-rings.md explains how to separate the rings.'] : []),
   ];
 }
 
@@ -63,11 +63,11 @@ function headline({ findings, observations, flows, problems }: Report): Text {
   if (findings.length > 0) return toned('bad', `Findings (${findings.length})`);
   if (observations.length > 0) return toned('warn', `Findings: ${observations.length} to check`);
   if (problems.some(({ reason }) => reason === 'cut'))
-    return toned('warn', 'Findings: unknown, as the capture cut packets short (use tcpdump -s 0)');
+    return toned('warn', 'Findings: unknown, because the packets are truncated (use tcpdump -s 0)');
   const hasMessages = flows.some(({ kinds }) => Object.keys(kinds).some((kind) => kind !== 'unreadable'));
   return hasMessages
     ? toned('good', 'Findings: none')
-    : toned('warn', 'Findings: unknown, as no gossip message could be read');
+    : toned('warn', 'Findings: unknown, because no gossip message could be read');
 }
 
 function captureLines({ capture }: Report): Block[] {
@@ -78,7 +78,7 @@ function captureLines({ capture }: Report): Block[] {
     'other ports': counts.otherPorts,
     'other protocols': counts.otherProtocols,
     'not IP': counts.notIp,
-    'taken out of tunnels': counts.tunnelled,
+    'extracted from tunnels': counts.tunnelled,
   }).flatMap(([what, count]) => (count === 0 ? [] : `${what}: ${count}`));
   const frames = counts.frames === 1 ? '1 frame' : `${counts.frames} frames`;
   return [
@@ -133,7 +133,7 @@ function tableLines({ capture, labels, flows, members, keys, instances, problems
       keys.map((row) => [row.key, row.codec, label(row.label), String(row.bytes), when(row.lastAt)]),
     ),
     ...section(
-      'Ring instances',
+      'Hash ring instances',
       3,
       ['key', 'id', 'address', 'zone', 'state', 'label', 'heartbeat'],
       instances.map((row) => [

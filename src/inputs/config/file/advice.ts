@@ -15,7 +15,7 @@ export function adviceFor(value: unknown, written: unknown, path: Path): string 
   if (value === null) return emptyAdvice(path);
   if (path.at(-1) === 'writeToken')
     return typeof value === 'string' && /[\r\n]$/.test(value)
-      ? 'it ends with a line break: make it with echo -n'
+      ? 'it ends with a line break: create it with echo -n'
       : undefined;
   if (typeof value === 'object') return collectionAdvice(value, path);
   const text = String(value).slice(0, VALUE_MAX_CHARACTERS);
@@ -30,16 +30,15 @@ export function adviceFor(value: unknown, written: unknown, path: Path): string 
 function notationAdvice(text: string, path: Path): string | undefined {
   const { pattern, type } = fieldAt(path);
   if (/\S#/.test(text)) return 'a comment needs a space before its #';
-  if ((isEndpoint(path) || path.at(-2) === 'dns') && /^\w+:\/\//.test(text))
-    return 'leave out the scheme and the path of the URL';
+  if ((isEndpoint(path) || path.at(-2) === 'dns') && /^\w+:\/\//.test(text)) return "remove the URL's scheme and path";
   if (isEndpoint(path)) return endpointAdvice(text);
   if (pattern === DURATION_PATTERN.source)
-    return /^\d{1,9}$/.test(text) ? `if these are seconds, write ${text}s` : undefined;
+    return /^\d{1,9}$/.test(text) ? `if you mean seconds, use ${text}s` : undefined;
   if (type === 'integer') return numberAdvice(text);
-  if (type === 'array') return 'write [FIRST, SECOND]';
+  if (type === 'array') return 'use [FIRST, SECOND]';
   if (type === 'object') return mappingAdvice(text, path);
   if (typeof path.at(-1) === 'number' && /[\d.][ ,;]+\d|,/.test(text))
-    return 'give each its own entry: [FIRST, SECOND]';
+    return 'use a list with one entry for each: [FIRST, SECOND]';
   return path.at(-2) === 'cidrs' && /^[a-z][\w-]*\.[a-z]/i.test(text) ? 'names belong in admit.dns' : undefined;
 }
 
@@ -48,27 +47,27 @@ export function templateAdvice(written: string): string | undefined {
   const text = written.slice(0, VALUE_MAX_CHARACTERS);
   if (text.includes('\ufffd')) return NOT_UTF8;
   if (/\{\{.*\}\}/.test(text)) return UNRENDERED;
-  if (/\$\{\w+:-[^}]*\$\{/.test(text)) return `a default cannot hold a variable: write \${NAME} or \${NAME:-text}`;
+  if (/\$\{\w+:-[^}]*\$\{/.test(text)) return `a default cannot contain a variable: use \${NAME} or \${NAME:-text}`;
   const name = /(?<!\w)(?:\$\(?|%(?=\w+%))([A-Z][A-Z\d_]+)\b/.exec(text)?.[1];
-  return name === undefined ? undefined : `a variable is filled in only if it is written \${${name}}`;
+  return name === undefined ? undefined : `a variable is expanded only in the form \${${name}}`;
 }
 
 function emptyAdvice(path: Path): string {
   const { type = '', minItems, required } = fieldAt(path);
   const empty = (minItems ?? required) === undefined ? { object: '{}', array: '[]' }[type] : undefined;
-  if (empty === undefined) return 'it is empty: give it a value';
+  if (empty === undefined) return 'it is empty: set a value';
   const isRule = path[0] === 'fences' && path.slice(-2).includes('admit');
-  return `it is empty: give it a value, or write ${empty}${isRule ? ' (without any rule, everyone is admitted)' : ''}`;
+  return `it is empty: set a value, or use ${empty}${isRule ? ' (an empty allowlist allows every address)' : ''}`;
 }
 
 function collectionAdvice(value: object, path: Path): string | undefined {
   const { type } = fieldAt(path);
-  if (isEndpoint(path)) return 'write "ADDRESS:PORT", in quotes';
+  if (isEndpoint(path)) return 'use "ADDRESS:PORT", in quotes';
   if (Array.isArray(value)) {
     if (type !== 'object') return undefined;
     return typeof value[0] === 'object' ? 'remove the "- " before its keys' : mappingAdvice('', path);
   }
-  if (path.at(-1) === 'selector') return 'write the labels as one text: "KEY=VALUE,KEY=VALUE"';
+  if (path.at(-1) === 'selector') return 'use one string for the labels: "KEY=VALUE,KEY=VALUE"';
   if (type === 'array' && Object.keys(value).length === 0) return undefined;
   if (path.at(-1) === 'fences' && !('name' in value)) return 'start each entry with "- name: NAME"';
   if (type === 'array') return 'start each entry with "- "';
@@ -77,25 +76,25 @@ function collectionAdvice(value: object, path: Path): string | undefined {
 
 function mappingAdvice(text: string, path: Path): string | undefined {
   const key = /^([a-z]{1,64}) ?[:=]/i.exec(text)?.[1];
-  if (key !== undefined) return `a colon and a space follow a key: write "${key}: VALUE"`;
+  if (key !== undefined) return `a key needs a colon and a space after it: "${key}: VALUE"`;
   return `its keys are ${Object.keys(fieldAt(path).properties ?? {}).join(', ')}`;
 }
 
 function endpointAdvice(text: string): string | undefined {
-  if (isIPv4(text) || text === 'localhost') return `the port is missing: write "${text}:PORT"`;
+  if (isIPv4(text) || text === 'localhost') return `the port is missing: use "${text}:PORT"`;
   const [, host = '', port] = /^(.*):(\d{1,5})$/.exec(text) ?? [];
-  if (isIPv6(host) && !host.includes('%')) return `IPv6 needs brackets: write "[${host}]:${port}"`;
+  if (isIPv6(host) && !host.includes('%')) return `IPv6 needs brackets: use "[${host}]:${port}"`;
   return /^[a-z][\w.-]*$/i.test(host)
-    ? `host names are not looked up: write the address, or a variable as in "\${POD_IP}:${port}"`
+    ? `host names are not resolved: use the IP address, or a variable as in "\${POD_IP}:${port}"`
     : undefined;
 }
 
 function numberAdvice(text: string): string | undefined {
-  if (/^\d{1,3}([\s,.'\u2019]\d{3})+$/.test(text)) return `write ${text.replace(/\D/g, '')}, without separators`;
-  if (/^\d+-\d+$/.test(text)) return 'there are no ranges: write each number';
+  if (/^\d{1,3}([\s,.'\u2019]\d{3})+$/.test(text)) return `use ${text.replace(/\D/g, '')}, without separators`;
+  if (/^\d+-\d+$/.test(text)) return 'ranges are not supported: list each number';
   const [, amount, unit] = /^(\d{1,9}) ?([KMG])B?$/i.exec(text) ?? [];
   if (unit !== undefined)
-    return `${unit} may count in 1000s or 1024s: write all digits, or bytes as ${amount}${unit.toUpperCase()}iB`;
+    return `${unit} is ambiguous (1000 or 1024): use the full number, or for bytes ${amount}${unit.toUpperCase()}iB`;
   const port = /^(?:.*:(?=\d+$)|(?=\d+\/))(\d{1,5})/.exec(text)?.[1];
-  return port === undefined ? undefined : `write the port alone: ${port}`;
+  return port === undefined ? undefined : `use only the port: ${port}`;
 }

@@ -37,18 +37,18 @@ const MISSING = '<MISSING>';
 const STRAY: readonly (readonly [RegExp, string, string])[] = [
   [
     /%!\w\([^)]*\)|<no value>|<nil>|(?<![^.])(?:null|undefined)(?![^.])/g,
-    "a template's word for a missing value",
+    "a template's placeholder for a missing value",
     MISSING,
   ],
   [/[\r\n]+|(?:\\[rn])+$/g, 'a line break', ''],
-  [/ [a-z]+[:=]\S.*/gi, 'the next line of the file in it', ''],
+  [/ [a-z]+[:=]\S.*/gi, 'the next line of the file appended to it', ''],
   [/\s+#.*/g, 'a comment', ''],
   [/\\?["`\u201c\u201d\u201e\u00ab\u00bb]|(?<!\w)['\u2018\u2019]|['\u2018\u2019](?!\w)/g, 'quotes', ''],
   [/^\s+|\s+$|\s+(?=\.)|(?<=\.)\s+/g, 'a stray space', ''],
   [/[\p{Cc}\p{Cf}]/gu, 'an invisible character', ''],
   [/(?! )\p{Zs}/gu, 'a non-breaking space', ' '],
   [/[\u2010-\u2015\u2212]/g, 'a typographic dash', '-'],
-  [/[,;]$/g, 'a separator at its end', ''],
+  [/[,;]$/g, 'a trailing separator', ''],
   [/\ufffd+/g, 'bytes that are not UTF-8', MISSING],
 ];
 
@@ -67,12 +67,12 @@ export function suspectLabel(written: string, env: Env, owner: Owner): Suspicion
   const inquiry: Inquiry = { env, owner, causes: new Set(), steps: new Set() };
   const { causes, steps } = inquiry;
   const spelling = repair(unnest(written.slice(0, WRITTEN_MAX_CHARACTERS), inquiry), 'it', inquiry);
-  if (causes.size > 0) steps.add(`write cluster: ${quote(spelling)}`);
+  if (causes.size > 0) steps.add(`set cluster: ${quote(spelling)}`);
   const filled = spelling.replace(VARIABLE, (_, name: string, fallback?: string) =>
     meantValue(name, fallback, inquiry),
   );
   const meant = filled === '' ? MISSING : filled.replace(EMPTY_PART, MISSING);
-  if (meant !== filled) causes.add('a part of it is empty, as an empty variable leaves it');
+  if (meant !== filled) causes.add('part of it is empty, perhaps because a variable is empty');
   if (written.includes('\ufffd')) steps.add('save the file as UTF-8');
   if (meant.includes(MISSING)) steps.add('fill in the missing part');
   return causes.size === 0 ? undefined : { causes: [...causes], meant, steps: [...steps] };
@@ -83,8 +83,8 @@ export function suspicionText(label: string, { causes, meant, steps }: Suspicion
   return [
     `SUSPICIOUS LABEL ${quote(label)}: ${causes.join('; ')}.`,
     `You probably meant ${quote(meant)}: ${steps.join(', and ')}.`,
-    'It is used as it is: a ring with the same mistake shares it, and members without the mistake are foreign.',
-    'Correct it on all members together.',
+    'The label is used unchanged, so another ring with the same mistake would share it, and members without the mistake count as foreign.',
+    'Correct it on all members at the same time.',
   ].join(' ');
 }
 
@@ -100,7 +100,7 @@ function unnest(written: string, { env, causes }: Inquiry): string {
       lookUp(env, name) ? `\${${name}}` : fallback,
     );
   }
-  if (text !== written) causes.add('a variable inside a default is not filled in');
+  if (text !== written) causes.add('a variable inside a default is not expanded');
   return text;
 }
 
@@ -115,12 +115,12 @@ function repair(text: string, subject: string, { owner, causes }: Inquiry): stri
   };
   const variable = (name: string) => (owner === 'gateway' ? lookUp(OF_POD, name) : undefined) ?? `\${${name}}`;
   replace(PLACEHOLDER, 'a template that was not rendered', (found) => variable(nameFor(found)));
-  replace(OTHER_VARIABLE, `a variable that is not written \${NAME}`, (found) =>
+  replace(OTHER_VARIABLE, `a variable that is not in the form \${NAME}`, (found) =>
     variable(found.replace(/env:|\W/gi, '')),
   );
-  if (owner === 'fence') replace(POD_LABEL, 'braces that only a gateway fills in', (found) => variable(nameFor(found)));
+  if (owner === 'fence') replace(POD_LABEL, 'braces that only a gateway expands', (found) => variable(nameFor(found)));
   else if (!text.includes('{namespace}'))
-    replace(OWN_NAMESPACE, "the gateway's own namespace, not that of each pod", () => '{namespace}');
+    replace(OWN_NAMESPACE, "the gateway's own namespace instead of each pod's", () => '{namespace}');
   if (repaired !== repaired.normalize())
     replace(/.+/gs, 'an accent as a separate character', (found) => found.normalize());
   for (const [pattern, what, by] of STRAY) replace(pattern, what, () => by);
@@ -144,7 +144,7 @@ function meantValue(name: string, fallback: string | undefined, inquiry: Inquiry
     steps.add(`give ${name} a value`);
     return `<${name}>`;
   }
-  if (value.includes('${')) causes.add(`the variable ${name} holds another variable, which is not filled in`);
+  if (value.includes('${')) causes.add(`the variable ${name} contains another variable, which is not expanded`);
   const repaired = repair(value, `the variable ${name}`, inquiry);
   const meant =
     repaired.replace(

@@ -9,9 +9,8 @@ export interface SyntaxProblem {
   readonly message: string;
 }
 
-export const UNRENDERED =
-  'this is a template that was not rendered: render the file first, with helm template or the like';
-export const NOT_UTF8 = 'the file is not UTF-8 here: save it as UTF-8';
+export const UNRENDERED = 'this is an unrendered template: render the file first, for example with helm template';
+export const NOT_UTF8 = 'this line is not valid UTF-8: save the file as UTF-8';
 
 /** Only this many characters of a line are searched for the cause of an error. */
 const LINE_MAX_CHARACTERS = 500;
@@ -23,19 +22,20 @@ const BY_LINE: readonly (readonly [RegExp, string])[] = [
   [/\0/, 'the file has NUL bytes, so it is binary or mixes encodings: save it as UTF-8'],
   [/\ufffd/, NOT_UTF8],
   [/\{\{|\{%|<%/, UNRENDERED],
-  [/^(?:<{7}|={7}|>{7})/, 'this is the marker of a merge conflict: resolve the conflict'],
+  [/^(?:<{7}|={7}|>{7})/, 'this is a merge conflict marker: resolve the conflict'],
   [/^\s*```/, 'this is the start or end of a Markdown code block: remove the line'],
-  [/^ *\t/, 'a tab indents this line: indent with spaces'],
-  [/^\s*(?:\/\/|;)/, 'a comment starts with #'],
-  [/^\s*(?:[\u2010-\u2015\u2022]|-[a-z]+:)/, 'an entry of a list starts with a hyphen and a space: "- "'],
-  [/^[\s-]*([a-z]+)(?::[^\s:]| *=|\uff1a)/i, 'a colon and a space follow a key: write "$1: VALUE"'],
-  [/(cluster): +[^\s{]*\{[\w./-]+\}/, 'a value with braces needs quotes: write $1: "VALUE"'],
+  [/^ *\t/, 'this line is indented with a tab: use spaces'],
+  [/^\s*(?:\/\/|;)/, 'a comment must start with #'],
+  [/^\s*(?:[\u2010-\u2015\u2022]|-[a-z]+:)/, 'a list entry must start with a hyphen and a space: "- "'],
+  [/^[\s-]*([a-z]+)(?::[^\s:]| *=|\uff1a)/i, 'a key needs a colon and a space after it: "$1: VALUE"'],
+  [/(cluster): +[^\s{]*\{[\w./-]+\}/, 'a value with braces needs quotes: use $1: "VALUE"'],
   [/: +([@%`])/, 'a value that starts with $1 needs quotes'],
 ];
 
-const INDENTATION = 'the indentation is wrong here or in the next line: keys of one mapping start in the same column';
+const INDENTATION =
+  'the indentation is wrong here or in the next line: keys of one mapping must start in the same column';
 
-const NO_COLON = 'a key lacks its colon: write "KEY: VALUE"';
+const NO_COLON = 'a key is missing its colon: use "KEY: VALUE"';
 
 /** These errors are matched by message, because the parser uses one error code for several of them. */
 const BY_MESSAGE: readonly (readonly [RegExp, string])[] = [
@@ -46,11 +46,11 @@ const BY_MESSAGE: readonly (readonly [RegExp, string])[] = [
 
 const BY_CODE: Readonly<Partial<Record<YAMLError['code'], string>>> = {
   BAD_ALIAS: 'this alias (*name) has no anchor (&name) above it; a value that starts with * needs quotes',
-  BAD_DQ_ESCAPE: 'a backslash starts an escape between double quotes: use single quotes',
+  BAD_DQ_ESCAPE: 'a backslash starts an escape sequence inside double quotes: use single quotes',
   BAD_INDENT: INDENTATION,
   BLOCK_AS_IMPLICIT_KEY: `${INDENTATION}. A value that has ": " in it, or ends with a colon, needs quotes`,
   BLOCK_IN_FLOW: 'a comma is missing between two entries, or a value with a colon needs quotes',
-  DUPLICATE_KEY: 'this key is in the same mapping twice: keep one',
+  DUPLICATE_KEY: 'duplicate key: remove one',
   MULTILINE_IMPLICIT_KEY: NO_COLON,
   NON_STRING_KEY: 'a list or a mapping is used as a key; text that starts with [ or { needs quotes',
   TAG_RESOLVE_FAILED: 'tags (!name) are not supported; a value that starts with ! needs quotes',

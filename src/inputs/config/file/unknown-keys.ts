@@ -29,9 +29,9 @@ const OTHER_NAMES: ReadonlyMap<string, string> = new Map([
 export function unknownKeyAdvice(path: Path): string {
   const [parent, key] = [path.slice(0, -1), String(path.at(-1)).slice(0, KEY_MAX_CHARACTERS)];
   if (key.includes('\ufffd')) return NOT_UTF8;
-  if (/^\d+[a-z]{0,2}$/.test(key)) return 'a comma ends a value: write numbers without one, and lists in [ ]';
+  if (/^\d+[a-z]{0,2}$/.test(key)) return 'a comma ends a value: remove commas from numbers, and put lists in [ ]';
   const glued = /^(\w+) ?[:=]/.exec(key)?.[1];
-  if (glued !== undefined) return `a colon and a space follow a key: write "${glued}: VALUE"`;
+  if (glued !== undefined) return `a key needs a colon and a space after it: "${glued}: VALUE"`;
   const known = Object.keys(fieldAt(parent).properties ?? {});
   const wanted = simplify(OTHER_NAMES.get(simplify(key)) ?? key);
   if (known.includes('address') && /^(host|port|listen)$/.test(wanted)) return 'did you mean address: "ADDRESS:PORT"?';
@@ -40,7 +40,7 @@ export function unknownKeyAdvice(path: Path): string {
   const guesses = [closest, place && placeText(place)].filter((guess) => guess !== undefined);
   if (guesses.length > 0) return `did you mean ${guesses.join(', or ')}?`;
   const similar = nearest(wanted, known, wanted.length / 3) ?? known.find((name) => overlap(wanted, simplify(name)));
-  return similar === undefined ? `the keys here are ${known.join(', ')}` : `did you mean ${similar}?`;
+  return similar === undefined ? `valid keys here are ${known.join(', ')}` : `did you mean ${similar}?`;
 }
 
 function placeText(path: Path): string {

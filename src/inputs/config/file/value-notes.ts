@@ -11,14 +11,14 @@ import type { YamlFile } from './yaml.ts';
 /** Values in another tool's notation that have a different meaning here, by setting. */
 const MISLEADING: readonly (readonly [setting: RegExp, value: RegExp, warning: string])[] = [
   [/^names$/, /[$^|\\[{]|\.\+|(?:^|[-_])\.\*/, 'may match no member: only * and ? are wildcards, as in ingester-*'],
-  [/^names$/, /[\s,]/, 'is one pattern; give each its own entry: [FIRST, SECOND]'],
+  [/^names$/, /[\s,]/, 'is read as one pattern; for several, use a list: [FIRST, SECOND]'],
   [
     /^cidrs$/,
     /(?:\.0|::)$/,
-    'admits one address, not a network: add the prefix length, as in 10.4.0.0/16 (/32 or /128 for one)',
+    'allows one address, not a network: add the prefix length, as in 10.4.0.0/16 (/32 or /128 for one address)',
   ],
-  [/Files?$/, /^~\//, `~ is not expanded: write \${HOME}, or the whole path`],
-  [/^keyFiles?$/, PASTED_KEY, 'looks like a key: put it into a file, and write the path here'],
+  [/Files?$/, /^~\//, `~ is not expanded: use \${HOME}, or the full path`],
+  [/^keyFiles?$/, PASTED_KEY, "looks like a key: save it in a file, and set the file's path here"],
 ];
 
 /** Returns the notes for a file. `values` holds the effective values of `yaml`, after expansion and conversion. */
@@ -46,7 +46,7 @@ function scalarPaths(node: unknown, path: Path): Path[] {
 
 function endpointNote(endpoint: string): string {
   const withIpv6 = endpoint.replace(/^0\.0\.0\.0/, '[::]');
-  return `read as ${endpoint}${withIpv6 === endpoint ? '' : `, every IPv4 address; for IPv6 too, write "${withIpv6}"`}`;
+  return `read as ${endpoint}${withIpv6 === endpoint ? '' : `, which is every IPv4 address; to include IPv6, use "${withIpv6}"`}`;
 }
 
 function textWarning(written: string, value: string, path: Path, env: Env): string | undefined {
@@ -60,7 +60,7 @@ function textWarning(written: string, value: string, path: Path, env: Env): stri
   if (cause === undefined) return notationWarning(value, path);
   // `cause` may quote part of the value, so it is not shown for secrets.
   const isSecret = path.at(-1) === 'writeToken';
-  return `is used as it is, but ${isSecret ? `seems to hold stray quotes or a variable that is not written \${NAME}` : cause}`;
+  return `is used unchanged, but ${isSecret ? `seems to contain stray quotes or a variable that is not in the form \${NAME}` : cause}`;
 }
 
 function notationWarning(value: string, path: Path): string | undefined {
@@ -70,5 +70,5 @@ function notationWarning(value: string, path: Path): string | undefined {
 
 function numberWarning(source: string): string | undefined {
   if (!/^[1-9]\d{0,2}\.000$/.test(source)) return undefined;
-  return `${source} is read as ${Number(source)}; for thousands, write ${source.replace('.', '')}`;
+  return `${source} is read as ${Number(source)}; if you mean thousands, use ${source.replace('.', '')}`;
 }

@@ -67,18 +67,18 @@ function expandText(text: string, env: Env, problem: (message: string) => void):
   const out = text.replace(/\$\{([^}]*)(\}?)/g, (whole, inside: string, close: string) => {
     const match = /^([A-Za-z_][A-Za-z0-9_]*)(?::-([\s\S]*))?$/.exec(inside);
     if (match === null || close === '') {
-      problem(`a variable is written \${NAME} or \${NAME:-default}`);
+      problem(`a variable must have the form \${NAME} or \${NAME:-default}`);
       return whole;
     }
     const [, name = '', fallback] = match;
     const set = lookUp(env, name);
     if (fallback !== undefined) return set === undefined || set === '' ? fallback : set;
     if (set !== undefined) return set;
-    problem(`variable ${name} is not set (give it a value, or write \${${name}:-default})`);
+    problem(`variable ${name} is not set (set it, or use \${${name}:-default})`);
     return whole;
   });
   if (out.length > EXPANDED_MAX_CHARACTERS) {
-    problem(`longer than ${EXPANDED_MAX_CHARACTERS} characters once its variables are filled in`);
+    problem(`longer than ${EXPANDED_MAX_CHARACTERS} characters after its variables are expanded`);
     return '';
   }
   return out;

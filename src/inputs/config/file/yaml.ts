@@ -43,14 +43,14 @@ function parse(text: string, written: string): YamlFile | SyntaxProblem {
   if (second !== undefined)
     return {
       line: lineAt(second.range[0]),
-      message: 'a second YAML document starts here, but a configuration has only one',
+      message: 'a second YAML document starts here, but a configuration must have only one',
     };
   const { used, dangling } = findAliases(document);
   if (dangling !== undefined)
     return explainSyntaxError({ code: 'BAD_ALIAS', message: '', pos: [dangling, dangling] }, written);
   const badMerge = findBadMerge(document);
   if (badMerge !== undefined)
-    return { line: lineAt(badMerge), message: 'a merge key takes the alias of a mapping: write <<: *NAME' };
+    return { line: lineAt(badMerge), message: 'a merge key needs the alias of a mapping: use <<: *NAME' };
   if (text !== written) unmaskBrackets(document);
   const value = document.toJS({ maxAliasCount: ALIASES_MAX });
   for (const key of anchorHolders(document, used)) delete value[key];

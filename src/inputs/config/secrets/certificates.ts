@@ -76,12 +76,12 @@ export function watchCertificates(
     load: () => loadFiles(files, CERT_FILE_MAX_BYTES, (contents) => parseCertificates(contents, tls)),
     same: (a, b) => sameContents(a.contents, b.contents),
     onChange({ certificate }) {
-      const message = `new certificates are in use, valid until ${new Date(notAfter(certificate)).toISOString()}`;
+      const message = `loaded new certificates, valid until ${new Date(notAfter(certificate)).toISOString()}`;
       onFault({ code: 'tls_files_changed', message });
     },
     // An expired certificate only causes a warning, because someone may be about to rotate it. Peers reject it anyway.
     fault: ({ certificate }) => ageProblem(certFile, certificate, wallNow()),
-    broken: (why) => `the last good certificate stays in use: ${why}`,
+    broken: (why) => `still using the last valid certificate: ${why}`,
     onProblem(why) {
       if (why === undefined) onFault({ code: 'tls_files_good', message: 'the certificate files are valid again' });
       else onFault({ code: 'tls_files_bad', message: why });
@@ -95,13 +95,12 @@ function parseCertificates(
 ): Certificates | string {
   const [cert, key, ca] = contents.map((bytes) => Buffer.from(bytes)) as [Buffer, Buffer, Buffer | undefined];
   const certificate = attempt(() => new X509Certificate(cert));
-  if (certificate === undefined) return `${certFile}: it holds no PEM certificate`;
+  if (certificate === undefined) return `${certFile}: it contains no PEM certificate`;
   const privateKey = attempt<KeyObject>(() => createPrivateKey(key));
-  if (privateKey === undefined) return `${keyFile}: it holds no PEM private key, or one that asks for a passphrase`;
-  if (!certificate.checkPrivateKey(privateKey))
-    return `${keyFile}: it is not the key of the certificate in ${certFile}`;
+  if (privateKey === undefined) return `${keyFile}: it contains no PEM private key, or the key needs a passphrase`;
+  if (!certificate.checkPrivateKey(privateKey)) return `${keyFile}: it does not match the certificate in ${certFile}`;
   if (ca !== undefined && attempt(() => new X509Certificate(ca)) === undefined) {
-    return `${caFile}: it holds no PEM certificate`;
+    return `${caFile}: it contains no PEM certificate`;
   }
   const context = attempt(() =>
     createSecureContext({

@@ -60,7 +60,7 @@ function isBrokenText(text: string): boolean {
 
 function parseText(text: string): readonly KeyReadings[] | string {
   if (/^\s*\{\s*"/.test(text))
-    return "it is a JSON object; of an agent's configuration, give only the value of encrypt or encrypt_key";
+    return "it is a JSON object; if it is an agent's configuration, use only the value of encrypt or encrypt_key";
   if (/^-----BEGIN /m.test(text))
     return 'it is a PEM file, which belongs under tls; a gossip key has 16, 24 or 32 bytes';
   if (text.trimStart().startsWith('[')) return parseKeyring(text);
@@ -81,7 +81,7 @@ function parseKeyring(text: string): readonly KeyReadings[] | string {
 type Entry = readonly [where: string, text: string];
 
 function decodeKeys(entries: readonly Entry[]): readonly KeyReadings[] | string {
-  if (entries.length === 0) return 'it holds no key';
+  if (entries.length === 0) return 'it contains no key';
   const keys: KeyReadings[] = [];
   for (const [where, quoted] of entries) {
     const text = quoted.replace(/^(["'])(.*)\1$/, '$2');
@@ -97,8 +97,8 @@ function decodeKeys(entries: readonly Entry[]): readonly KeyReadings[] | string 
 
 function whyNoKey(text: string): string {
   if (/^[0-9a-f]+$/i.test(text)) return `has ${text.length} hex digits; a key has 32, 48 or 64`;
-  if (/^[\w+/]{22,43}={0,2}[\s,;]/.test(text)) return 'has more text after its key; give each key alone on a line';
-  if (/^(export )?\w+ *[=:] *[^=]{16}/.test(text)) return 'looks like a setting with its name; give only the value';
+  if (/^[\w+/]{22,43}={0,2}[\s,;]/.test(text)) return 'has extra text after the key; put each key on its own line';
+  if (/^(export )?\w+ *[=:] *[^=]{16}/.test(text)) return 'looks like a setting with its name; use only the value';
   const bytes = fromBase64(text)?.length;
   if (bytes !== undefined) return `has ${bytes} bytes as base64; a key has 16, 24 or 32`;
   return 'is not base64 or hex, and the file is not a raw key of 16, 24 or 32 bytes';

@@ -69,7 +69,7 @@ export async function openGossipKeys(
     fault: () => undefined,
     broken: (why) => why,
     onProblem(why) {
-      const message = why === undefined ? 'the key files can be read again' : `the last good keys stay in use: ${why}`;
+      const message = why === undefined ? 'the key files can be read again' : `still using the last valid keys: ${why}`;
       onFault({ code: why === undefined ? 'key_files_readable' : 'key_files_unreadable', message });
     },
   });
@@ -104,7 +104,7 @@ function parseKeyFiles(files: readonly string[], contents: readonly Uint8Array[]
     for (const key of parsed) {
       if (!keys.some((other) => sameContents(key.slice(0, 1), other.slice(0, 1)))) keys.push(key);
       if (keys.length > KEYRING_KEYS_MAX)
-        return `${files[i]}: the key files hold more than ${KEYRING_KEYS_MAX} keys together`;
+        return `${files[i]}: the key files contain more than ${KEYRING_KEYS_MAX} keys in total`;
     }
   }
   return keys;

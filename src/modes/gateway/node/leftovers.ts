@@ -33,7 +33,7 @@ export function removeLeftovers(
   const removeEach = async () => {
     for (const [file, pod] of left) {
       try {
-        if (await removeRules(file)) log.info({ pod }, `removed the rules of ${pod}, which is no longer to be fenced`);
+        if (await removeRules(file)) log.info({ pod }, `removed the rules of ${pod}, which should no longer be fenced`);
       } catch (error) {
         log.warn({ pod }, `cannot remove the rules of ${pod}: ${oneLine((error as Error).message)}`);
       }

@@ -73,7 +73,7 @@ export function createNamespaces(options: NamespacesOptions): Namespaces {
   const look = (all: boolean) => {
     const before = JSON.stringify([...found]);
     const ids = identify(directory);
-    setProblem(ids === undefined ? `${directory} cannot be read: no pod of this node can be fenced` : undefined);
+    setProblem(ids === undefined ? `${directory} cannot be read, so no pod on this node can be fenced` : undefined);
     // Keep the known namespaces while the directory is unreadable, because their pods are still running.
     if (ids === undefined) return;
     for (const [file, { id }] of found) if (ids.get(file) !== id) found.delete(file);

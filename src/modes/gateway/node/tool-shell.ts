@@ -63,7 +63,7 @@ export function openToolShell(launcher: readonly string[], timeoutMs = TOOL_TIME
   };
 
   child.on('error', (error) => fail(error.message));
-  child.on('close', (status, signal) => fail(complaint || `its shell ended with ${signal ?? `status ${status}`}`));
+  child.on('close', (status, signal) => fail(complaint || `its shell exited with ${signal ?? `status ${status}`}`));
   // If this process has run out of file descriptors, the child has no pipes, and an 'error' event follows.
   child.stdout?.setEncoding('utf8').on('data', read);
   child.stderr?.setEncoding('utf8').on('data', (text: string) => {
@@ -96,5 +96,5 @@ function resultOf([stdout = '', status, stderr = '']: readonly string[], timeout
   if (status === TIMED_OUT) return { outcome: 'failed', why: `took longer than ${timeoutMs} ms` };
   // A tool that lacks a shared library also exits with 127, so check that the message comes from `timeout`.
   if (status === NOT_FOUND && stderr.startsWith('timeout:')) return { outcome: 'missing' };
-  return { outcome: 'failed', why: stderr || `ended with status ${status}` };
+  return { outcome: 'failed', why: stderr || `exited with status ${status}` };
 }

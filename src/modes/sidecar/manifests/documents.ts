@@ -49,7 +49,7 @@ export function contentOf(document: Document): unknown {
     Alias(_, { source }, holders) {
       if (++aliases > ALIASES_MAX) throw new Error(`the document has more than ${ALIASES_MAX} aliases`);
       if (holders.some((one) => 'anchor' in one && one.anchor === source))
-        throw new Error(`the alias *${source} holds itself`);
+        throw new Error(`the alias *${source} refers to itself`);
     },
   });
   return document.toJS({ maxAliasCount: ALIASES_MAX });
@@ -73,8 +73,8 @@ export function readManifests(text: string, file: string): Manifest[] {
 /** Common causes of parse errors that the parser's own message does not explain. */
 const CAUSES: readonly (readonly [RegExp, string])[] = [
   [/\{\{/, 'this is a template: render it first, as helm template does'],
-  [/^\s*```/, 'remove the ``` lines of Markdown'],
-  [/^\s*\/[/*]/, 'remove the comment: JSON has none, and those of YAML start with #'],
+  [/^\s*```/, 'remove the Markdown ``` lines'],
+  [/^\s*\/[/*]/, 'remove the comment: JSON has no comments, and YAML comments start with #'],
   [/\u00a0/, 'the line has a non-breaking space: replace it with a plain one'],
 ];
 

@@ -61,7 +61,8 @@ function editWhole(manifest: Manifest, value: unknown): Manifest {
       changes.flatMap((change) => splicesOf(source, change)),
     );
     source = edited(source, restoreAliases(source));
-    if (!isDeepStrictEqual(contentOf(source.document), value)) throw new Error('the edited text has another value');
+    if (!isDeepStrictEqual(contentOf(source.document), value))
+      throw new Error('the edited text does not parse to the expected value');
     return { ...manifest, text: source.text, value };
   } catch (cause) {
     const way = 'pass it through kubectl create --dry-run=client -o yaml -f - first';
@@ -81,7 +82,7 @@ function splicesOf(source: Source, change: Change): Splice[] {
   const trail = trailTo(source.document, change.path);
   if (change.kind === 'replace') return replace(source, trail, change.value);
   const node = trail.at(-1);
-  if (!isMap(node) && !isSeq(node)) throw new Error('no collection stands there');
+  if (!isMap(node) && !isSeq(node)) throw new Error('expected a mapping or a list');
   if (change.kind !== 'remove') {
     const at = change.kind === 'insert' ? change.at : node.items.length;
     return [(node.flow ? insertInFlow : insertInBlock)(source, node, at, change.value)];

@@ -99,11 +99,11 @@ function inject(
   const asGiven = { workload, pod: given, warnings: misplacedAnnotations(workload) };
   const owner = ownerOf(object);
   if (owner !== undefined) {
-    const why = whyNoMember(target) ?? `is controlled by ${owner}: inject that, or use the webhook`;
+    const why = whyNoMember(target) ?? `is controlled by ${owner}: inject that workload instead, or use the webhook`;
     return { ...asGiven, action: 'untouched', why };
   }
   const sidecar = injectPod(target.object, optionsFor(workload, options), { ...target.around, identify });
-  if (sidecar.kind === 'already-injected') throw new TypeError('the sidecar was taken out before');
+  if (sidecar.kind === 'already-injected') throw new TypeError('the sidecar should have been removed already');
   if (sidecar.kind === 'opted-out') return uninject(workload, sidecar.why);
   if (sidecar.kind !== 'patched')
     return { ...asGiven, action: sidecar.kind === 'unfit' ? 'unfit' : 'untouched', why: sidecar.why };

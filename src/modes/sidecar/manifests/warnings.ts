@@ -65,7 +65,7 @@ const OPERATED = ['monitoring.coreos.com/Alertmanager', 'loki.grafana.com/LokiSt
 export function missedMembers(workloads: readonly Workload[], objects: readonly KubernetesObject[]): string[] {
   const custom = objects
     .filter(({ type, value }) => OPERATED.includes(type) || (!POD_PATHS.has(type) && hasMemberTemplate(value)))
-    .map((one) => `${titleOf(one)} GETS NO FENCE, because inject does not change this kind: use the webhook`);
+    .map((one) => `${titleOf(one)} GETS NO FENCE, because inject does not support this kind: use the webhook`);
   const free = workloads.filter(({ object }) => !ownerOf(object));
   return [...custom, ...byPortNumber(free), ...leftOut(free)];
 }
@@ -90,10 +90,10 @@ function leftOut(workloads: readonly Workload[]): string[] {
     .flatMap((workload) => {
       const start = `${titleOf(workload.object)} GETS NO FENCE, but`;
       if (keysOf(workload).some((key) => programs.has(key)))
-        return `${start} runs the image of its release's members: if it gossips, annotate it ${inject}`;
+        return `${start} runs the same image as its release's members: if it gossips, annotate it with ${inject}`;
       const app = knownAppOf(workload.target.pod);
       if (app === undefined) return [];
-      return `${start} is a ring of its own in a release with another: annotate it ${inject} and ${ANNOTATION_PREFIX}cluster: "${app.cluster}"`;
+      return `${start} is a separate ring in a release that has another ring: annotate it with ${inject} and ${ANNOTATION_PREFIX}cluster: "${app.cluster}"`;
     });
 }
 
@@ -114,7 +114,7 @@ function byPortNumber(workloads: readonly Workload[]): string[] {
     .flatMap(({ object, target }) => {
       const port = target.pod.containers.flatMap((one) => one.ports).find((one) => ports.has(one.port))?.port;
       if (port === undefined) return [];
-      return `${titleOf(object)} GETS NO FENCE, but lists port ${port}, on which others gossip: if it does too, annotate it ${ANNOTATION_PREFIX}port: "${port}"`;
+      return `${titleOf(object)} GETS NO FENCE, but declares port ${port}, which other workloads use for gossip: if it gossips too, annotate it with ${ANNOTATION_PREFIX}port: "${port}"`;
     });
 }
 
@@ -127,25 +127,23 @@ export function serviceWarnings(
   if (found === undefined || target.values['admit-pods']) return [];
   if (admit?.pods !== undefined) {
     return [
-      `does not admit by the Service ${found}, which lists a pod only once it is ready: set publishNotReadyAddresses: true there, or name it in ${ANNOTATION_PREFIX}admit-dns`,
+      `does not use the Service ${found} for its allowlist, because that Service lists only ready pods: set publishNotReadyAddresses: true on it, or add it to ${ANNOTATION_PREFIX}admit-dns`,
     ];
   }
   if (admit?.dns === undefined || admit.dns.some((name) => name.split(/[.+:]/).includes(found))) return [];
-  return [
-    `admits ${admit.dns.join(', ')}, but the Service of its ring is ${found}: check ${ANNOTATION_PREFIX}admit-dns`,
-  ];
+  return [`allows ${admit.dns.join(', ')}, but its ring's Service is ${found}: check ${ANNOTATION_PREFIX}admit-dns`];
 }
 
 function overriddenSetting({ target: { pod, around } }: Workload): string | undefined {
   const lost = Object.entries(around.settings ?? {}).filter(([name, text]) => (pod.annotations[name] ?? text) !== text);
   if (lost.length === 0) return undefined;
-  return `has annotations that win over --set: change ${lost.map(([name]) => ANNOTATION_PREFIX + name).join(', ')} on its pod template`;
+  return `has annotations that override --set: change ${lost.map(([name]) => ANNOTATION_PREFIX + name).join(', ')} on its pod template`;
 }
 
 function highStage({ given, target: { values } }: Workload): string | undefined {
   if (isInjected(given) || values.wire === 'own' || (values.stage !== 'label' && values.stage !== 'enforce'))
     return undefined;
-  return `starts at ${values.stage}, which CUTS IT OFF from members that have no fence yet: to bring fences into a running ring, use the stage auto`;
+  return `starts at ${values.stage}, which CUTS IT OFF from members that have no fence yet: to add fences to a running ring, use stage auto`;
 }
 
 /**
@@ -159,10 +157,10 @@ function stageJump({ given, target: { values } }: Workload): string | undefined 
   const [from, to] = [indexOf(before), indexOf(values.stage)];
   if (fence === undefined || to < 0 || values.wire === 'own') return undefined;
   if (from < 0) {
-    return `goes to ${values.stage} unchecked, which CUTS IT OFF from fences more than one stage away: see ringfence status --fleet first`;
+    return `changes to ${values.stage} without a safety check, which CUTS IT OFF from fences more than one stage away: check ringfence status --fleet first`;
   }
   if (Math.abs(to - from) <= 1) return undefined;
-  return `goes from ${before} to ${values.stage}, which CUTS OFF new pods from old ones: go to ${STAGES[from + Math.sign(to - from)]} first`;
+  return `changes from ${before} to ${values.stage}, which CUTS OFF new pods from old ones: change to ${STAGES[from + Math.sign(to - from)]} first`;
 }
 
 /**
@@ -185,7 +183,7 @@ function newLabel({ given }: Workload, pod: unknown): string | undefined {
   // Adding a ring does not change the existing cluster labels.
   if (present.length === 0 || former.every((label, i) => label === present[i])) return undefined;
   const [before, after] = [former.join(', '), present.join(', ')];
-  return `CHANGES ITS LABEL from ${before} to ${after}, so old and new pods are foreign to each other: take the ring to observe first`;
+  return `CHANGES ITS CLUSTER LABEL from ${before} to ${after}, so old and new pods would reject each other: lower the ring to observe first`;
 }
 
 /** Matches the cluster label in dskit's configuration file, or in the flags of dskit and Alertmanager. */
@@ -212,7 +210,7 @@ function appLabel(
   if (settings.length === 0) return undefined;
   const effect = learns
     ? 'Its ring stays at observe until its fences have that label too'
-    : 'From accept on, a fence that is not told so CUTS IT OFF';
+    : 'At accept or higher, its fence CUTS IT OFF unless it is configured for that label';
   return `sets the cluster label ${label} itself. ${effect}: add ${settings.join(' ')}`;
 }
 
@@ -232,7 +230,7 @@ function appSettings({ object, target }: Workload, objects: readonly KubernetesO
 
 function fixedPod({ object: { type, metadata } }: Workload): string | undefined {
   if (metadata['uid'] === undefined || (type !== 'Pod' && type !== 'batch/Job')) return undefined;
-  return 'exists already, and Kubernetes lets nobody add containers to it: delete it and create it again';
+  return 'already exists, and Kubernetes cannot add containers to an existing pod: delete and recreate it';
 }
 
 function closedAdminPort(workload: Workload, objects: readonly KubernetesObject[]): string | undefined {
@@ -245,7 +243,7 @@ function closedAdminPort(workload: Workload, objects: readonly KubernetesObject[
     .filter((one) => listOf(specOf(one, 'policyTypes') ?? ['Ingress']).includes('Ingress'));
   const rules = policies.flatMap((one) => listOf(specOf(one, 'ingress')));
   if (policies[0] === undefined || rules.some((rule) => opensPort(rule, wanted))) return undefined;
-  return `may have port ${wanted} closed by the NetworkPolicy ${policies[0].name}: open it between members, whose fences ask each other there for the stage`;
+  return `may have port ${wanted} blocked by the NetworkPolicy ${policies[0].name}: allow it between members, because their fences use it to query each other's stage`;
 }
 
 function opensPort(rule: unknown, wanted: number): boolean {

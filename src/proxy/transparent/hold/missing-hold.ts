@@ -8,7 +8,7 @@ import { LEASE_MS } from './messages.ts';
 const HOLD_MISSING: Fault = {
   code: 'hold_missing',
   message:
-    'the kernel rules have no hold, so members can be lost while this fence is down: an earlier release installed them, or the kernel lacks a module. Run `ringfence intercept` of this release, or recreate the pod',
+    "the nftables rules have no kernel fallback, so members can be lost while this fence is down. Either an earlier release installed the rules, or the kernel lacks a module. Run this release's `ringfence intercept`, or recreate the pod",
 };
 
 /**

@@ -58,10 +58,10 @@ export function localAddressesIn(routes: readonly IpRoute[]): readonly string[] 
 
 /** Refuses options from which no valid rules can be generated. */
 export function refuseOptions({ fences, uid }: InterceptOptions): string | undefined {
-  if (fences.length === 0) return 'there is no fence to make rules for';
-  if (uid === ISTIO_UID) return `uid ${ISTIO_UID} belongs to Istio's proxy: run the fence under another`;
+  if (fences.length === 0) return 'there is no fence to install rules for';
+  if (uid === ISTIO_UID) return `uid ${ISTIO_UID} belongs to Istio's proxy: run the fence under another uid`;
   if (!Number.isInteger(uid) || uid < 1 || uid > 0xffff_fffe) {
-    return `uid ${uid} is root or invalid, and the rules tell the fence from the app by its uid: run the fence under an unprivileged uid of its own`;
+    return `uid ${uid} is root or invalid, and the rules identify the fence by its uid: run the fence under its own unprivileged uid`;
   }
   for (const [i, one] of fences.entries()) {
     const { fence, port, peerPorts, proxyPort, appUid } = one;
@@ -69,7 +69,7 @@ export function refuseOptions({ fences, uid }: InterceptOptions): string | undef
     if (!FENCE_NAME.test(fence)) return 'the fence name must be 1 to 64 letters, digits, dots, dashes or underscores';
     const wrong = [port, proxyPort, ...peerPorts].find((n) => !Number.isInteger(n) || n < 1 || n > 65_535);
     if (wrong !== undefined) return `${wrong} is not a valid port`;
-    if ([port, ...peerPorts].includes(proxyPort)) return `proxyPort ${proxyPort} is a gossip port too: choose another`;
+    if ([port, ...peerPorts].includes(proxyPort)) return `proxyPort ${proxyPort} is also a gossip port: choose another`;
     const clash = findClash(one, fences.slice(0, i));
     if (clash !== undefined) return `${clash.setting} of the fence ${fence}: ${clash.why}`;
   }
@@ -107,7 +107,7 @@ export function refuseHostNetwork({ netns, initialSysctls, devices }: NamespaceF
     initialSysctls === true || INITIAL_NETNS_INODES.has(inode)
       ? 'this is the initial network namespace'
       : initialSysctls === undefined && devices.length > 0
-        ? `interface ${devices[0]} is a device of the machine`
+        ? `interface ${devices[0]} is a physical device`
         : undefined;
   if (why === undefined) return undefined;
   return `${why}: a pod's rules would intercept the gossip of the whole host. To fence an app on a host, set transparent.host (docs/install/hosts.md). A pod needs hostNetwork: false`;
@@ -127,7 +127,7 @@ export function refuseOtherTable(ruleset: string, fences: readonly Pick<FencePor
     return `a table inet ${TABLE} exists that Ringfence did not create: delete or rename it first`;
   if (fences.some(({ fence }) => owners.includes(fence))) return undefined;
   const whose = `the fence ${owners.map((name) => JSON.stringify(name)).join(' and ')}`;
-  return `this network namespace has rules of ${whose}: put all fences of a namespace into one configuration file, or remove those rules first`;
+  return `this network namespace already has rules for ${whose}: put all fences of a namespace into one configuration file, or remove those rules first`;
 }
 
 /** Whether the rule's fwmark condition matches `mark`, ignoring any `not`. */
@@ -169,10 +169,10 @@ export function refuseRouting(
   const rule = rules.find((one) => !isOwnRule(one) && (takesOurMark(one) || takesOurRoute(one)));
   if (rule !== undefined) {
     const what = takesOurMark(rule) ? `matches fwmark ${rule.fwmark}` : `looks up table ${ROUTE_TABLE}`;
-    return `a routing rule of another program ${what} (\`${tool} rule\`, preference ${rule.priority}): the marks or tables would clash`;
+    return `another program's routing rule ${what} (\`${tool} rule\`, preference ${rule.priority}), which conflicts with the fence's marks or routing table`;
   }
   if (!routes.every(isRouteToLoopback)) {
-    return `routing table ${ROUTE_TABLE} holds routes of another program (\`${tool} route show table ${ROUTE_TABLE}\`)`;
+    return `routing table ${ROUTE_TABLE} contains another program's routes (\`${tool} route show table ${ROUTE_TABLE}\`)`;
   }
   return undefined;
 }

@@ -42,18 +42,18 @@ export function findRoutingClash(
   routes: readonly IpRoute[],
 ): string | undefined {
   const named = (rule: IpRule, what: string) =>
-    `a routing rule of another program ${what} (\`ip ${family} rule\`, preference ${rule.priority})`;
+    `another program's routing rule ${what} (\`ip ${family} rule\`, preference ${rule.priority})`;
   for (const rule of rules.filter((one) => !isOwnHostRule(one))) {
     if (rule.table === `${ROUTE_TABLE}`) return named(rule, `looks up table ${ROUTE_TABLE}, which the fence needs`);
     const mark = [marks.toFence, marks.fence].find((one) => selects(rule, one) !== selects(rule, 0));
     if (mark === undefined) continue;
     const condition = [rule.fwmark, rule.fwmask].filter(Boolean).join('/');
-    return named(rule, `tests fwmark ${condition}, which would also apply to the fence's mark ${markText(mark)}`);
+    return named(rule, `matches fwmark ${condition}, which also matches the fence's mark ${markText(mark)}`);
   }
   const rival = firstRival(rules);
-  if (rival?.priority === 0) return named(rival, "leaves no room for the fence's rule before it");
+  if (rival?.priority === 0) return named(rival, "has the highest priority, so the fence's rule cannot precede it");
   if (routes.every(isRouteToLoopback)) return undefined;
-  return `routing table ${ROUTE_TABLE} holds routes of another program (\`ip ${family} route show table ${ROUTE_TABLE}\`)`;
+  return `routing table ${ROUTE_TABLE} contains another program's routes (\`ip ${family} route show table ${ROUTE_TABLE}\`)`;
 }
 
 /**
@@ -65,7 +65,7 @@ export function findBridgeClash(family: FamilyFlag, uplinks: readonly string[]):
   const file = `/proc/sys/${sysctl.replaceAll('.', '/')}`;
   const bridge = uplinks.find((name) => existsSync(`/sys/class/net/${name}/bridge`));
   if (bridge === undefined || !existsSync(file) || readFileSync(file, 'utf8').trim() === '0') return undefined;
-  return `this host's uplink ${bridge} is a bridge, and with ${sysctl}=1 the kernel cannot hand its packets to the fence: set that to 0 if no other program needs it`;
+  return `this host's uplink ${bridge} is a bridge, and with ${sysctl}=1 the kernel cannot redirect its packets to the fence: set it to 0 if no other program needs it`;
 }
 
 /** Returns the interfaces that have an address in one of `cidrs`. */
@@ -93,7 +93,7 @@ export function findVpnClash(rulesets: readonly string[], mayCarryRing: (name: s
   for (const rule of rulesets.flatMap((text) => text.split('\n')).map((line) => line.trim())) {
     const name = DROPS_UNLESS_FROM_VPN.map((pattern) => pattern.exec(rule)?.[1]).find(Boolean);
     if (name === undefined || name === 'lo' || !mayCarryRing(name)) continue;
-    return `gossip over ${name} cannot be fenced, because the VPN's rule \`${rule}\` drops what the fence hands to the app over lo. If the ring uses other interfaces, name only its networks in admit.cidrs`;
+    return `gossip over ${name} cannot be fenced, because the VPN's rule \`${rule}\` drops the packets that the fence forwards to the app over lo. If the ring uses other interfaces, list only its networks in admit.cidrs`;
   }
   return undefined;
 }
@@ -120,8 +120,10 @@ export function findMarkClash(rulesets: readonly string[]): string | undefined {
     if (table === `table inet ${TABLE} {`) continue;
     const mark = OUR_MARK.exec(rule)?.[1];
     if (mark === undefined && !(isHooked && SAVES_EVERY_MARK.some((pattern) => pattern.test(rule)))) continue;
-    const what = mark ? `uses the fence's mark 0x${mark}` : "overwrites the marks of all connections, also the fence's";
-    return `a firewall rule of another program ${what} (${`${table}${chain}`.replaceAll(' {', '')}: \`${rule}\`)`;
+    const what = mark
+      ? `uses the fence's mark 0x${mark}`
+      : "overwrites the marks of all connections, including the fence's";
+    return `another program's firewall rule ${what} (${`${table}${chain}`.replaceAll(' {', '')}: \`${rule}\`)`;
   }
   return undefined;
 }

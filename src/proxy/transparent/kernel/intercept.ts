@@ -107,7 +107,7 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
   if (state.routing.length < FAMILY_FLAGS.length)
     done.push('IPv6 is off in this network namespace: no IPv6 routes were installed');
   if (options.fences.some(({ whenDown }) => whenDown === 'open'))
-    done.push('fail open: while the fence is away, traffic passes unfenced');
+    done.push('fail open: while the fence is down, gossip is not filtered');
   return {
     done,
     changes: wasInstalled ? routes : [...routes, table],
@@ -222,13 +222,13 @@ async function installTables(
       // Newer kernels do not allow rules to modify packets in a pod with its own user namespace.
       const limit = await installTables({ ...options, without: 'marks' }, addresses, place);
       return (
-        limit ?? 'the hold sends no DSCP marks, because the kernel lets no rule change packets in a user namespace'
+        limit ?? 'the kernel fallback sends no DSCP marks, because rules in a user namespace cannot modify packets'
       );
     }
     const needsHold = options.fences.some(({ whenDown, isObserving }) => whenDown === 'open' || isObserving);
     if (code !== 'kernel_lacks' || options.without === 'hold' || needsHold) throw error;
     await installTables({ ...options, without: 'hold' }, addresses, place);
-    return `gossip is dropped while the fence is away, because ${message}`;
+    return `gossip is dropped while the fence is down, because ${message}`;
   }
 }
 
@@ -301,7 +301,7 @@ async function readRouting(place: RulesPlace, layout: Layout, family: FamilyFlag
   };
 }
 
-const IP_UNREADABLE = 'ip gave no JSON (iproute2 4.14 or later is needed)';
+const IP_UNREADABLE = 'ip returned no JSON (iproute2 4.14 or later is needed)';
 
 function parseList(text: string): unknown[] {
   try {

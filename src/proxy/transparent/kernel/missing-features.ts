@@ -15,7 +15,7 @@ const MODULES: readonly (readonly [RegExp, string])[] = [
   [/\breject /, 'nft_reject_inet'],
 ];
 
-const OTHERWISE = 'use another kernel or node image, or a listen fence, which needs no kernel rules';
+const OTHERWISE = 'use another kernel or node image, or listen mode, which needs no nftables rules';
 
 /**
  * Returns one sentence with the missing module and the fix, or undefined if `stderr` shows nothing missing. `input` is
@@ -35,7 +35,7 @@ export function missingForNft(stderr: string, input: string): string | undefined
   if (modules.length > 0) return lacks(modules);
   if (!/Could not process rule/.test(stderr) || !UNSUPPORTED.test(stderr)) return undefined;
   const all = modulesFor(input).join(' ');
-  return `the kernel lacks a part of nftables, and nft does not say which: run \`modprobe -a ${all}\` on the host. If that fails, ${OTHERWISE}`;
+  return `the kernel lacks an nftables feature, and nft does not report which: run \`modprobe -a ${all}\` on the host. If that fails, ${OTHERWISE}`;
 }
 
 function modulesFor(rules: string): readonly string[] {

@@ -32,7 +32,7 @@ export function neighbourOf(address: Uint8Array): Uint8Array {
 
 /** Returns a message with the problem and its fix, for a fence that does not know which mesh is involved. */
 export function takenText(ports: readonly number[]): string {
-  return `another program, such as a mesh's proxy, takes the connections of gossip port ${ports.join(' or ')}: exclude the port from the mesh in both directions (docs/install/networks.md#service-meshes)`;
+  return `another program, such as a service mesh proxy, intercepts connections on gossip port ${ports.join(' or ')}: exclude the port from the mesh in both directions (docs/install/networks.md#service-meshes)`;
 }
 
 export class PortWatch {

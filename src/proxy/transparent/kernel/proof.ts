@@ -86,7 +86,7 @@ export function hasSecondGateway({
 function refuseUnclearTest(options: ProofOptions): void {
   if (hasSecondGateway(options)) throw new Error('another gateway has the same ports open');
   const listeners = [options.port, options.proxyPort].flatMap((port) => listenersOn(options.calls, port) ?? []);
-  if (listeners.some(({ isFull }) => isFull)) throw new Error('a queue of new connections is full');
+  if (listeners.some(({ isFull }) => isFull)) throw new Error('a listen backlog is full');
 }
 
 /**
@@ -100,9 +100,9 @@ function routeProblem(calls: Syscalls, { family, bytes }: OwnAddress): string | 
     const unmarked = mtuTo(peer, 0);
     if (unmarked === undefined) continue;
     if (mtuTo(peer, calls.marks.toFence) !== ofLoopback)
-      return `what the app sends (fwmark ${markText(calls.marks.toFence)}) is not routed to the fence`;
+      return `the app's traffic (fwmark ${markText(calls.marks.toFence)}) is not routed to the fence`;
     if (mtuTo(peer, calls.marks.fence) !== unmarked)
-      return `what the fence sends (fwmark ${markText(calls.marks.fence)}) is not routed to the peers`;
+      return `the fence's traffic (fwmark ${markText(calls.marks.fence)}) is not routed to the peers`;
   }
   return undefined;
 }
@@ -158,14 +158,14 @@ function sendProbes(
     return () => calls.peek(receiver) > 0;
   };
   const probes: [string, Probe['hasArrived']][] = [
-    ['streams do not reach the fence', sendSyn(calls.marks.toFence)],
-    ["the fence's datagrams do not get through", sendDatagram([bytes])],
-    ["the fence's streams do not get through", sendSyn(calls.marks.fence)],
+    ['TCP connections do not reach the fence', sendSyn(calls.marks.toFence)],
+    ["the fence's UDP packets are blocked", sendDatagram([bytes])],
+    ["the fence's TCP connections are blocked", sendSyn(calls.marks.fence)],
   ];
   if (tcpSource !== 'pod') {
     // The rules drop a reply to the proxy port unless they have marked it for the fence, as they must for a reply to a
     // peer's address.
-    probes.push(["the app's answers to streams do not come back to the fence", sendSyn(calls.marks.asPeer, proxyPort)]);
+    probes.push(["the app's TCP replies do not reach the fence", sendSyn(calls.marks.asPeer, proxyPort)]);
   }
   const peers = members
     .filter((member) => member.includes(':') === (family === 6))
@@ -175,8 +175,8 @@ function sendProbes(
   if (peers.length > 0) {
     const canDial = canDialAny(new PortWatch(calls, [port]), { family, bytes }, peers);
     probes.push(
-      ["what the fence hands to the app with a member's address does not arrive", sendDatagram(peers)],
-      ["the fence's streams to other members do not leave the pod", () => canDial],
+      ["packets that the fence forwards with a member's source address do not reach the app", sendDatagram(peers)],
+      ["the fence's TCP connections to other members do not leave the pod", () => canDial],
     );
   }
   return probes.map(([problem, hasArrived]) => ({ problem: `IPv${family}: ${problem}`, hasArrived }));

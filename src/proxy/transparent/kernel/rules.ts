@@ -85,7 +85,7 @@ export function findClash(fence: Omit<FencePorts, 'fence'>, others: readonly Fen
     for (const other of others) {
       const taken = portsOf(other).find((one) => one.port === port);
       if (taken !== undefined)
-        return { setting, why: `${port} is taken: the fence ${other.fence} has it as ${taken.setting}` };
+        return { setting, why: `${port} is already used by the fence ${other.fence} as ${taken.setting}` };
     }
   }
   return undefined;

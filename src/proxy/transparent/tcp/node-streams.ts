@@ -61,7 +61,9 @@ function listen(fd: number, proxyPort: number, onStream: ConnectionHandler<net.S
     server.once('error', (cause: NodeJS.ErrnoException) => {
       server.close();
       const inUse = cause.code === 'EADDRINUSE';
-      const why = inUse ? 'is in use: another fence has the proxy port' : `cannot be listened on: ${cause.message}`;
+      const why = inUse
+        ? 'is in use: another fence is bound to the proxy port'
+        : `could not be opened: ${cause.message}`;
       reject(new StartError(inUse ? 'port_in_use' : 'socket_failed', `TCP port ${proxyPort} ${why}`, { cause }));
     });
     server.listen({ fd, backlog: BACKLOG }, () => {

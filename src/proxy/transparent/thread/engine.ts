@@ -157,7 +157,7 @@ export class EngineFence {
 
   /** Resolves when the fence's sockets are open. Rejects with a StartError. */
   async ready(): Promise<void> {
-    const message = `the engine's thread took over ${OPEN_TIMEOUT_MS} ms to open the sockets`;
+    const message = `the engine thread took more than ${OPEN_TIMEOUT_MS} ms to open the sockets`;
     const timer = setTimeout(() => this.#settle(new StartError('worker_failed', message)), OPEN_TIMEOUT_MS);
     await this.#opened.finally(() => clearTimeout(timer));
   }
@@ -180,7 +180,7 @@ export class EngineFence {
     this.#post({ type: 'rules', revision, rules });
     // A fence that is still opening its sockets applies the rules right afterwards.
     if ((await inForce) || this.#stopping || this.#dead || !this.#started) return;
-    const message = `the engine's thread has not applied the new settings within ${RULES_TIMEOUT_MS} ms`;
+    const message = `the engine thread did not apply the new settings within ${RULES_TIMEOUT_MS} ms`;
     this.#events.onFault({ code: 'worker_slow', message });
   }
 
@@ -262,7 +262,7 @@ export class EngineFence {
   /** Handles an unexpected exit of the thread. */
   died(why: string): void {
     this.#dead = true;
-    this.#settle(new StartError('worker_failed', `the engine's thread died: ${why}`));
+    this.#settle(new StartError('worker_failed', `the engine thread died: ${why}`));
     if (this.#started && !this.#stopping) this.#events.onDeath(why);
   }
 
@@ -357,9 +357,12 @@ export function startThread(events: ThreadEvents): EngineThread {
   worker.unref();
   let state: 'starting' | 'up' | 'ending' = 'starting';
   let wakeFd: number | undefined;
-  let why = 'it ended';
+  let why = 'it exited';
   let settle: (problem?: StartError) => void = () => undefined;
-  const timer = setTimeout(() => settle(failed(`took over ${START_TIMEOUT_MS} ms`)), START_TIMEOUT_MS).unref();
+  const timer = setTimeout(
+    () => settle(failed(`took more than ${START_TIMEOUT_MS} ms to start`)),
+    START_TIMEOUT_MS,
+  ).unref();
   const up = new Promise<StartError | undefined>((resolve) => {
     settle = (problem) => {
       clearTimeout(timer);
@@ -414,7 +417,7 @@ export function startThread(events: ThreadEvents): EngineThread {
 }
 
 function failed(what: string): StartError {
-  return new StartError('worker_failed', `the engine's thread ${what}`);
+  return new StartError('worker_failed', `the engine thread ${what}`);
 }
 
 /**

@@ -139,7 +139,7 @@ export class SocketAddress {
   /** Reads the sockaddr at `at` of `memory`, which must be IPv4 or IPv6. */
   constructor(memory: Buffer, at: number) {
     const read = readSockaddr(memory, at);
-    if (read === undefined) throw new TypeError('no IP address');
+    if (read === undefined) throw new TypeError('not an IP address');
     this.bytes = read.address;
     this.address = formatAddress(read.address);
     this.port = read.port;

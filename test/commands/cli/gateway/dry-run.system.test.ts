@@ -59,14 +59,14 @@ t.test('rings first, with the reason of each pod that would have no fence', asyn
 
 alertmanager.main.monitoring: 1 of 1 member
   monitoring/alertmanager-main-0  port 9094, stage auto, on node-1
-  monitoring/alertmanager-main-0  WARNING: has a wrong annotation: ringfence.dev/shield must be one of on, off, true, false, not "maybe"
+  monitoring/alertmanager-main-0  WARNING: has an invalid annotation: ringfence.dev/shield must be one of on, off, true, false, not "maybe"
 
 tempo.traces: 1 of 2 members
-  traces/tempo-querier-1          NO FENCE: is on the network of its node (hostNetwork), where a gateway installs no rules: run a fence on that node (docs/install/hosts.md)
+  traces/tempo-querier-1          NO FENCE: uses hostNetwork, which gateways do not support: run a fence on that node (docs/install/hosts.md)
   traces/tempo-ingester-0         port 7946, stage accept, on node-1
 
-In no ring that is known:
-  default/loki-backend-0          NO FENCE: lacks the label app.kubernetes.io/instance, of which its ring's name is made ({app.kubernetes.io/instance}.{namespace}): name it by ringfence.dev/cluster
+Not in any known ring:
+  default/loki-backend-0          NO FENCE: lacks the label app.kubernetes.io/instance, needed for its ring's name ({app.kubernetes.io/instance}.{namespace}): set the name with ringfence.dev/cluster
 `,
   );
   t.equal(asked[0], '/api/v1/pods app.kubernetes.io/part-of=memberlist');
@@ -87,12 +87,12 @@ t.test('a second gossip port is named once, with the annotation that fences it',
 
 consul.consul.default: 1 of 1 member
   default/c  port 8301, stage auto, on node-1
-  NOTE: gossip port 8302 of default/c gets no fence. That is Consul's WAN gossip, whose members may be in other clusters. Only if all of them run behind fences here, run "kubectl annotate --overwrite namespace default ringfence.dev/extra-ports=8302".
+  NOTE: gossip port 8302 of default/c gets no fence. That is Consul's WAN gossip, whose members may be in other clusters. If, and only if, all of them have fences in this cluster, run "kubectl annotate --overwrite namespace default ringfence.dev/extra-ports=8302".
 
 metrics.default: 2 of 2 members
   default/a  port 7946, stage auto, on node-1
   default/b  port 7946, stage auto, on node-1
-  WARNING: gossip port 9094 of default/a and default/b gets no fence. While it is open, another cluster can join there. To fence it as a separate ring, run "kubectl annotate --overwrite namespace default ringfence.dev/extra-ports=9094".
+  WARNING: gossip port 9094 of default/a and default/b gets no fence. Until it has a fence, another cluster can join on that port. To fence it as a separate ring, run "kubectl annotate --overwrite namespace default ringfence.dev/extra-ports=9094".
 `,
   );
   matches(t, JSON.parse((await look('--json')).stdout).rings[1].pods[0].unfencedPorts, [{ port: 9094 }]);
@@ -129,7 +129,7 @@ t.test('one node, as JSON', async (t) => {
             namespace: 'traces',
             name: 'tempo-querier-1',
             node: 'node-2',
-            why: 'is on the network of its node (hostNetwork), where a gateway installs no rules: run a fence on that node (docs/install/hosts.md)',
+            why: 'uses hostNetwork, which gateways do not support: run a fence on that node (docs/install/hosts.md)',
             warnings: [],
             unfencedPorts: [],
             port: 7946,
@@ -153,7 +153,7 @@ t.test('a pod of two rings stands in both, and counts once', async (t) => {
   matches(
     t,
     stdout,
-    /\nconsul\.default:8302: 1 of 1 member\n.*consul-server-0 +port 8302, stage found out at the start,/,
+    /\nconsul\.default:8302: 1 of 1 member\n.*consul-server-0 +port 8302, stage determined at startup,/,
   );
   t.equal(asked[0], '/api/v1/namespaces/default/pods app=consul');
 });
@@ -163,7 +163,7 @@ t.test('no pod at all: what to set', async (t) => {
   matches(t, await look(), {
     code: 0,
     stdout:
-      'No pod in any namespace has the labels app.kubernetes.io/part-of=memberlist or those of a known app: set gateway.selector to those of the members.\n',
+      "No pod in any namespace has the labels app.kubernetes.io/part-of=memberlist or those of a known app: set gateway.selector to match the members' pod labels.\n",
   });
   matches(t, (await look('--node', 'n')).stdout, /^No pod in any namespace on the node n has the labels/);
 });
@@ -177,7 +177,10 @@ t.test('an API server that refuses, and none at all', async (t) => {
   });
   const file = join(t.testdir({ 'g.yaml': 'gateway: {}' }), 'g.yaml');
   const outside = await ringfence(['gateway', '--dry-run', '-c', file], { KUBERNETES_SERVICE_HOST: '' });
-  matches(t, outside, { code: 78, stderr: /outside of a pod no API server is known: set gateway\.api\.server/ });
+  matches(t, outside, {
+    code: 78,
+    stderr: /the API server's address is unknown outside a pod: .*set gateway\.api\.server/,
+  });
 });
 
 t.test('files with gateway and with fences are for different commands', async (t) => {
@@ -192,12 +195,12 @@ t.test('files with gateway and with fences are for different commands', async (t
   }
   matches(t, await ringfence(['gateway', '--dry-run', '-c', fences]), {
     code: 78,
-    stderr: `${fences}: configures fences: run them with ringfence run -c ${fences}, or write gateway in place of fences\n`,
+    stderr: `${fences}: configures fences: run them with ringfence run -c ${fences}, or replace the fences section with gateway\n`,
   });
   matches(t, await ringfence(['check-config', gateway]), {
     code: 0,
     stdout: containing(
-      `${gateway}: ok, a gateway\n  pods app.kubernetes.io/part-of=memberlist in all namespaces: cluster {app.kubernetes.io/instance}.{namespace}, stage found out at the start\n`,
+      `${gateway}: ok, a gateway\n  pods app.kubernetes.io/part-of=memberlist in all namespaces: cluster {app.kubernetes.io/instance}.{namespace}, stage determined at startup\n`,
     ),
   });
 });
@@ -206,7 +209,7 @@ t.test('network policies, as kubectl takes them', async (t) => {
   const { policies } = await serve(t, PODS);
   const { code, stdout, stderr } = await policies();
   t.equal(code, 0);
-  t.equal(stderr, 'no policy: tempo.traces has members on the network of their node, which no policy can name\n');
+  t.equal(stderr, 'no policy: tempo.traces has members with hostNetwork, which a NetworkPolicy cannot select\n');
   matches(
     t,
     stdout,

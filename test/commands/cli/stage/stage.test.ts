@@ -29,7 +29,7 @@ await skipFileIf(requireLoopbackRange());
 
 const TOKEN = 'a-token-of-sixteen-characters';
 /** The member of another cluster that `asked` knows. */
-const GREEN = 'green\\x0a1 127.0.0.99: seems to belong to another cluster, not asked';
+const GREEN = 'green\\x0a1 127.0.0.99: skipped, because it seems to belong to another cluster';
 const OPEN = ['stage', 'observe', '--fleet', '--force'];
 
 /** As `ringfence stage observe --fleet --force` does it, with as much time as a busy machine needs. */
@@ -86,7 +86,7 @@ t.test('every fence of the ring, from any of them', async (t) => {
     'traces (here): enforce -> observe',
     'b-1 127.0.0.2: enforce -> observe',
     'c-1 127.0.0.3: label -> observe',
-    'd\\x0a1 127.0.0.4: dead or left according to gossip, and no fence answers',
+    'd\\x0a1 127.0.0.4: dead or left according to gossip, and no fence responds',
     GREEN,
     '',
   ]);
@@ -121,15 +121,15 @@ t.test('what stays closed is named, with what to run there; the rest is open', a
   t.strictSame(stdout.split('\n'), [
     'traces (here): enforce -> observe',
     'b-1 127.0.0.2: enforce -> observe',
-    'e-1 127.0.0.5: its fence guards another cluster, and was skipped',
+    'e-1 127.0.0.5: skipped, because its fence belongs to another cluster',
     GREEN,
     '',
   ]);
   t.strictSame(stderr, [
-    'NOT OPENED  d-1 127.0.0.4: connection refused: is the fence running?',
-    'NOT OPENED  f-1 127.0.0.6: the fence there guards another member',
-    'NOT OPENED  c-1 127.0.0.3: wrong token, or a version that does not know --fleet',
-    'run there: ringfence stage observe --force   # or accept, if the fence cannot run at observe',
+    'FAILED  d-1 127.0.0.4: connection refused: is the fence running?',
+    'FAILED  f-1 127.0.0.6: the fence at that address belongs to another member',
+    'FAILED  c-1 127.0.0.3: wrong token, or a version that does not support --fleet',
+    'run this on each of them: ringfence stage observe --force   # or accept, if the fence cannot run at observe',
   ]);
   t.equal(b.stage(), 'observe', 'it was asked again while another change was under way');
   t.equal(other.stage(), 'enforce');
@@ -143,7 +143,7 @@ t.test('a fence that is starting is known by its code, and one of an earlier rel
     const request = async () => ({ ok: false, from: 'observe', step: undefined, final: false, ...said }) as const;
     await listen(t, 1, port, asked([['b-1', 2]]));
     await listen(t, 2, port, changed(fenceOf('b-1'), { adoption: { machine: { request } } }));
-    matches(t, await openAll(t, port), { code: 0, stdout: /b-1 127.0.0.2: its app does not gossip yet/ });
+    matches(t, await openAll(t, port), { code: 0, stdout: /b-1 127.0.0.2: its app has not gossiped yet/ });
   }
 });
 
@@ -182,9 +182,9 @@ t.test('an answer that does not show an open stage opens nothing', async (t) => 
   t.equal(code, 1);
   matches(t, stdout, /^e-1 127\.0\.0\.5: label -> observe$/m);
   t.strictSame(stderr.slice(0, -1), [
-    'NOT OPENED  b-1 127.0.0.2: it says that its stage is none',
-    'NOT OPENED  c-1 127.0.0.3: it says that its stage is enforce',
-    'NOT OPENED  d-1 127.0.0.4: stuck',
+    'FAILED  b-1 127.0.0.2: it reports stage none',
+    'FAILED  c-1 127.0.0.3: it reports stage enforce',
+    'FAILED  d-1 127.0.0.4: stuck',
   ]);
 });
 
@@ -213,7 +213,7 @@ t.test('who does not answer holds up nobody for longer than the time there is', 
   t.teardown(() => mute.close());
   const { code, stderr } = await openAll(t, port, 3_000);
   t.equal(code, 1);
-  matches(t, stderr.at(-2), /^NOT OPENED {2}g-1 127\.0\.0\.7: no answer within \d+ ms$/);
+  matches(t, stderr.at(-2), /^FAILED {2}g-1 127\.0\.0\.7: no response within \d+ ms$/);
 });
 
 t.test('without the token nothing is changed: one open fence among closed ones is cut off', async (t) => {
@@ -239,10 +239,10 @@ t.test('fences of one process: of one ring all, of several the one that is named
   t.teardown(() => server.stop());
   const open = (...args: string[]) => ringfence([...OPEN, ...args, '--admin', `http://127.0.0.1:${port}`]);
   matches(t, await open(), { code: 1, stderr: /choose one with --ring: blue, / });
-  matches(t, await open('--ring', 'red'), { code: 1, stderr: /no ring named red here; there are: blue, / });
+  matches(t, await open('--ring', 'red'), { code: 1, stderr: /no ring named red here; known rings: blue, / });
   matches(t, await open('--ring', 'blue'), {
     code: 0,
-    stdout: /^traces \(here\).*\nsecond \(here\).*\n.*, not asked\n$/,
+    stdout: /^traces \(here\).*\nsecond \(here\).*\n.*: skipped, because it seems to belong to another cluster\n$/,
   });
   t.strictSame(
     [one, two, green].map((fence) => fence.stage()),
@@ -270,8 +270,8 @@ t.test('a step is taken by all fences, and waits for no foreigner and nobody who
   t.strictSame(stdout.split('\n'), [
     'traces (here): accept -> label',
     'b-1 127.0.0.2: accept -> label',
-    'gone 127.0.0.3: dead or left according to gossip, and no fence answers',
-    'x-1 127.0.0.4: seems to belong to another cluster, not asked',
+    'gone 127.0.0.3: dead or left according to gossip, and no fence responds',
+    'x-1 127.0.0.4: skipped, because it seems to belong to another cluster',
     '',
   ]);
   t.equal(stagesOf(here, b), 'label label');
@@ -305,12 +305,12 @@ t.test('no fence steps if one refuses, is silent, or is too old to check', async
   const { code, stdout, stderr } = await stepAll(t, port, 'label');
   matches(t, [code, stdout, requests], [1, '', 1]);
   matches(t, stderr, [
-    /^ringfence: no fence went to label/,
+    /^ringfence: no fence changed to label/,
     /c-1 127.0.0.3: label is not safe: z 10.0.0.7: drops labelled pings$/,
     /d-1 127.0.0.4: connection refused/,
-    /e-1 127.0.0.5: .*this version cannot check a step/,
+    /e-1 127.0.0.5: .*this version cannot check a stage change/,
     /f-1 127.0.0.6: connection refused/,
-    /run this at each fence instead: ringfence stage label$/,
+    /run this on each fence instead: ringfence stage label$/,
   ]);
   t.equal(stagesOf(here, b, c), 'accept accept accept');
 });
@@ -321,7 +321,7 @@ t.test('where every fence has answered, the refusal does not advise to go fence 
   await listen(t, 1, port, asked([['b-1', 2]]));
   await listen(t, 2, port, refusing);
   const { stderr } = await stepAll(t, port, 'label');
-  matches(t, stderr, [/^ringfence: no fence went to label/, /b-1 127.0.0.2: label is not safe/]);
+  matches(t, stderr, [/^ringfence: no fence changed to label/, /b-1 127.0.0.2: label is not safe/]);
 });
 
 t.test('a forced step down does not wait for a member without a fence, and any other step does', async (t) => {
@@ -341,7 +341,7 @@ t.test('a forced step down does not wait for a member without a fence, and any o
   t.equal(stagesOf(here, b), 'enforce enforce');
   matches(t, await force('accept'), {
     code: 1,
-    stderr: [/^NOT MOVED +bare 127.0.0.3: connection refused/, /^run there/],
+    stderr: [/^FAILED +bare 127.0.0.3: connection refused/, /^run this on each/],
   });
   t.equal(stagesOf(here, b), 'accept accept');
   await force('label');
@@ -355,7 +355,7 @@ t.test('a fence that fails between the check and the step is named', async (t) =
   await listen(t, 2, port, changed(fenceOf('b-1', {}, 'accept'), { adoption: { machine: { request } } }));
   matches(t, await stepAll(t, port, 'label'), {
     code: 1,
-    stderr: ['NOT MOVED  b-1 127.0.0.2: stuck', 'run there: ringfence stage label'],
+    stderr: ['FAILED  b-1 127.0.0.2: stuck', 'run this on each of them: ringfence stage label'],
   });
 });
 
@@ -397,13 +397,13 @@ t.test("gateways answer for their pods, without the API server and without the p
   matches(t, await openAll(t, port), { code: 0, stderr: [] });
   t.equal(stagesOf(here, b, unborn, sidecar), 'observe observe observe observe');
   await third.stop();
-  const silent = [/the gateway of node-3: connection refused/, /127.0.0.13: connection refused/];
+  const silent = [/the gateway on node-3: connection refused/, /127.0.0.13: connection refused/];
   matches(t, await stepAll(t, port, 'accept'), {
     code: 1,
-    stderr: [/no fence went to accept/, ...silent, /at each fence instead/],
+    stderr: [/no fence changed to accept/, ...silent, /on each fence instead/],
   });
   t.equal(stagesOf(here, b, sidecar), 'observe observe observe');
-  matches(t, await openAll(t, port), { code: 1, stderr: [silent[1], /^run there/] });
+  matches(t, await openAll(t, port), { code: 1, stderr: [silent[1], /^run this on each/] });
 });
 
 t.test('a ring without a pod on this node is found among the gateways that the leader told', async (t) => {
@@ -446,10 +446,10 @@ t.test('a pod that gateways skip is named with the reason, and the way back work
   const here = knowing(at('bare', 30));
   await gatewayAt(t, 1, port, here, [1]);
   const skipped = /bare 127.0.0.30: connection refused.*because it has opted out/;
-  matches(t, await openAll(t, port), { code: 1, stderr: [skipped, /^run there/] });
+  matches(t, await openAll(t, port), { code: 1, stderr: [skipped, /^run this on each/] });
   matches(t, await stepAll(t, port, 'accept'), {
     code: 1,
-    stderr: [/no fence went/, skipped, /ringfence stage accept --ring blue +# in the gateway's pod/],
+    stderr: [/no fence changed/, skipped, /ringfence stage accept --ring blue +# in the gateway's pod/],
   });
   t.equal(here.stage(), 'observe');
   await ringfence(['stage', 'accept', '--ring', 'blue', '--admin', `http://127.0.0.1:${port}`, '--token', TOKEN]);

@@ -49,7 +49,7 @@ t.test("the verdict is the cluster's, also for a ring that has no pod on this no
   matches(t, text, /^loki\.logs has merged\./);
   matches(t, text, /loki\.logs +app +8 of 9 +accept +label \(spec\) +loki\.logs has merged\n +tempo\.prod /);
   matches(t, text, /PROBLEM: No answer from node-7.*\nPROBLEM: loki\.logs: The spec is refused\./);
-  matches(t, await status('--ring', 'loki.logs'), /^loki\.logs has merged\..*This node has no fence in the ring/s);
+  matches(t, await status('--ring', 'loki.logs'), /^loki\.logs has merged\..*This node has no fence in this ring/s);
 });
 
 t.test("without a leader the verdict is this node's, and says so", async (t) => {

@@ -53,7 +53,7 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
   ];
   t.strictSame(lines, [
     'node node-1: 3 of 4 pods fenced, in 2 rings',
-    'API server: ok, last heard N s ago',
+    'API server: ok, last response N s ago',
     '',
     'Fenced, but with a problem:',
     '  default/a, default/b, default/g: the app is down',
@@ -63,12 +63,12 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
     '',
     "it's: observe (rejects nothing yet); 1 of 1 pod fenced",
     '  next      accept is NOT SAFE: 10.0.0.3 is default/z of the ring z: is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that it belongs to this ring',
-    '  passes    10.0.0.9 is default/z of the ring z: 1 frame from it, peer_not_admitted; accept will reject it',
+    '  allowed   10.0.0.9 is default/z of the ring z: 1 packet or connection from it, peer_not_admitted; accept will reject it',
     ...notes,
     '',
     'one: observe (rejects nothing yet); 2 of 2 pods fenced',
     '  next      accept is safe: ringfence stage accept --ring one --admin URL',
-    '  passes    10.0.0.9 is default/z of the ring z: 2 frames from it, peer_not_admitted; accept will reject it',
+    '  allowed   10.0.0.9 is default/z of the ring z: 2 packets or connections from it, peer_not_admitted; accept will reject it',
     ...notes,
     '',
   ]);
@@ -79,7 +79,7 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
   );
   matches(t, await call('status', '--verbose', '--ring', 'two'), {
     code: 1,
-    stderr: "ringfence: no ring named two here; there are: it's, one\n",
+    stderr: "ringfence: no ring named two here; known rings: it's, one\n",
   });
   matches(
     t,
@@ -97,18 +97,18 @@ t.test('every member of each ring once', async (t) => {
   const names = async (...args: string[]) => {
     const { stdout } = await call('status', '--verbose', '--fleet', ...args);
     return stdout
-      .replace(/^3 fences in 2 rings on 1 node\nOther nodes were not asked: run this in a gateway's pod.*/, '')
+      .replace(/^3 fences in 2 rings on 1 node\nOther nodes were not queried: run this in a gateway's pod.*/, '')
       .split('\n')
       .map((line) => /^\S.*|^ {2}\S+(?= +10\.)/.exec(line)?.[0].trim())
       .filter(Boolean);
   };
-  const one = ['one, as default/a sees it: observe; accept is safe', 'b', 'c', 'a'];
-  t.strictSame(await names(), [...one, 'two, as default/g sees it: observe; accept is safe', 'c']);
+  const one = ['one, as seen by default/a: observe; accept is safe', 'b', 'c', 'a'];
+  t.strictSame(await names(), [...one, 'two, as seen by default/g: observe; accept is safe', 'c']);
   t.strictSame(await names('--ring', 'one'), one);
   t.strictSame((await names('--fence', 'default/b')).slice(1), ['default/b: observe; accept is safe', 'a', 'c']);
   matches(t, await call('status', '--verbose', '--fleet', '--ring', 'x'), {
     code: 1,
-    stderr: /no ring named x here; there are: one, two/,
+    stderr: /no ring named x here; known rings: one, two/,
   });
 });
 
@@ -122,16 +122,16 @@ t.test('all fences of a ring advance together, or none does', async (t) => {
   matches(
     t,
     some.stderr,
-    /^ringfence: one: 2 of 2 fences did not go to accept\n {2}default\/a: .* another fence refused\n {2}default\/b: accept is not safe\n/,
+    /^ringfence: one: 2 of 2 fences did not change to accept\n {2}default\/a: .* another fence refused\n {2}default\/b: accept is not safe\n/,
   );
   matches(
     t,
     some.stderr,
-    new RegExp(`^  would cut: a 10\\.0\\.0\\.1: ${why}\\n  would cut: c 10\\.0\\.0\\.3: ${why}$`, 'm'),
+    new RegExp(`^  would cut off: a 10\\.0\\.0\\.1: ${why}\\n  would cut off: c 10\\.0\\.0\\.3: ${why}$`, 'm'),
   );
   const forced = await call('stage', 'accept', '--ring', 'one', '--force');
   matches(t, forced, { code: 0, stderr: '' });
-  matches(t, forced.stdout, /^one: observe -> accept, 2 of 2 fences on this node\n {2}cuts: a 10/);
+  matches(t, forced.stdout, /^one: observe -> accept, 2 of 2 fences on this node\n {2}cuts off: a 10/);
   t.strictSame(
     [a, b, g].map((fence) => fence.stage()),
     ['accept', 'accept', 'observe'],
@@ -162,8 +162,8 @@ t.test('a node full of pods fits a screen, and what is odd is said at all', asyn
   matches(t, shown, /^ring-0: observe to accept \(1 at observe, 9 at accept\); 10 of 10 pods fenced$/m);
   matches(t, shown, /^ {2}default\/pod-0, default\/pod-2, default\/pod-4 and 27 more: the app is down$/m);
   matches(t, shown, /^ {2}and 19 more; see --json$/m);
-  matches(t, shown, /^API server: PROBLEM, last heard 60 s ago: connection refused\. /m);
-  matches(t, formatGateway({ apiServer: { isKnown: true } }, 0), /^No pod here has the labels of gateway\.selector/m);
+  matches(t, shown, /^API server: PROBLEM, last response 60 s ago: connection refused\. /m);
+  matches(t, formatGateway({ apiServer: { isKnown: true } }, 0), /^No pod on this node matches gateway\.selector/m);
   const [ring = {}] = rings;
   const merged = {
     mergeAlarms: { total: 7, shown: ['RINGS MERGE: x\u001b'] },
@@ -172,13 +172,13 @@ t.test('a node full of pods fits a screen, and what is odd is said at all', asyn
   };
   const odd = formatGateway({ rings: [{ ...ring, ...merged }, 7, null], pods: [null] }, 0);
   matches(t, odd, /^ {2}ALARM {5}RINGS MERGE: x\?\n {12}and 6 more\n {2}to do {5}annotate the pods/m);
-  matches(t, odd, /^ {2}DOUBTFUL {2}two apps\n {2}next {6}advances by itself; w$/m);
+  matches(t, odd, /^ {2}warning {3}two apps\n {2}next {6}advances automatically; w$/m);
   matches(t, odd, /^API server: has not listed the pods yet$/m);
 });
 
 t.test('frames that passed at an earlier stage are told in the past tense', async (t) => {
   const rejected = { shown: [{ address: '10.0.0.9', wouldRejectAt: 'accept' }] };
   const textAt = (stages: Fields): string => String(formatGateway({ rings: [{ name: 'one', stages, rejected }] }, 0));
-  matches(t, textAt({ enforce: 1 }), /passed .*; that was before accept/);
-  matches(t, textAt({ observe: 1, accept: 1 }), /passes .*; accept will reject it/);
+  matches(t, textAt({ enforce: 1 }), /allowed .*; that was before accept/);
+  matches(t, textAt({ observe: 1, accept: 1 }), /allowed .*; accept will reject it/);
 });

@@ -34,7 +34,7 @@ t.test('a sidecar', async (t) => {
     /^ {2}note +NO DSCP MARKS from prod-1 10\.0\.0\.1: gossip with that member would stop while this fence is down\./,
     /^ +note +No DSCP marks arrive from prod-1 10\.0\.0\.1\. At stage label/,
   ]);
-  matches(t, text, /label is safe\n +note +No DSCP marks.*DSCP marks +arrive from 3 of 4 members/s);
+  matches(t, text, /label is safe\n +note +No DSCP marks.*DSCP marks +received from 3 of 4 members/s);
   matches(t, (await statusOf(state)).fences[0], {
     away: { fences: 1, count: 1, seconds: 125, passed: 1_204, dropped: 17 },
     marks: { arriving: 3, missing: { total: 1, shown: ['prod-1 10.0.0.1'] }, losses: ['gossip'] },
@@ -81,7 +81,7 @@ t.test('a brief absence is told for minutes and then only counted, and a long on
   matches(t, (await overview(heldSidecar({ ms: 3_500 }))).away, { isLong: false, head: 'The fence was down for 4 s' });
   const past = heldSidecar({ ms: 3_500, agoMs, unmarked: [] });
   matches(t, linesWith(await status(t, past), /away|downtime/i), [
-    /^ {2}away +4 s in the last hour; the kernel passed 1204/,
+    /^ {2}downtime +4 s in the last hour; the kernel fallback passed 1204/,
   ]);
   matches(t, await overview(past), { away: null, rings: [{ facts: including({ value: 'for 4 s' }) }] });
   matches(t, (await overview(heldSidecar({ ms: 35_000, count: 10, agoMs }))).away, {
@@ -92,7 +92,7 @@ t.test('a brief absence is told for minutes and then only counted, and a long on
 
 t.test('watch says it once on the screen, and in a pipe once for each absence', async (t) => {
   const first = await overview(heldGateway({ ms: 125_000 }));
-  const said = /60 fences were down for 125 s\. That ended at \d\d:\d\d:\d\d UTC\./;
+  const said = /60 fences were down for 125 s\. This ended at \d\d:\d\d:\d\d UTC\./;
   for (const view of ['ring', 'all'] as const) {
     const known = { overview: first, nowMs: 0, lost: undefined };
     const { lines } = frameOf(known, { ...START, view }, { columns: 200, rows: 100 });

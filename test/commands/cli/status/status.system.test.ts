@@ -48,7 +48,7 @@ t.test('status: the next step and every line that stands against it', async (t) 
   const { code, stdout } = await ringfence(['status', '--verbose', ...admin]);
   t.equal(code, 0);
   matches(t, stdout, /^ {2}next {11}label is NOT SAFE$/m);
-  matches(t, stdout, /^ {17}cuts {5}tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m);
+  matches(t, stdout, /^ {17}cuts off tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m);
   matches(t, stdout, /^ {17}unknown {2}10\.0\.0\.9: is in DNS, but has never appeared in gossip$/m);
   matches(
     t,
@@ -84,7 +84,7 @@ t.test('stage: a refusal names whom it would cut, force says whom it cuts', asyn
   matches(
     t,
     refused.stderr,
-    /^ {2}would cut: tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m,
+    /^ {2}would cut off: tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m,
   );
   matches(t, refused.stderr, /^ {2}unknown: 10\.0\.0\.9: is in DNS, but has never appeared in gossip$/m);
   const outsider = '  note: foreign member x 10.0.0.3 (label "green"): advancing cuts it off, as intended';
@@ -94,7 +94,7 @@ t.test('stage: a refusal names whom it would cut, force says whom it cuts', asyn
     stderr: '',
     stdout: [
       'traces: accept -> label',
-      '  cuts: tempo-ingester-3 10.0.3.7: drops labelled pings (its fence is at observe)',
+      '  cuts off: tempo-ingester-3 10.0.3.7: drops labelled pings (its fence is at observe)',
       '  unknown: 10.0.0.9: is in DNS, but has never appeared in gossip',
       outsider,
       '',
@@ -123,17 +123,20 @@ t.test('answers of other versions and of other programs', async (t) => {
   await new Promise<void>((resolve) => server.listen(port, '127.0.0.1', resolve));
   t.teardown(() => server.close());
   const call = (...args: string[]) => ringfence([...args, '--admin', `http://127.0.0.1:${port}`]);
-  matches(t, await call('status'), { code: 0, stdout: /adoption {7}not reported: the fence runs another version/ });
+  matches(t, await call('status'), {
+    code: 0,
+    stdout: /stage details {2}not reported, because the fence runs a different version/,
+  });
   adoption = undefined;
   matches(t, await call('status'), { code: 0, stdout: /not reported/ });
-  matches(t, await call('status', '--fleet'), { code: 1, stderr: /answered 404/ });
+  matches(t, await call('status', '--fleet'), { code: 1, stderr: /returned HTTP 404/ });
   answer = odd;
   matches(t, await call('status'), { code: 0, stdout: /^ {2}next {11}undefined is unknown$/m });
   for (const wrong of [null, [], { fences: 7 }, { fences: [null] }, { fences: [{ name: 1, stage: 'label' }] }]) {
     adoption = wrong;
     matches(t, await call('status', '--fleet'), {
       code: 1,
-      stderr: 'ringfence: the answer to /api/v1/adoption is not that of a fence\n',
+      stderr: 'ringfence: the response to /api/v1/adoption did not come from a fence\n',
     });
   }
   adoption = { fences: [] };

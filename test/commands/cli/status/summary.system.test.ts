@@ -24,7 +24,7 @@ t.test('a merged ring of three fences has one alarm, and the remedy as its next 
     const text = await status(t, processOf(...fences), ...flags);
     matches(t, text, /^tempo\.prod has merged with tempo\.dev\./);
     t.equal(text.match(/has merged/g)?.length, 1);
-    matches(t, text.match(/^ {2}ALARM.*/gm), [/dev-0 came in from tempo\.dev at .* UTC\. Introduced by/]);
+    matches(t, text.match(/^ {2}ALARM.*/gm), [/dev-0 joined from tempo\.dev at .* UTC\. Introduced by/]);
     matches(t, text, /^ {2}next {6}.* the rings.*^ +quarantine: true$/ms);
     matches(t, text, /^ {2}dev-0 +10\.9\.0\.1:7946 +alive +FOREIGN/m);
     lacks(t, text, /is safe/);
@@ -37,7 +37,7 @@ t.test('frames that passed at observe are no warning once the ring rejects their
   fence.knock({ wouldRejectAt: 'accept' });
   fence.knock({});
   const text = await status(t, processOf(fence));
-  matches(t, text, /^ {2}rejected {2}Frames from .* Some passed while the ring was at observe\.$/m);
+  matches(t, text, /^ {2}rejected {2}Traffic from .* Some was allowed while the ring was at observe\.$/m);
 });
 
 t.test('a healthy ring names the command for its next step', async (t) => {
@@ -64,7 +64,7 @@ t.test('members that block the step or have no fence are named, and the rest is 
     text,
     /^ {2}next {6}accept is NOT SAFE\.\n( {12}would cut off prod-.*\n){3} {12}and 35 more; see --verbose$/m,
   );
-  matches(t, text, /^ {2}no fence {2}No fence answers at prod-7\.$/m);
+  matches(t, text, /^ {2}no fence {2}No fence responds for prod-7\.$/m);
   matches(t, text, /^ {2}and 34 more members; see --fleet --verbose$/m);
 });
 
@@ -105,7 +105,7 @@ t.test('a gateway with many rings puts the one that needs an operator first', as
   matches(
     t,
     await status(t, state, '--fleet'),
-    /^14 fences in 14 rings on 1 node\nOther nodes were not asked.*\n\nring-9: /,
+    /^14 fences in 14 rings on 1 node\nOther nodes were not queried.*\n\nring-9: /,
   );
   lacks(t, await status(t, state, '--ring', 'ring-3'), /ring-9|default\/x/);
 });

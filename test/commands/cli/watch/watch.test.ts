@@ -101,7 +101,7 @@ t.test('a pipe gets only what changed', async (t) => {
   matches(t, after(withMembers([{ ...member(0), state: 'suspect' }], { findings: [] })), [
     'one: members: own 0, foreign 1, unknown 0',
     /^one: member \S+-0 \S+: suspect, FOREIGN/,
-    'one: problem ended: down for 6 s',
+    'one: problem cleared: down for 6 s',
     /^one: member \S+-1 \S+: no longer listed$/,
   ]);
   t.strictSame(
@@ -130,7 +130,7 @@ t.test('events come in pieces, and a silent stream is lost', async (t) => {
   const next = news.next();
   await settle();
   await clock.pass(SILENCE_MAX_MS);
-  t.strictSame((await next).value, { kind: 'lost', why: 'silent for 15 s' });
+  t.strictSame((await next).value, { kind: 'lost', why: 'no data for 15 s' });
 });
 
 t.test('what is no fence with events is refused at the start', async (t) => {

@@ -181,7 +181,7 @@ t.test('a fragment that does not fit discards its datagram', async (t) => {
     ['a second end', [C, { offset: 24, text: 'dd', more: false }]],
     ['an end before what is there', [{ offset: 24, text: 'xxxxxxxx' }, C]],
     ['more behind the end', [C, { offset: 24, text: 'xxxxxxxx' }]],
-    ['nothing in it', [{ offset: 8, text: '' }]],
+    ['empty', [{ offset: 8, text: '' }]],
     ['beyond what IP can carry', [{ offset: 65_528, text: 'xxxxxxxx' }]],
     ['cut by a snapshot length', [{ ...A, missing: 4 }]],
   ];

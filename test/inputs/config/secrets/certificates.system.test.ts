@@ -69,8 +69,8 @@ t.test('a rotation is taken up once two looks agree, and the last good files sta
   write('cert', second.cert);
   await files.check();
   await files.check();
-  t.strictSame(said, ['the last good certificate stays in use: key: it is not the key of the certificate in cert']);
-  matches(t, files.problem(), /key: it is not the key of the certificate in .*cert$/);
+  t.strictSame(said, ['still using the last valid certificate: key: it does not match the certificate in cert']);
+  matches(t, files.problem(), /key: it does not match the certificate in .*cert$/);
   t.equal(context(), before);
   write('key', second.key);
   await files.check();
@@ -78,7 +78,7 @@ t.test('a rotation is taken up once two looks agree, and the last good files sta
   await Promise.all([files.check(), files.check()]);
   t.not(context(), before);
   t.strictSame(said.slice(1), [
-    `new certificates are in use, valid until ${secondEnds}`,
+    `loaded new certificates, valid until ${secondEnds}`,
     'the certificate files are valid again',
   ]);
   t.equal(files.problem(), undefined);
@@ -86,15 +86,15 @@ t.test('a rotation is taken up once two looks agree, and the last good files sta
   await files.check();
   await files.check();
   await files.check();
-  t.strictSame(said.slice(3), ['the last good certificate stays in use: ca: no such file'], 'said once');
+  t.strictSame(said.slice(3), ['still using the last valid certificate: ca: no such file'], 'said once');
   lacks(t, said.join(), /PRIVATE|BEGIN/);
 });
 
 const broken: Readonly<Record<string, readonly [Readonly<Record<string, string>>, string]>> = {
-  'no certificate': [{ cert: 'hello' }, 'cert: it holds no PEM certificate'],
-  'no key': [{ key: first.cert }, 'key: it holds no PEM private key, or one that asks for a passphrase'],
-  "another's key": [{ key: second.key }, 'key: it is not the key of the certificate in cert'],
-  'no CA': [{ ca: '' }, 'ca: it holds no PEM certificate'],
+  'no certificate': [{ cert: 'hello' }, 'cert: it contains no PEM certificate'],
+  'no key': [{ key: first.cert }, 'key: it contains no PEM private key, or the key needs a passphrase'],
+  "another's key": [{ key: second.key }, 'key: it does not match the certificate in cert'],
+  'no CA': [{ ca: '' }, 'ca: it contains no PEM certificate'],
   'half a chain': [
     { cert: `${first.cert}-----BEGIN CERTIFICATE-----\nbm90IG9uZQ==\n-----END CERTIFICATE-----\n` },
     'cert: it cannot be used for TLS with key and ca',
@@ -161,7 +161,7 @@ t.test('certificate files that cannot be used: exit code 78, naming the file', a
   const other = authority.issue('other', ['127.0.0.1']);
   const cases: readonly (readonly [string, string, RegExp])[] = [
     [join(tlsDir, 'gone.crt'), one.keyFile, /tls: .*gone\.crt: no such file$/m],
-    [one.certFile, other.keyFile, /tls: .*other\.key: it is not the key of the certificate in .*one\.crt$/m],
+    [one.certFile, other.keyFile, /tls: .*other\.key: it does not match the certificate in .*one\.crt$/m],
   ];
   for (const [certFile, keyFile, message] of cases) {
     const fence = {
@@ -205,7 +205,7 @@ t.test('a certificate file that breaks is seen in the status and the metrics, an
   matches(
     t,
     await get('/api/v1/status'),
-    /TLS: the last good certificate stays in use: .*breaks\.crt: it holds no PEM/,
+    /TLS: still using the last valid certificate: .*breaks\.crt: it contains no PEM/,
   );
   child.kill('SIGKILL');
   await finished;

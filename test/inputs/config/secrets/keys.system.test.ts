@@ -59,7 +59,7 @@ t.test('a file that cannot be used at the start is named', async (t) => {
     message: /\/b: line 1 is not base64 or hex/,
   });
   const tooMany = Array.from({ length: KEYRING_KEYS_MAX }, (_, i) => i + 1);
-  await rejects(t, watch(t, { a: base64(...tooMany), b: base64(99) }), { message: /more than 32 keys together/ });
+  await rejects(t, watch(t, { a: base64(...tooMany), b: base64(99) }), { message: /more than 32 keys in total/ });
 });
 
 t.test('a rotation is taken up at the second look that agrees', async (t) => {
@@ -102,10 +102,10 @@ t.test('the last good keys stay in use while a file is broken, and that is said 
   await settle();
   t.strictSame(keys.bytes(), [key(4), key(2)]);
   const expected = [
-    'the last good keys stay in use: b: it holds no key',
-    'the last good keys stay in use: a: no such file',
+    'still using the last valid keys: b: it contains no key',
+    'still using the last valid keys: a: no such file',
     'the key files can be read again',
-    'the last good keys stay in use: a: it holds no key',
+    'still using the last valid keys: a: it contains no key',
     'the gossip keys changed: 2 are in use',
     'the key files can be read again',
   ];
@@ -213,15 +213,15 @@ t.test('a full key log, in which keys repeat', async (t) => {
 t.test('what is no key file is refused with a reason that holds nothing of it', async (t) => {
   const good = base64Of(A);
   const cases: [string, string | Uint8Array, RegExp][] = [
-    ['nothing', '', /^it holds no key$/],
-    ['comments alone', '# x\n\n', /^it holds no key$/],
-    ['an empty array', '[]', /^it holds no key$/],
+    ['nothing', '', /^it contains no key$/],
+    ['comments alone', '# x\n\n', /^it contains no key$/],
+    ['an empty array', '[]', /^it contains no key$/],
     ['a passphrase', 'correct horse battery staple', /^line 1 is not base64 or hex/],
     ['24 characters with a slip', `${good.slice(0, 10)}$${good.slice(11)}`, /^line 1 is not base64 or hex/],
     ['base64 of a wrong length', `${good}\n${base64Of(keyOf(17, 1))}`, /^line 2 has 17 bytes/],
     ['hex that lacks a digit', `${hexOf(A).slice(1)}\n`, /^line 1 has 31 hex digits; a key has 32, 48 or 64$/],
     ["Consul's configuration", `{ "encrypt": "${good}" }`, /^it is a JSON object; .* the value of encrypt/],
-    ['a listing of 32 characters', `  ${base64Of(keyOf(16, 1))} [3/3]\n`, /^line 1 has more text after its key/],
+    ['a listing of 32 characters', `  ${base64Of(keyOf(16, 1))} [3/3]\n`, /^line 1 has extra text after the key/],
     ['an env file', `GOSSIP_KEY=${good}`, /^line 1 looks like a setting with its name/],
     ['a template of 16 characters', '{{ .gossipKey }}', /^line 1 is not base64 or hex/],
     ['a certificate', `-----BEGIN CERTIFICATE-----\n${good}`, /^it is a PEM file/],
@@ -270,7 +270,7 @@ t.test('the configuration names a key file that cannot be used', async (t) => {
   for (const [name, why] of [
     ['missing', 'no such file'],
     ['broken', 'line 2 has 15 bytes as base64; a key has 16, 24 or 32'],
-    ['empty', 'it holds no key'],
+    ['empty', 'it contains no key'],
   ] as const) {
     const { code, stderr, stdout } = await run(`["${join(dir, 'good')}", "${join(dir, name)}"]`);
     t.equal(code, 78, name);

@@ -244,7 +244,9 @@ async function changeVersion(t: Test, cluster: Cluster, version: gateways.Versio
     'every fence took its stage from the stored state, and found nothing wrong with it',
   );
   t.strictSame(await storedObjects(cluster), objectsBefore, 'the objects are whole, and of the same installation');
-  const aboutPodFile = (await gateways.logLines(cluster)).filter((line) => JSON.stringify(line).includes('known pods'));
+  const aboutPodFile = (await gateways.logLines(cluster)).filter((line) =>
+    JSON.stringify(line).includes('pod cache file'),
+  );
   t.strictSame(aboutPodFile, [], 'no gateway found anything wrong with the pod file');
   const now = storedState(cluster);
   const kept = (name: string) => now.find((fence) => fence.name === name)?.addresses ?? [];

@@ -99,7 +99,7 @@ export function loseApiServer(t: Test, cluster: Cluster): Promise<void> {
   const [node, other] = cluster.nodes;
   return losingNobody(t, cluster, async () => {
     cluster.setApi('refuses the token');
-    await untilApiProblem(cluster, /answers 401/);
+    await untilApiProblem(cluster, /returned HTTP 401/);
     cluster.setApi('away');
     await sleep(WATCH_MS);
     await handOver(t, cluster, node);

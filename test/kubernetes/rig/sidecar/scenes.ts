@@ -121,7 +121,7 @@ export async function isLeftAloneByGateway(t: Test, { cluster: { gateway }, old,
     touched.map(({ name }) => name),
     [old.name],
   );
-  matches(t, JSON.stringify(await gateway.get('/api/v1/status')), /has a fence of its own, in a sidecar/);
+  matches(t, JSON.stringify(await gateway.get('/api/v1/status')), /already has a fence in a sidecar/);
 }
 
 export async function leaves(t: Test, ring: Ring): Promise<void> {

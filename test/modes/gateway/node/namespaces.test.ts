@@ -59,7 +59,7 @@ t.test('finds the namespace of a pod by its addresses', async (t) => {
   await t.test('the directory is away', async (t) => {
     renameSync(directory, `${directory}-away`);
     await clock.pass(5_000);
-    matches(t, problems, [/cannot be read: no pod of this node can be fenced/]);
+    matches(t, problems, [/cannot be read, so no pod on this node can be fenced/]);
     t.equal(namespaces.find(['10.0.0.1']), join(directory, 'a'), 'what was found stays');
     renameSync(`${directory}-away`, directory);
     await clock.pass(5_000);

@@ -35,7 +35,7 @@ t.test('each command gets its own result, the same as without a shell', { skip }
       done('C\n'),
     ]);
   }
-  t.strictSame(await shell.run('false', [], ''), { outcome: 'failed', why: 'ended with status 1' });
+  t.strictSame(await shell.run('false', [], ''), { outcome: 'failed', why: 'exited with status 1' });
 });
 
 t.test('arguments and input stay text', { skip }, async (t) => {

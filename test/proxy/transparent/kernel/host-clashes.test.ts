@@ -36,12 +36,16 @@ t.test('routing of others', async (t) => {
     clash(...CILIUM, ...TAILSCALE, own(5_269), WG_QUICK, { priority: 100, fwmark: '0x1', table: '100' }),
     undefined,
   );
-  matches(t, clash({ priority: 7, fwmark: '0x70', table: '5' }), /tests fwmark 0x70, .*`ip -4 rule`, preference 7/);
+  matches(t, clash({ priority: 7, fwmark: '0x70', table: '5' }), /matches fwmark 0x70, .*`ip -4 rule`, preference 7/);
   matches(t, clash({ priority: 7, fwmark: '0x4', fwmask: '0x4', table: '5' }), /0x4\/0x4, .* mark 0x74/);
-  matches(t, clash({ priority: 7, fwmark: '0', fwmask: '0xff', table: '5' }), /tests fwmark 0\/0xff/);
+  matches(t, clash({ priority: 7, fwmark: '0', fwmask: '0xff', table: '5' }), /matches fwmark 0\/0xff/);
   matches(t, clash({ priority: 7, table: '7946' }), /looks up table 7946/);
-  matches(t, clash(LOCAL, { priority: 0, table: '5' }), /leaves no room/);
-  matches(t, findRoutingClash('-6', [MAIN], [{ dst: 'default', dev: 'eth0' }]), /table 7946 holds routes/);
+  matches(t, clash(LOCAL, { priority: 0, table: '5' }), /has the highest priority/);
+  matches(
+    t,
+    findRoutingClash('-6', [MAIN], [{ dst: 'default', dev: 'eth0' }]),
+    /table 7946 contains another program's routes/,
+  );
 });
 
 t.test('firewall rules of others', async (t) => {

@@ -157,12 +157,12 @@ t.test('options', async (t) => {
   matches(t, why({}, { fences: [] }), /no fence/);
   matches(t, why({}, { uid: 1337 }), /Istio/);
   matches(t, why({}, { uid: 0 }), /uid 0 /);
-  matches(t, why({ proxyPort: 7950 }), /7950 is a gossip port/);
+  matches(t, why({ proxyPort: 7950 }), /7950 is also a gossip port/);
   matches(t, why({ port: 70_000 }), /70000 is not a valid port/);
   matches(t, why({ fence: 'a"; flush ruleset' }), /fence name/, 'nothing gets into the rules by a name');
-  matches(t, why({ port: 8301 }), /^port of the fence lan: 8301 is taken: the fence traces has it as port$/);
-  matches(t, why({ peerPorts: [8301] }), /^port of the fence lan: 8301 is taken.* as peerPorts$/);
-  matches(t, why({ proxyPort: 17_947 }), /^proxyPort of the fence lan: 17947 is taken/);
+  matches(t, why({ port: 8301 }), /^port of the fence lan: 8301 is already used by the fence traces as port$/);
+  matches(t, why({ peerPorts: [8301] }), /^port of the fence lan: 8301 is already used.* as peerPorts$/);
+  matches(t, why({ proxyPort: 17_947 }), /^proxyPort of the fence lan: 17947 is already used/);
 });
 
 t.test('rights', async (t) => {
@@ -181,7 +181,7 @@ t.test('the host network', async (t) => {
   );
   matches(t, why(4026531992, false), /initial network namespace/);
   matches(t, why(4026532177, true), /initial network namespace/, 'whatever its number');
-  matches(t, why(4026532177, undefined, 'ens3'), /interface ens3 is a device of the machine/);
+  matches(t, why(4026532177, undefined, 'ens3'), /interface ens3 is a physical device/);
   t.equal(why(4026532177, undefined), undefined);
   t.equal(why(4026532177, false, 'net1'), undefined, 'a pod may have a device of its own');
 });
@@ -196,8 +196,8 @@ t.test('tables of others', async (t) => {
   t.equal(refuseOtherTable(table('traces'), traces), undefined);
   const former = 'table inet ringfence {\n\tcomment "ringfence fence=traces"\n\tchain out {\n\t}\n}\n';
   t.equal(refuseOtherTable(former, traces), undefined, 'releases before several fences named theirs at the table');
-  matches(t, refuseOtherTable(table('logs'), traces), /rules of the fence "logs"/);
-  matches(t, refuseOtherTable(table('logs', 'metrics'), traces), /rules of the fence "logs" and "metrics"/);
+  matches(t, refuseOtherTable(table('logs'), traces), /rules for the fence "logs"/);
+  matches(t, refuseOtherTable(table('logs', 'metrics'), traces), /rules for the fence "logs" and "metrics"/);
   t.equal(refuseOtherTable(table('logs', 'traces'), traces), undefined, 'a fence was taken out of the file');
   t.equal(refuseOtherTable(table('traces'), [{ fence: 'logs' }, ...traces]), undefined, 'or added to it');
   matches(t, refuseOtherTable(table(), traces), /Ringfence did not create/);
@@ -218,5 +218,5 @@ t.test('routing', async (t) => {
   const ofMesh: IpRule = { priority: 32_764, fwmark: '0x111', fwmask: '0xfff', table: '100' };
   t.equal(refuseRouting('-4', [ofMesh], [{ type: 'local', dst: 'default', dev: 'lo' }]), undefined, 'a shared table');
   matches(t, refuseRouting('-6', [{ priority: 9, table: '100' }], []), /ip -6 rule.*preference 9/);
-  matches(t, refuseRouting('-4', [], [{ dst: 'default', dev: 'eth0' }]), /table 100 holds routes/);
+  matches(t, refuseRouting('-4', [], [{ dst: 'default', dev: 'eth0' }]), /table 100 contains another program's routes/);
 });

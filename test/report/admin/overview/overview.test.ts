@@ -263,7 +263,7 @@ t.test('a ring that lacks listed members is not isolated, and is split if they r
   matches(t, await verdictOf(changed(half, { path: { appUp: () => false } })), /^own/, 'its own app is down');
   const blind = adminFence({ config: { cluster: 'loki', label: Buffer.from('loki') } });
   matches(t, await verdictOf(half, blind), /^split: tempo.prod is split/, 'it outranks a doubt');
-  const gateway = gatewayState({ doubts: () => new Map([['tempo.prod', 'its members are of several apps']]) });
+  const gateway = gatewayState({ doubts: () => new Map([['tempo.prod', 'its members belong to several apps']]) });
   const { verdict } = await overviewOf({ ...processOf(half), gateway }, OPTIONS);
   t.equal(verdict.head, 'tempo.prod may be several rings', 'these must not be joined');
   fence.merge('dev-0', '10.0.9.0');
