@@ -43,8 +43,8 @@ t.test(
       matches(t, metrics, containing(`| \`${reason}\` | ${REASON_SENTENCES[reason]} |`), reason);
     }
     t.strictSame(wordsUnder('Rejection reasons').sort(), [...REJECT_REASONS].sort());
-    t.strictSame(wordsUnder('Frames that were not delivered').sort(), [...DROP_REASONS].sort());
-    t.strictSame(wordsUnder('Frames that were not looked into').sort(), [...INSPECTION_SKIP_REASONS].sort());
+    t.strictSame(wordsUnder('Undelivered frames').sort(), [...DROP_REASONS].sort());
+    t.strictSame(wordsUnder('Uninspected frames').sort(), [...INSPECTION_SKIP_REASONS].sort());
   },
 );
 
@@ -201,11 +201,11 @@ t.test('the pages that messages, comments and deployed files name are there', as
   }
 });
 
-t.test("the README's index has every page", async (t) => {
-  const [, index = ''] = read('README.md').split('\n## Manual\n');
+t.test('the index links to every page', async (t) => {
+  const index = read('docs/README.md');
   t.strictSame(
-    PAGES.filter((page) => !index.includes(`(${page})`)),
-    ['README.md', RELEASED_RUNBOOKS],
+    PAGES.filter((page) => !index.includes(`(${page.replace(/^docs\//, '')})`)).sort(),
+    ['README.md', 'docs/README.md', RELEASED_RUNBOOKS],
   );
 });
 

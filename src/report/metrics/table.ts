@@ -57,9 +57,9 @@ export type Metric = MetricHead &
 /** The maximum number of series per ring at a gateway, not counting its findings. */
 export const RING_SERIES_MAX = 170;
 
-const DETAIL = { leftOutBecause: 'it is a detail of one fence, and a ring has room for few series' } as const;
+const DETAIL = { leftOutBecause: 'it is a per-fence detail, and the number of series per ring is limited' } as const;
 const ONE_WATCH = {
-  leftOutBecause: 'one watch serves all rings, and ringfence_gateway_api_problem tells of it',
+  leftOutBecause: 'one watch serves all rings, and ringfence_gateway_api_problem reports its state',
 } as const;
 
 /**
@@ -176,7 +176,7 @@ export const METRICS: readonly Metric[] = [
     type: 'gauge',
     help: `The ${FOREIGN_LABEL_SERIES_MAX} foreign cluster labels (escaped) that were rejected most often within memory.window. Always 1.`,
     ofFence: ({ foreignLabels }) => foreignLabels.map(({ label }) => one(1, { label })),
-    ofRing: { leftOutBecause: 'ringfence_foreign_frames_total names the labels' },
+    ofRing: { leftOutBecause: 'ringfence_foreign_frames_total has the labels' },
   },
   {
     name: 'ringfence_peers',

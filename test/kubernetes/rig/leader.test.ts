@@ -99,7 +99,7 @@ t.test('the elected gateway', { skip }, async (t) => {
       matches(t, (await get(TEMPO)).status, { verdict: 'Merged', foreign: 1, silentNodes: ['n2'] });
       t.ok((await events()).includes(`Merged: tempo.rings has merged with ${HOSTILE}.`), 'names stay text');
       for (const gateway of gateways)
-        await until('every gateway names the node', () => overviewOf(gateway), /No answer from n2/);
+        await until('every gateway names the node', () => overviewOf(gateway), /No response from n2/);
       Object.assign(nodes[0], { says: {} });
       nodes[1].isSilent = false;
       await until('the step is taken', ready, /AtStage: The ring is at accept/);

@@ -80,7 +80,7 @@ async function checkProcess(state: ProcessState, own: readonly FindingCode[], al
   const watched = textOf(createChanges()({ kind: 'overview', overview }));
   assert.ok(watched.includes(verdict.head), 'the headline of watch');
   for (const { code, level, text } of findings.slice(1)) {
-    const sentence = code === 'node_silent' ? 'No answer from n9' : text;
+    const sentence = code === 'node_silent' ? 'No response from n9' : text;
     // The status lists three problems, and counts the others.
     const isCounted = ring.problems.indexOf(text) >= 3 && printed.includes(' more; see --verbose');
     assert.equal(printed.includes(sentence) || isCounted, level !== 'note', `${code} in the status:\n${printed}`);

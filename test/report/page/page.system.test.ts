@@ -332,7 +332,7 @@ t.test("a gateway shows other nodes' rings, and their names stay text", { skip }
   await sees('.cluster tr', /loki.*8 of 9.*accept.*Merged.*Waits for <b>n7<\/b>/);
   t.equal(await occurrences('With <b>tempo</b>.'), 1, 'the table does not repeat the banner');
   await sees('.ring-head h2', 'tempo');
-  await sees('main', /No answer from n7/);
+  await sees('main', /No response from n7/);
   await audit('cluster');
 });
 

@@ -48,7 +48,7 @@ t.test("the verdict is the cluster's, also for a ring that has no pod on this no
   const text = await status();
   matches(t, text, /^loki\.logs has merged\./);
   matches(t, text, /loki\.logs +app +8 of 9 +accept +label \(spec\) +loki\.logs has merged\n +tempo\.prod /);
-  matches(t, text, /PROBLEM: No answer from node-7.*\nPROBLEM: loki\.logs: The spec is refused\./);
+  matches(t, text, /PROBLEM: No response from node-7.*\nPROBLEM: loki\.logs: The spec is refused\./);
   matches(t, await status('--ring', 'loki.logs'), /^loki\.logs has merged\..*This node has no fence in this ring/s);
 });
 
@@ -77,7 +77,7 @@ t.test('only the leader has the series of all rings', async (t) => {
 t.test("--ring shows the ring's own problem, and not that of another ring", async (t) => {
   const rings = RINGS.map((one) => ({ ...one, progress: 'It is held.', isStalled: true }));
   const text = await (await serve(t, { ...LED, rings })).status('--ring', 'tempo.prod');
-  matches(t, text, /PROBLEM: No answer from node-7.*\nPROBLEM: tempo\.prod: It is held/);
+  matches(t, text, /PROBLEM: No response from node-7.*\nPROBLEM: tempo\.prod: It is held/);
   lacks(t, text, /loki/);
 });
 
