@@ -203,10 +203,11 @@ t.test('the pages that messages, comments and deployed files name are there', as
 
 t.test('the index links to every page', async (t) => {
   const index = read('docs/README.md');
-  t.strictSame(
-    PAGES.filter((page) => !index.includes(`(${page.replace(/^docs\//, '')})`)).sort(),
-    ['README.md', 'docs/README.md', RELEASED_RUNBOOKS],
-  );
+  t.strictSame(PAGES.filter((page) => !index.includes(`(${page.replace(/^docs\//, '')})`)).sort(), [
+    'README.md',
+    'docs/README.md',
+    RELEASED_RUNBOOKS,
+  ]);
 });
 
 t.test(

@@ -1,5 +1,5 @@
 /** The rules for Prometheus. The table of findings gives most of them; the `runbook_url`s of those written out here point to docs/oncall/alerts.md. */
-import { LONG_AWAY_MS } from '../../src/control/telemetry/away.ts';
+import { LONG_DOWNTIME_MS } from '../../src/control/telemetry/downtime.ts';
 import { FINDING_CODES, FINDINGS, type FindingCode } from '../../src/report/findings/table.ts';
 import {
   aggregate,
@@ -171,9 +171,9 @@ const WRITTEN_ALERTS: readonly Alert[] = [
   {
     name: 'RingfenceWasAway',
     severity: 'warning',
-    expr: `${aggregate('max', RING, withRing(EVERYWHERE, 'ringfence_away_seconds'))} > ${LONG_AWAY_MS / 1_000}`,
+    expr: `${aggregate('max', RING, withRing(EVERYWHERE, 'ringfence_away_seconds'))} > ${LONG_DOWNTIME_MS / 1_000}`,
     for: '1m',
-    summary: `A fence of ring ${THE_RING} was down, frozen or starved of CPU for more than ${LONG_AWAY_MS / 1_000} s in the last hour.`,
+    summary: `A fence of ring ${THE_RING} was down, frozen or starved of CPU for more than ${LONG_DOWNTIME_MS / 1_000} s in the last hour.`,
     description:
       'Run `ringfence status` to see the downtime, and how much traffic the kernel fallback forwarded or dropped. Check for restarts, and check the memory and CPU limits.',
   },

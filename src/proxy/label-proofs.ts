@@ -10,7 +10,7 @@ export interface LabelProofs {
   /** Returns when the address last sent the ring's label, or 0 if it never did. */
   ownLabelMs(address: string): number;
   /** Whether the address sent the ring's label within `memory.window`. */
-  isProven(address: string, nowMs: number): boolean;
+  sentOwnLabelRecently(address: string, nowMs: number): boolean;
 }
 
 /** How many peer table handles are cached. Inspection looks up an address twice for each alive message. */
@@ -31,7 +31,7 @@ export function createLabelProofs(peers: PeerTable, isShared: (address: string) 
       const bytes = parseAddress(address);
       return bytes === undefined || isShared(address) ? 0 : peers.ownLabelMs(bytes);
     },
-    isProven(address, nowMs) {
+    sentOwnLabelRecently(address, nowMs) {
       const peer = isShared(address) ? undefined : (found.get(address) ?? find(address));
       return peer !== undefined && (peer.memory(nowMs) & MEMORY.proven) !== 0;
     },

@@ -45,7 +45,12 @@ t.test("a missing leader, gossip that goes past a fence, and the webhook's certi
   const unled = createMetrics({ ...processOf(troubledFence('enforce', [])), gateway });
   const webhook = (days: number) => {
     const certificateEndMs = () => Date.now() + days * 24 * 3_600_000;
-    return createWebhookMetrics({ reviews: new Map(), failures: 0, lastAnswerMs: () => 0, certificateEndMs }).render();
+    return createWebhookMetrics({
+      reviews: new Map(),
+      failures: 0,
+      lastAnswerMs: () => 0,
+      certificateExpiryMs: certificateEndMs,
+    }).render();
   };
   testRules(t, [
     alertingFor('no leader', [await unled.render()], ['no_leader']),

@@ -1,6 +1,6 @@
 /** Real members have the troubles that rings have without fences too. Each is named at observe, and its cure ends it. The scenes mostly wait, so they run side by side. */
 import t from 'tap';
-import { ALONE_AFTER_MS } from '../../src/control/identity/lone-app.ts';
+import { ISOLATED_AFTER_MS } from '../../src/control/identity/isolated-app.ts';
 import type { Overview } from '../../src/report/admin/overview/model.ts';
 import type { Fence } from '../lab/fence.ts';
 import { startGateway } from '../lab/gateway.ts';
@@ -68,7 +68,7 @@ t.test("members that gossip under another label than their fences' have met", { 
   const start = (host: Host) => startMember(lab, host, { version: 'v0.6.0', family: 'ipv4', label: 'blue' });
   const [a, b] = await Promise.all([start(hosts[0]), start(hosts[1])]);
   t.ok((await b.command(`join ${a.endpoint}`)).ok);
-  await new Promise((resolve) => setTimeout(resolve, ALONE_AFTER_MS + 25_000));
+  await new Promise((resolve) => setTimeout(resolve, ISOLATED_AFTER_MS + 25_000));
   matches(t, await headline(t, gateway, 'members_unknown'), /label "blue", which differs from this fence's/);
 });
 

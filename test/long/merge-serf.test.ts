@@ -5,7 +5,7 @@
 
 import type { Test } from 'tap';
 import t from 'tap';
-import { REST_MS } from '../../src/control/fence/rest.ts';
+import { RESTING_SCAN_INTERVAL_MS } from '../../src/control/fence/scan-throttle.ts';
 import { type Agent, allAlive, startAgent, startRing } from '../interop/serf-agents.ts';
 import type { Fence } from '../lab/fence.ts';
 import { createLab, type Lab } from '../lab/lab.ts';
@@ -184,7 +184,7 @@ t.test('a fence at rest logs a merge within 10 s, although no frame has a foreig
     startRing(lab, hosts.slice(2), 'ipv4'),
   ]);
   if (fence === undefined || a2 === undefined || b1 === undefined) throw new Error('the rings have not started');
-  await new Promise((resolve) => setTimeout(resolve, 2.5 * REST_MS));
+  await new Promise((resolve) => setTimeout(resolve, 2.5 * RESTING_SCAN_INTERVAL_MS));
   await b1.join(a2);
   await t.resolves(fence.process().waitFor(/RINGS MERGED: b1 at/, 10_000));
 });

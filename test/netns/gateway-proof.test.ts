@@ -2,7 +2,7 @@
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { PROOF_INTERVAL_MS } from '../../src/modes/gateway/rules-watch.ts';
+import { TEST_INTERVAL_MS } from '../../src/modes/gateway/rules-watch.ts';
 import type { Status } from '../../src/report/admin/status.ts';
 import { copyDist, FENCE_UID } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
@@ -192,7 +192,7 @@ t.test('healthy pods keep their rules, and notice nothing', { skip }, async (t) 
 
   // The gateway gets a twentieth of the time, in slices that are further apart than any of its time-outs.
   const { pid } = gateway.process();
-  for (const endMs = Date.now() + PROOF_INTERVAL_MS + VERDICT_MS; Date.now() < endMs; ) {
+  for (const endMs = Date.now() + TEST_INTERVAL_MS + VERDICT_MS; Date.now() < endMs; ) {
     process.kill(pid, 'SIGSTOP');
     await sleep(1_200);
     process.kill(pid, 'SIGCONT');

@@ -2,7 +2,7 @@
 import t from 'tap';
 import { STARTING_WHY } from '../../src/control/adoption/stage-guard.ts';
 import { sourceText } from '../../src/core/policy/source.ts';
-import { STAGE_SOURCES } from '../../src/modes/gateway/written-stage.ts';
+import { STAGE_SOURCES } from '../../src/modes/gateway/configured-stage.ts';
 import { route } from '../../src/report/admin/routes.ts';
 import { levelOfNote } from '../../src/report/findings/released.ts';
 import type { FindingCode } from '../../src/report/findings/table.ts';

@@ -4,7 +4,7 @@ import { groups } from '../../base/process/group-by.ts';
 import { shellWord } from '../../core/protocol/codec/text.ts';
 import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
 import { fieldsOf, listOf, textOf, textsOf } from '../../inputs/kubernetes/pod.ts';
-import { nameOf, type RingSurvey } from '../../modes/gateway/survey.ts';
+import { qualifiedName, type RingSurvey } from '../../modes/gateway/survey.ts';
 import { POD_SECURITY_LABEL } from '../../modes/sidecar/obstacles.ts';
 import { type Evidence, type NodeDescription, platformOf } from './platforms.ts';
 import { someOf } from './some-of.ts';
@@ -72,12 +72,12 @@ export function judgeFit({ rings, nodes, namespaces, isInstalled, target, chart 
   const relevant = (nodes ?? []).filter(({ name }) => used.size === 0 || used.has(name));
   const unfit = new Set(relevant.filter(whyUnfit).map(({ name }) => name));
   const labelsOf = new Map(namespaces.map(({ name, labels }) => [name, labels]));
-  const skipped = members.flatMap(({ pod, plan }) => (plan.alone ? { pod, why: plan.alone.why } : []));
+  const skipped = members.flatMap(({ pod, plan }) => (plan.skipped ? { pod, why: plan.skipped.why } : []));
   const obstacles = [
     ...aboutNodes(relevant, whyUnfit),
     ...groups(skipped, ({ why }) => why).map(
       (same) =>
-        `No fence for ${someOf(same.map(({ pod }) => nameOf(pod)))}: ${same.length === 1 ? 'this pod' : 'each of these pods'} ${same[0].why}.`,
+        `No fence for ${someOf(same.map(({ pod }) => qualifiedName(pod)))}: ${same.length === 1 ? 'this pod' : 'each of these pods'} ${same[0].why}.`,
     ),
   ];
   if (isInstalled) return { fit: 'installed', obstacles, notes: [], install: null };

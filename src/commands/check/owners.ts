@@ -3,7 +3,7 @@
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
-import { nameOf } from '../../modes/gateway/survey.ts';
+import { qualifiedName } from '../../modes/gateway/survey.ts';
 import { type Cluster, memberText, type Reader } from './cluster.ts';
 import { peerIndexOf } from './endpoints.ts';
 import type { Instance, ListedMember } from './pages.ts';
@@ -63,5 +63,5 @@ function foreignOwnerAmong(
   if (rings !== undefined) return rings[0]?.cluster;
   const mayBeOwn = ({ namespace, labels }: Pod) =>
     namespace === pod.namespace && [undefined, labels[RELEASE_LABEL]].includes(pod.labels[RELEASE_LABEL]);
-  return podsOf(ring).some(mayBeOwn) ? undefined : `the pod ${nameOf(pod)}`;
+  return podsOf(ring).some(mayBeOwn) ? undefined : `the pod ${qualifiedName(pod)}`;
 }

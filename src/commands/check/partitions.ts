@@ -4,7 +4,7 @@
  */
 
 import { groups } from '../../base/process/group-by.ts';
-import { judgePartitions, type UnownedPartition } from '../../control/ring/partitions.ts';
+import { checkPartitions, type UnownedPartition } from '../../control/ring/partitions.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { UNOWNED_PARTITION_ADVICE } from '../../report/findings/table.ts';
 import { sentences } from '../../report/findings/words.ts';
@@ -23,7 +23,7 @@ export function partitionVerdict(
   const { partitionRings, whyPartitionsUnread, otherKeys, areMembersWrong } = facts;
   const instances =
     partitionRings.length === 0 ? [] : facts.rings.flatMap((ring) => (ring.isUnused ? [] : ring.instances));
-  const problems = judgePartitions(partitionRings, {
+  const problems = checkPartitions(partitionRings, {
     instances: instances.map((instance) => ({
       id: instance.id,
       heartbeatS: instance.heartbeatS,

@@ -1,7 +1,7 @@
 /** Finds the parts of a split ring. No I/O. */
 
 import { groupBy } from '../../base/process/group-by.ts';
-import { nameOf } from '../../modes/gateway/survey.ts';
+import { qualifiedName } from '../../modes/gateway/survey.ts';
 import type { Reader } from './cluster.ts';
 
 /**
@@ -18,7 +18,7 @@ export function partsOf(readers: readonly Reader[]): readonly (readonly string[]
   // A ring can span namespaces whose pods have the same names.
   const byName = groupBy(readers, ({ pod }) => pod.name);
   const uniqueName = ({ pod }: Reader): string =>
-    byName.get(pod.name)?.some((other) => other.pod.uid !== pod.uid) ? nameOf(pod) : pod.name;
+    byName.get(pod.name)?.some((other) => other.pod.uid !== pod.uid) ? qualifiedName(pod) : pod.name;
   const left = new Set(readers);
   const parts: string[][] = [];
   for (const first of left) {

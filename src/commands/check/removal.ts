@@ -5,7 +5,7 @@
 
 import { fieldsOf, listOf, readAnnotations, textOf } from '../../inputs/kubernetes/pod.ts';
 import type { Collection } from '../../inputs/kubernetes/watch.ts';
-import { APP_LABEL } from '../../modes/gateway/known-apps.ts';
+import { APP_NAME_LABEL } from '../../modes/gateway/known-apps.ts';
 import { GATEWAY_PODS } from '../../modes/gateway/other-gateways.ts';
 import { POD_SECURITY_LABEL } from '../../modes/sidecar/obstacles.ts';
 import { type Node, whyUnfit } from './gateway-fit.ts';
@@ -30,7 +30,7 @@ export interface Removal {
   readonly command: string;
 }
 
-const BINDINGS = `${APP_LABEL}=ringfence`;
+const BINDINGS = `${APP_NAME_LABEL}=ringfence`;
 
 /**
  * The removal runs the image with a gateway's privileges. The image is therefore read from an object that only an
@@ -115,7 +115,7 @@ on_every_node 'cd /removal; timeout ${STEP_MAX_S} sh -c "until [ -s code ]; do s
 ${kubectl} get gossiprings -A --no-headers -o custom-columns=:metadata.namespace,:metadata.name | while read -r namespace name; do
   ${kubectl} patch gossipring -n "$namespace" "$name" --subresource=status --type=merge -p '{"status": null}'
 done
-${kubectl} label clusterrolebindings -l ${BINDINGS} ${APP_LABEL}-
+${kubectl} label clusterrolebindings -l ${BINDINGS} ${APP_NAME_LABEL}-
 ${kubectl} delete -n $ns ds/${NAME}
 [ $ns != ${NAME} ] || ${kubectl} delete namespace $ns --wait=false
 echo "The rules are removed, and the rings gossip without fences."

@@ -7,9 +7,9 @@ import { groupBy, groups } from '../../base/process/group-by.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { adviceForGateway, uncoveredPorts } from '../../modes/gateway/extra-ports.ts';
 import { likelyGossipPorts } from '../../modes/gateway/gossip-ports.ts';
-import { APP_LABEL, knownAppOf, RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
-import { hasOptedOut, hasSidecar, type KnownPod } from '../../modes/gateway/plan.ts';
-import { doubtOf, nameOf, type Survey } from '../../modes/gateway/survey.ts';
+import { APP_NAME_LABEL, knownAppOf, RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
+import { hasOptedOut, hasSidecar, type PodFacts } from '../../modes/gateway/plan.ts';
+import { qualifiedName, type Survey, whyMayBeSeveralRings } from '../../modes/gateway/survey.ts';
 import { gossipEndpointsOf } from './endpoints.ts';
 import type { Reading } from './read-pod.ts';
 import { type CheckedRing, type Peer, peerKey, peersOf } from './rings.ts';
@@ -37,9 +37,9 @@ export interface StrayApp {
 export interface StrayFacts {
   readonly survey: Survey;
   /** The pods that a gateway would watch. */
-  readonly watched: readonly KnownPod[];
+  readonly watched: readonly PodFacts[];
   /** All running pods that list a likely gossip port. */
-  readonly searched: readonly KnownPod[];
+  readonly searched: readonly PodFacts[];
 }
 
 export interface SortedStrays {
@@ -57,7 +57,7 @@ const releaseOf = ({ labels }: Pod): string | undefined => labels[RELEASE_LABEL]
 
 /** Builds the name that gateways give the ring of a known app, and appends the port. */
 function ringNameOf({ pod, port }: Peer): string {
-  const app = pod.labels[APP_LABEL] ?? pod.labels['app'] ?? pod.labels['name'];
+  const app = pod.labels[APP_NAME_LABEL] ?? pod.labels['app'] ?? pod.labels['name'];
   return `${[app, releaseOf(pod), pod.namespace].filter(Boolean).join('.')}:${port || '?'}`;
 }
 
@@ -79,7 +79,7 @@ export function findStrays({ survey, watched, searched }: StrayFacts): readonly 
       strays.push({ pod, port: uncovered.port, kind: 'second_port', why, isExempt: false });
     }
   }
-  for (const { pod, plan } of survey.others) add(pod, 'nameless', plan.alone?.why ?? 'is in no ring');
+  for (const { pod, plan } of survey.others) add(pod, 'nameless', plan.skipped?.why ?? 'is in no ring');
   for (const { pod } of watched.filter((one) => one.pod.running && hasSidecar(one.pod)))
     add(pod, 'sidecar', 'has a sidecar. To check it, run ringfence status --fleet in the sidecar');
   for (const known of searched.filter(({ pod }) => !pod.leaving)) {
@@ -107,7 +107,7 @@ export function sortStrays(
   const isIdle = (app: StrayApp) => kindsOf(app).every((kind) => kind === 'off');
   const named = rest.filter(isWorthNaming);
   const sentenceOf = (app: StrayApp): string => {
-    const who = someOf(app.peers.map(({ pod }) => nameOf(pod)));
+    const who = someOf(app.peers.map(({ pod }) => qualifiedName(pod)));
     const subject = app.peers.length === 1 ? 'this pod' : 'each of these pods';
     if (!isFoundByPort(app)) return `${who}: ${subject} ${app.why}.`;
     const where = `${who}, on port ${app.peers[0].port}`;
@@ -181,7 +181,7 @@ function ringOf(apps: readonly [StrayApp, ...StrayApp[]]): CheckedRing {
     cluster: names[0] ?? '',
     members,
     siblings: [],
-    doubt: doubtOf(members.map(({ pod }) => pod)),
+    doubt: whyMayBeSeveralRings(members.map(({ pod }) => pod)),
     whyUnselected: [
       ...new Set(apps.map(({ why }) => `Gateways would skip this ring, because one of its pods ${why}.`)),
       ...(names.length > 1 ? [`${someOf(names)} gossip with each other, and are treated as one ring.`] : []),

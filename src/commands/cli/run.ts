@@ -16,9 +16,9 @@ import { type Config, type FenceConfig, TAKE_APP_LABEL_VARIABLE } from '../../in
 import { FileError } from '../../inputs/config/secrets/watched-files.ts';
 import { openSelection } from '../../inputs/kubernetes/pod-selection.ts';
 import { openFilesWarning } from '../../modes/run/open-files.ts';
-import { logSink, openState, type RunningFences, startFences } from '../../modes/run/process.ts';
+import { logSink, openConfiguredStateFile, type RunningFences, startFences } from '../../modes/run/process.ts';
 import { type ConfigWatch, type ConfigWatchOptions, reconfigureFences, watchConfig } from '../../modes/run/reload.ts';
-import { SidecarLabels } from '../../modes/run/ring-label.ts';
+import { SidecarLabels } from '../../modes/run/sidecar-labels.ts';
 import { StartError } from '../../proxy/contract.ts';
 import { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
 import { OWN_NETWORK } from '../../proxy/network.ts';
@@ -56,7 +56,7 @@ export async function run(file: string, engines = createEngines()): Promise<numb
     // Start watching before the next log line, because a program that waits for that line may send SIGHUP immediately.
     running.watch.start();
     if (config.fences.some(({ mode }) => mode.kind === 'transparent' && mode.host !== undefined)) {
-      await (await import('../../modes/run/host-rules.ts')).keepHostRules(config, rings.fences, log, SYSTEM_CLOCK);
+      await (await import('../../modes/run/host-rules.ts')).maintainHostRules(config, rings.fences, log, SYSTEM_CLOCK);
     }
     limitHeapGrowth();
     log.info({ admin: formatEndpoint(address) }, `admin API on http://${formatEndpoint(address)}`);
@@ -86,9 +86,9 @@ interface Running {
 }
 
 /** Adds each fence to its ring before it starts. */
-async function open(start: Omit<ConfigWatchOptions, 'take'>, rings: Rings<Fence>, engines: Engines): Promise<Running> {
+async function open(start: Omit<ConfigWatchOptions, 'apply'>, rings: Rings<Fence>, engines: Engines): Promise<Running> {
   const { config, log } = start;
-  const stateFile = await openState(config, log, SYSTEM_CLOCK);
+  const stateFile = await openConfiguredStateFile(config, log, SYSTEM_CLOCK);
   const env = {
     sink: logSink(log, SYSTEM_CLOCK),
     scheduler: new InspectionScheduler(),
@@ -100,11 +100,11 @@ async function open(start: Omit<ConfigWatchOptions, 'take'>, rings: Rings<Fence>
   };
   const labels = process.env[TAKE_APP_LABEL_VARIABLE] === 'true' ? new SidecarLabels(rings, env, log) : undefined;
   try {
-    const fences = await Promise.all(config.fences.map((fence) => labels?.first(fence) ?? fence));
+    const fences = await Promise.all(config.fences.map((fence) => labels?.initialConfig(fence) ?? fence));
     for (const fence of fences) {
       rings.add(await Fence.create(fence, rings.of(fence), { ...env, foundRunning: await isRunningOnHost(fence) }));
     }
-    const watch = await watchConfig({ ...start, take: (next) => reconfigureFences(next, rings.fences) });
+    const watch = await watchConfig({ ...start, apply: (next) => reconfigureFences(next, rings.fences) });
     const files = { config: watch.last, stateFile: stateFile?.problem };
     const running = await startFences(rings, config.admin, log, files, SYSTEM_CLOCK);
     labels?.start();

@@ -54,7 +54,7 @@ export async function openDemoFences(
     fault: () => undefined,
     findings: () => undefined,
     absence: () => undefined,
-    say: (fence, _level, message) => {
+    log: (fence, _level, message) => {
       if (!isQuiet) narrator.say('fence', `${fence} fence`, message);
     },
   };
@@ -107,7 +107,7 @@ export async function openDemoFences(
       await Promise.all(running.map(({ adoption }) => adoption.machine.request(request)));
     },
     async stop() {
-      readiness.end('stopping');
+      readiness.stop('stopping');
       await admin.stop();
     },
   };

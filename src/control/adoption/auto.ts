@@ -6,26 +6,26 @@
 import { type Clock, every } from '../../base/process/clock.ts';
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import type { Step } from './readiness/readiness.ts';
-import { type Settling, settle } from './settling.ts';
+import { recordSafeCheck, type Settling } from './settling.ts';
 import {
   describeStep,
-  impossible,
   nearestPossible,
   type StageAnswer,
   type StageBounds,
   stageAbove,
   stageBelow,
   verdictText,
+  whyImpossible,
 } from './stage-guard.ts';
 
 /** How often auto evaluates the next step. */
-export const LOOK_INTERVAL_MS = 1_000;
+export const CHECK_INTERVAL_MS = 1_000;
 
 /**
  * The minimum time between two log lines about what auto is waiting for. The reason changes often as members come and
  * go.
  */
-export const SAY_INTERVAL_MS = 10_000;
+export const LOG_INTERVAL_MS = 10_000;
 
 interface AutoOptions {
   readonly clock: Clock;
@@ -34,20 +34,20 @@ interface AutoOptions {
    * While a manual step down is in effect, returns the stage that the fence had before that command. Auto does not
    * advance the fence during that time.
    */
-  heldFrom(): Stage | undefined;
+  loweredFrom(): Stage | undefined;
   settleMs(): number;
   random(): number;
   stage(): Stage;
   /** The target stage, which the fence moves towards while auto is off. */
   goal(): Stage | undefined;
   /** Whether the next step can be evaluated. False while the stage is changing or unknown. */
-  mayLook(): boolean;
-  isLed(): boolean;
-  whyNotAlone(to: Stage): string | undefined;
+  canEvaluate(): boolean;
+  hasLeader(): boolean;
+  whyManualStepNeeded(to: Stage): string | undefined;
   bounds(): StageBounds;
   step(stage: Stage): Step;
   advance(to: Stage): Promise<StageAnswer>;
-  onWaits(text: string | undefined): void;
+  onWaitReason(text: string | undefined): void;
 }
 
 export interface Auto {
@@ -59,12 +59,12 @@ export interface Auto {
 }
 
 /** The reason why auto is waiting. It is logged when `key` changes. */
-interface Finding {
+interface WaitReason {
   readonly key: string;
   readonly text: string | undefined;
 }
 
-const NOTHING: Finding = { key: '', text: undefined };
+const NOT_WAITING: WaitReason = { key: '', text: undefined };
 
 /**
  * Creates the loop that changes the stage one step at a time, towards `enforce` or the target stage. It takes a step
@@ -73,15 +73,15 @@ const NOTHING: Finding = { key: '', text: undefined };
 export function createAuto(options: AutoOptions): Auto {
   const { clock } = options;
   let { on } = options;
-  let safe: Settling | undefined;
+  let settling: Settling | undefined;
   /** Jitter: a random factor applied to the time for which the step must stay safe. */
   let factor = 1;
   let waitMs = 0;
-  let found = NOTHING;
+  let waitReason = NOT_WAITING;
   /** The stage at which `found` was evaluated. */
-  let foundAt: Stage | undefined;
-  let said = NOTHING;
-  let saidMs = Number.NEGATIVE_INFINITY;
+  let evaluatedAtStage: Stage | undefined;
+  let loggedReason = NOT_WAITING;
+  let loggedMs = Number.NEGATIVE_INFINITY;
   let cancel: (() => void) | undefined;
 
   const lowest = (): Stage => nearestPossible('observe', options.bounds());
@@ -90,58 +90,58 @@ export function createAuto(options: AutoOptions): Auto {
     const [stage, goal] = [options.stage(), on ? 'enforce' : options.goal()];
     if (goal === undefined || goal === stage) return undefined;
     if (isBelow(stage, goal)) return stageAbove(stage);
-    return options.isLed() || stage === lowest() ? undefined : stageBelow(stage);
+    return options.hasLeader() || stage === lowest() ? undefined : stageBelow(stage);
   };
 
-  const look = (nowMs: number): Finding => {
+  const evaluateNextStep = (nowMs: number): WaitReason => {
     const to = nextStage();
-    const before = safe;
-    safe = undefined;
-    if (to === undefined) return NOTHING;
+    const before = settling;
+    settling = undefined;
+    if (to === undefined) return NOT_WAITING;
     const isUp = isBelow(options.stage(), to);
-    const never = impossible(to, options.bounds());
+    const never = whyImpossible(to, options.bounds());
     if (never !== undefined) return { key: `${to} never`, text: never };
-    const heldFrom = options.heldFrom();
-    if (isUp && heldFrom !== undefined) {
+    const loweredFrom = options.loweredFrom();
+    if (isUp && loweredFrom !== undefined) {
       const what =
-        heldFrom === lowest()
-          ? `forced to ${heldFrom}`
-          : `lowered ${heldFrom === options.stage() ? 'to' : 'from'} ${heldFrom}`;
+        loweredFrom === lowest()
+          ? `forced to ${loweredFrom}`
+          : `lowered ${loweredFrom === options.stage() ? 'to' : 'from'} ${loweredFrom}`;
       const text = `${to}: this fence was manually ${what}, so auto is paused; advance it manually to resume`;
       return { key: `${to} held`, text };
     }
     const step = options.step(to);
     if (step.readiness !== 'safe') return { key: keyOf(step), text: objectionsText(step) };
-    if (options.isLed())
+    if (options.hasLeader())
       return { key: `${to} led`, text: `${to}: safe here; the whole ring advances once it is safe on every node` };
-    const why = isUp ? options.whyNotAlone(to) : undefined;
+    const why = isUp ? options.whyManualStepNeeded(to) : undefined;
     if (why !== undefined) return { key: why, text: `${to}: safe, but ${why}` };
     if (before?.to !== to) factor = 1 + options.random() / 2;
-    safe = settle(before, to, nowMs);
+    settling = recordSafeCheck(before, to, nowMs);
     waitMs = Math.round(options.settleMs() * factor);
     const text = `${to}: safe; ${isUp ? 'auto advances' : 'the fence lowers its stage'} once it has stayed safe for ${Math.ceil(waitMs / 1000)} s`;
     return { key: `${to} safe`, text };
   };
 
-  const say = (nowMs: number) => {
-    if (found.key === said.key || nowMs - saidMs < SAY_INTERVAL_MS) return;
-    said = found;
-    saidMs = nowMs;
-    options.onWaits(found.text);
+  const logWaitReason = (nowMs: number) => {
+    if (waitReason.key === loggedReason.key || nowMs - loggedMs < LOG_INTERVAL_MS) return;
+    loggedReason = waitReason;
+    loggedMs = nowMs;
+    options.onWaitReason(waitReason.text);
   };
 
   const tick = () => {
-    if (!options.mayLook()) {
-      safe = undefined;
+    if (!options.canEvaluate()) {
+      settling = undefined;
       return;
     }
     const nowMs = clock.now();
-    found = look(nowMs);
-    foundAt = options.stage();
-    say(nowMs);
-    if (safe === undefined || safe.safeMs < waitMs) return;
-    const { to } = safe;
-    safe = undefined;
+    waitReason = evaluateNextStep(nowMs);
+    evaluatedAtStage = options.stage();
+    logWaitReason(nowMs);
+    if (settling === undefined || settling.safeMs < waitMs) return;
+    const { to } = settling;
+    settling = undefined;
     void options.advance(to);
   };
 
@@ -149,16 +149,16 @@ export function createAuto(options: AutoOptions): Auto {
     on: () => on,
     set(wanted) {
       on = wanted;
-      safe = undefined;
+      settling = undefined;
     },
     waitsFor() {
       if (!on && options.goal() === undefined) return undefined;
-      if (foundAt === undefined || foundAt === options.stage()) return found.text;
+      if (evaluatedAtStage === undefined || evaluatedAtStage === options.stage()) return waitReason.text;
       const to = nextStage();
       return to && `${to}: the stage has just changed, so the next one has not been checked yet`;
     },
     start() {
-      cancel ??= every(clock, LOOK_INTERVAL_MS, tick);
+      cancel ??= every(clock, CHECK_INTERVAL_MS, tick);
     },
     stop() {
       cancel?.();

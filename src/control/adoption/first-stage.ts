@@ -6,7 +6,7 @@
 import type { Contact } from '../../core/gossip/open-joins.ts';
 import { highestOf, lowestOf, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
-import { afterOtherMove, type ManualStep } from './manual-step.ts';
+import { afterOtherChange, type ManualStep } from './manual-step.ts';
 import { nearestPossible, type StageMachine, type StageOrigin, stageBelow } from './stage-guard.ts';
 import type { StateFile } from './state-file.ts';
 
@@ -99,7 +99,7 @@ export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {
   const resumed = peerStages === undefined ? (replaced ?? stored) : undefined;
   const startAt = (wanted: Stage, origin: StageOrigin, starting = false): FirstStage => {
     const stage = nearestPossible(wanted, config);
-    const manualStep = resumed && afterOtherMove(resumed.manualStep, { from: resumed.stage, to: stage });
+    const manualStep = resumed && afterOtherChange(resumed.manualStep, { from: resumed.stage, to: stage });
     return { stage, wanted, origin, starting, manualStep, isStoredStateCurrent: stored !== undefined };
   };
 
@@ -111,8 +111,8 @@ export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {
     if (resumed === stored) return startAt(resumed.stage, resumed.origin);
     return { ...startAt(lowestOf([resumed.stage, pod?.annotatedStage]) as Stage, resumed.origin), isInherited: true };
   }
-  const ofPeers = stageAmong(peerStages ?? []);
-  if (ofPeers !== undefined) return startAt(ofPeers, 'peers');
+  const peerStage = stageCompatibleWith(peerStages ?? []);
+  if (peerStage !== undefined) return startAt(peerStage, 'peers');
   // If frames are not buffered, there is no time to query the peers.
   const asksPeers = peerStages === undefined && config.adoption.strangerWaitMs > 0;
   return startAt(defaultStage(config, facts), 'default', asksPeers);
@@ -143,7 +143,7 @@ function storedState({ name, label }: FenceConfig, { stateFile, pod }: StartFact
  * Chooses a stage that is compatible with the peers' stages. Fences may be at most one stage apart, so this is the
  * lowest of them, or the one below the highest if they are further apart.
  */
-function stageAmong(stages: readonly Stage[]): Stage | undefined {
+function stageCompatibleWith(stages: readonly Stage[]): Stage | undefined {
   const highest = highestOf(stages);
   return highestOf([lowestOf(stages), highest && stageBelow(highest)]);
 }

@@ -71,7 +71,7 @@ export function isAfter(later: StepOrder | ManualStep, earlier: StepOrder): bool
  * Whether a `--fleet` command for `stage` must be refused, because it was issued without knowing that `last` lowered
  * the ring's stage. Commands from earlier releases have no sequence number and cannot know, so they are not refused.
  */
-export function isOvertaken(stage: Stage, order: StepOrder, last: FleetStep | undefined): boolean {
+export function isSuperseded(stage: Stage, order: StepOrder, last: FleetStep | undefined): boolean {
   return order.sequence > 0 && last?.kind === 'down' && isBelow(last.stage, stage) && !isAfter(order, last);
 }
 
@@ -88,12 +88,12 @@ export function lastFleetStep(steps: readonly (FleetStep | undefined)[]): FleetS
   return winner && { kind: winner.kind, stage: winner.stage, ...highestOrder(known) };
 }
 
-interface Move {
+interface StageTransition {
   readonly from: Stage;
   readonly to: Stage;
 }
 
-export interface Command extends Move {
+export interface Command extends StageTransition {
   /** Whether `to` is the lowest stage that the fence can have. */
   readonly isLowest: boolean;
   readonly isFleet: boolean;
@@ -125,7 +125,7 @@ export function endedLocally(stage: Stage, { sequence, atMs }: StepOrder): Manua
  * Returns a fence's record after a stage change that was not a command. A step down stays in effect unless the fence
  * has advanced past its stage.
  */
-export function afterOtherMove(own: ManualStep | undefined, { from, to }: Move): ManualStep | undefined {
+export function afterOtherChange(own: ManualStep | undefined, { from, to }: StageTransition): ManualStep | undefined {
   if (own === undefined || from === to) return own;
   if (own.kind !== 'down') return { ...own, kind: 'ended' };
   return isBelow(from, to) && isBelow(own.stage, to) ? endedLocally(to, own) : own;
@@ -136,7 +136,7 @@ export function afterOtherMove(own: ManualStep | undefined, { from, to }: Move):
  * up is never replayed: it only cancels a `--fleet` step down. A command that was issued at this fence alone may be
  * more recent than `step`, so only a step down to the same or a lower stage replaces it.
  */
-export function afterHearing(own: ManualStep | undefined, step: FleetStep, stage: Stage): ManualStep {
+export function afterFleetStep(own: ManualStep | undefined, step: FleetStep, stage: Stage): ManualStep {
   const isLocalCommand = own !== undefined && !own.isFleet && own.kind !== 'ended';
   const isLowerOwn = own?.kind === 'down' && isBelow(own.stage, step.stage);
   if (isLocalCommand && (step.kind !== 'down' || isLowerOwn)) return own;

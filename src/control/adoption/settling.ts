@@ -2,15 +2,15 @@
 import type { Stage } from '../../core/policy/stage.ts';
 
 /** If two checks are further apart than this, it is unknown whether the step stayed safe in between. */
-export const LOOK_GAP_MAX_MS = 10_000;
+export const CHECK_GAP_MAX_MS = 10_000;
 
 export interface Settling {
   readonly to: Stage;
   /** How long the step has been observed to be safe. */
   readonly safeMs: number;
-  readonly lookedMs: number;
+  readonly checkedMs: number;
   /** A longer gap between two checks resets `safeMs`. */
-  readonly pauseMaxMs: number;
+  readonly gapMaxMs: number;
 }
 
 /**
@@ -18,9 +18,9 @@ export interface Settling {
  * safe. On a busy machine every gap may be long, and the count would never grow. So after a long gap, only a gap of
  * twice that length resets the count, and no gap adds more than LOOK_GAP_MAX_MS.
  */
-export function settle(before: Settling | undefined, to: Stage, nowMs: number): Settling {
-  if (before?.to !== to) return { to, safeMs: 0, lookedMs: nowMs, pauseMaxMs: LOOK_GAP_MAX_MS };
-  const pauseMs = nowMs - before.lookedMs;
-  if (pauseMs > before.pauseMaxMs) return { to, safeMs: 0, lookedMs: nowMs, pauseMaxMs: 2 * pauseMs };
-  return { ...before, safeMs: before.safeMs + Math.min(pauseMs, LOOK_GAP_MAX_MS), lookedMs: nowMs };
+export function recordSafeCheck(before: Settling | undefined, to: Stage, nowMs: number): Settling {
+  if (before?.to !== to) return { to, safeMs: 0, checkedMs: nowMs, gapMaxMs: CHECK_GAP_MAX_MS };
+  const pauseMs = nowMs - before.checkedMs;
+  if (pauseMs > before.gapMaxMs) return { to, safeMs: 0, checkedMs: nowMs, gapMaxMs: 2 * pauseMs };
+  return { ...before, safeMs: before.safeMs + Math.min(pauseMs, CHECK_GAP_MAX_MS), checkedMs: nowMs };
 }

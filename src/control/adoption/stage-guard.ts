@@ -3,7 +3,7 @@
  * `Step` from readiness.ts. No I/O.
  */
 
-import { isLiving } from '../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import {
   type LabelModes,
   needsTranslation,
@@ -13,9 +13,9 @@ import {
   whyNotObserve,
 } from '../../core/policy/stage.ts';
 import type { FleetStep, ManualStep, StepOrder } from './manual-step.ts';
+import { isForeignMember } from './readiness/ownership.ts';
 import { objectionText, type Step } from './readiness/readiness.ts';
 import type { Situation } from './readiness/situation.ts';
-import { isForeigner } from './readiness/standing.ts';
 import { waitText } from './readiness/texts.ts';
 
 /** The sources that can set a stage. The list is fixed, because it is a metric label. */
@@ -63,14 +63,14 @@ export interface StageMachine {
   /** The record of the last `ringfence stage` command. */
   manualStep(): ManualStep | undefined;
   /** Whether the fence is pinned at its stage by a manual step down. Only another command can advance it then. */
-  isHeld(): boolean;
+  isManuallyLowered(): boolean;
   /** Whether a command advanced the fence to its current stage, and the target stage has not changed since. */
-  isRaised(): boolean;
+  isManuallyRaised(): boolean;
   /**
    * Applies the ring's last `--fleet` command, unless a later command was issued at this fence. Does nothing during
    * another stage change.
    */
-  hear(step: FleetStep): Promise<void>;
+  applyFleetStep(step: FleetStep): Promise<void>;
   /** Returns what auto is waiting for, in one escaped line. Undefined while auto is off, and at the highest stage. */
   waitsFor(): string | undefined;
   /** Queries the other members' fences again, if the request depends on their responses. Has a timeout. */
@@ -89,7 +89,7 @@ export interface StageBounds {
   readonly ceiling: { readonly stage: Stage; readonly why: string } | undefined;
 }
 
-interface Refusal {
+interface StageRefusal {
   /** One escaped line. */
   readonly why: string;
   /** Whether the request would be refused even if forced. */
@@ -101,7 +101,7 @@ export const STARTING_WHY =
   'the stage is not known yet: once the app gossips, the fences of the first peers are asked; force sets it now';
 
 /** The maximum number of objections that one line lists. The rest are only counted. */
-const AGAINST_SAID_MAX = 3;
+const OBJECTIONS_SHOWN_MAX = 3;
 
 export function stageAbove(stage: Stage): Stage | undefined {
   return STAGES[STAGE_INDEX[stage] + 1];
@@ -112,7 +112,7 @@ export function stageBelow(stage: Stage): Stage | undefined {
 }
 
 /** Returns why the fence can never run at `stage`, or undefined if it can. */
-export function impossible(stage: Stage, { labelModes, ceiling }: StageBounds): string | undefined {
+export function whyImpossible(stage: Stage, { labelModes, ceiling }: StageBounds): string | undefined {
   if (ceiling !== undefined && STAGE_INDEX[stage] > STAGE_INDEX[ceiling.stage])
     return `${stage} is not possible: ${ceiling.why}`;
   return stage === 'observe' ? whyNotObserve(labelModes) : undefined;
@@ -137,8 +137,8 @@ export function refusalOf(
   { stage: to, force, origin }: Pick<StageRequest, 'stage' | 'force' | 'origin'>,
   step: Step,
   bounds: StageBounds,
-): Refusal | undefined {
-  const never = impossible(to, bounds);
+): StageRefusal | undefined {
+  const never = whyImpossible(to, bounds);
   if (never !== undefined) return { why: never, final: true };
   if (force || origin === 'ring') return undefined;
   const steps = STAGE_INDEX[to] - STAGE_INDEX[from];
@@ -164,33 +164,37 @@ export function verdictText({ readiness, waitMs }: Step): string {
  * Foreign members accuse the members that they can no longer reach, and a fence that is still at a lower stage would
  * let those accusations into the ring. Once another fence is at `to`, waiting would only prolong that state.
  */
-export function whyNotAlone(
+export function whyManualStepNeeded(
   to: Stage,
   { evidence }: Pick<Situation, 'evidence'>,
   { quarantine, command }: { readonly quarantine: boolean; readonly command: string },
 ): string | undefined {
-  const foreigners = foreignAddressesIn(evidence);
-  const ours = evidence.filter((row) => isLiving(row) && !isForeigner(row));
+  const foreignAddresses = foreignAddressesIn(evidence);
+  const ours = evidence.filter((row) => isAliveOrSuspect(row) && !isForeignMember(row));
   const isAnyThere = ours.some(
     ({ fence }) => fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] >= STAGE_INDEX[to],
   );
-  if (isAnyThere || foreigners.length === 0) return undefined;
-  if (wouldPartReleases(to, foreigners, quarantine))
+  if (isAnyThere || foreignAddresses.length === 0) return undefined;
+  if (wouldSeparateReleases(to, foreignAddresses, quarantine))
     return `the ring gossips with another release, perhaps on purpose. To keep them as one ring, give both the same cluster setting (on pods, the annotation ringfence.dev/cluster). To separate them, set quarantine: true in both, run ${command}, and do the same for the other ring`;
   return ours.length > 0 ? `the ring has merged, so its fences must advance together: run ${command}` : undefined;
 }
 
 /** Returns the addresses of the alive foreign members. A step cuts them off without raising an objection. */
 export function foreignAddressesIn(evidence: Situation['evidence']): readonly string[] {
-  return evidence.filter((row) => isLiving(row) && isForeigner(row)).map(({ address }) => address);
+  return evidence.filter((row) => isAliveOrSuspect(row) && isForeignMember(row)).map(({ address }) => address);
 }
 
 /**
  * Whether the step would separate two releases without a user's decision. They may have been joined on purpose, as in a
  * migration between charts, so neither `auto` nor the leader separates them automatically.
  */
-export function wouldPartReleases(to: Stage | undefined, foreigners: readonly string[], isDecided: boolean): boolean {
-  return to === 'accept' && foreigners.length > 0 && !isDecided;
+export function wouldSeparateReleases(
+  to: Stage | undefined,
+  foreignAddresses: readonly string[],
+  isDecided: boolean,
+): boolean {
+  return to === 'accept' && foreignAddresses.length > 0 && !isDecided;
 }
 
 const NOT_SAFE = { safe: 'safe', unsafe: 'not safe', unknown: 'not known to be safe' } as const;
@@ -203,7 +207,7 @@ function asLine(joint: string, step: Step): string {
 /** Formats the objections to a step as one escaped line. Empty if there are none. */
 export function describeStep({ against, againstTotal }: Step): string {
   if (againstTotal === 0) return '';
-  const shown = against.slice(0, AGAINST_SAID_MAX).map(objectionText);
+  const shown = against.slice(0, OBJECTIONS_SHOWN_MAX).map(objectionText);
   const more = againstTotal - shown.length;
   return [...shown, ...(more > 0 ? [`and ${more} more`] : [])].join('; ');
 }

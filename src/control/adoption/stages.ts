@@ -9,8 +9,8 @@ import { isBelow, lowestOf, STAGE_INDEX, type Stage } from '../../core/policy/st
 import { type Auto, createAuto } from './auto.ts';
 import {
   afterCommand,
-  afterHearing,
-  afterOtherMove,
+  afterFleetStep,
+  afterOtherChange,
   endedLocally,
   type FleetStep,
   highestOrder,
@@ -21,7 +21,6 @@ import {
 import type { Step } from './readiness/readiness.ts';
 import {
   describeStep,
-  impossible,
   nearestPossible,
   refusalOf,
   STARTING_WHY,
@@ -30,6 +29,7 @@ import {
   type StageMachine,
   type StageOrigin,
   type StageRequest,
+  whyImpossible,
 } from './stage-guard.ts';
 
 /** A stage change that has taken effect. */
@@ -67,16 +67,16 @@ export interface StageMachineOptions {
   /**
    * Whether the app is known to be a single-member ring, which has no peers to take a stage from. Defaults to false.
    */
-  isAlone?(): boolean;
+  isSingleMember?(): boolean;
   /**
    * Whether the app has never opened its gossip port. The fence then follows its ring, and auto takes no steps.
    * Defaults to false.
    */
   isUnused?(): boolean;
   /** Whether the leader takes the automatic steps for this fence. Defaults to false. */
-  isLed?(): boolean;
+  hasLeader?(): boolean;
   /** Returns why auto must leave a safe step to the user. By default there is no such reason. */
-  whyNotAlone?(to: Stage): string | undefined;
+  whyManualStepNeeded?(to: Stage): string | undefined;
   /**
    * Queries the other members and their fences again. Their cached responses may be stale, and one of them may just
    * have stepped in the opposite direction. Has a timeout.
@@ -89,12 +89,12 @@ export interface StageMachineOptions {
   /** Returns the order of the last command for this ring that the process knows of. */
   lastOrder?(): StepOrder;
   /** Stores both values for the next start. Resolves once they are written, or the write has failed. */
-  keep(stage: Stage, manualStep: ManualStep | undefined): Promise<void>;
+  persist(stage: Stage, manualStep: ManualStep | undefined): Promise<void>;
   /**
    * Called with a one-line reason whenever auto starts waiting for something else. Undefined means that it has stopped
    * waiting.
    */
-  onWaits(text: string | undefined): void;
+  onWaitReason(text: string | undefined): void;
 }
 
 export interface OwnedStageMachine extends StageMachine {
@@ -111,18 +111,18 @@ export interface OwnedStageMachine extends StageMachine {
   /**
    * Whether auto has advanced as a single-member ring since startup, and no peer's fence has reported its stage since.
    */
-  advancedAlone(): boolean;
+  advancedAsSingleMember(): boolean;
   /** Switching auto from off to on cancels a manual step down, unless `keepsHold` is set. */
-  setAuto(on: boolean, keepsHold?: boolean): void;
+  setAuto(on: boolean, keepsManualStepDown?: boolean): void;
   /** Starts auto's periodic checks. */
   start(): void;
   stop(): void;
 }
 
 const BUSY_WHY = 'another stage change is in progress: try again';
-const ASKING_WHY =
+const AWAITING_RESPONSES_WHY =
   'the stage change looks safe, but some members have not responded to the final check yet: try again in 30 s';
-const HELD_WHY = "this fence's stage was lowered manually, so it must be advanced manually";
+const LOWERED_WHY = "this fence's stage was lowered manually, so it must be advanced manually";
 const MISSED_BY = 'a --fleet command that this fence had missed';
 
 export function createStageMachine(options: StageMachineOptions): OwnedStageMachine {
@@ -131,7 +131,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
   let { starting } = options;
   let sinceMs = clock.now();
   let busy = false;
-  let advancedAlone = false;
+  let advancedAsSingleMember = false;
   const lastOrder = () => highestOrder([manualStep, options.lastOrder?.()]);
   const recordCommand = ({ stage: to, fleet }: StageRequest) => {
     manualStep = afterCommand(manualStep, {
@@ -146,19 +146,19 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
   /** The highest stage that a manual step down allows. */
   const limit = () => (manualStep?.kind === 'down' ? nearestPossible(manualStep.stage, options.bounds()) : undefined);
   const exceedsLimit = (to: Stage) => isBelow(limit() ?? to, to);
-  const isHeld = () => manualStep?.kind === 'down' && !isBelow(stage, limit() ?? stage);
+  const isManuallyLowered = () => manualStep?.kind === 'down' && !isBelow(stage, limit() ?? stage);
   const overridesGoal = () =>
     manualStep?.kind !== 'ended' && manualStep?.stage === stage && manualStep.goal === options.goal?.();
-  const waitsForPeers = () => starting && options.isAlone?.() !== true;
+  const waitsForPeers = () => starting && options.isSingleMember?.() !== true;
   const isUnused = () => options.isUnused?.() === true;
-  const keep = () => options.keep(stage, manualStep);
+  const persist = () => options.persist(stage, manualStep);
   const changes = new Map<string, { readonly to: Stage; readonly origin: StageOrigin; count: number }>();
 
   const enter = async (change: StageChange): Promise<void> => {
     busy = true;
-    if (change.origin !== 'api') manualStep = afterOtherMove(manualStep, change);
+    if (change.origin !== 'api') manualStep = afterOtherChange(manualStep, change);
     ({ to: stage, origin } = change);
-    advancedAlone = origin === 'auto' && (starting || advancedAlone);
+    advancedAsSingleMember = origin === 'auto' && (starting || advancedAsSingleMember);
     starting = false;
     sinceMs = clock.now();
     const key = `${change.to} ${change.origin}`;
@@ -174,16 +174,16 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
   };
 
   /** Evaluates a request. Returns the evaluation of its step, and the refusal if there is one. */
-  const weigh = (wanted: StageRequest) => {
+  const evaluate = (wanted: StageRequest) => {
     const no = (why: string, final: boolean, step?: Step) => ({ ok: false, from: stage, why, step, final }) as const;
     if (busy) return { step: undefined, refused: no(BUSY_WHY, false) };
     if (wanted.origin === 'ring' && isBelow(stage, wanted.stage) && exceedsLimit(wanted.stage))
-      return { step: undefined, refused: no(HELD_WHY, false) };
+      return { step: undefined, refused: no(LOWERED_WHY, false) };
     // An explicit stage from the configuration or the leader takes precedence over the peers' stages.
-    const isNamed = wanted.origin === 'config' || wanted.origin === 'ring' || wanted.force;
-    if (waitsForPeers() || (starting && isNamed)) {
-      if (!isNamed) return { step: undefined, refused: { ...no(STARTING_WHY, false), code: 'starting' as const } };
-      const never = impossible(wanted.stage, options.bounds());
+    const isExplicit = wanted.origin === 'config' || wanted.origin === 'ring' || wanted.force;
+    if (waitsForPeers() || (starting && isExplicit)) {
+      if (!isExplicit) return { step: undefined, refused: { ...no(STARTING_WHY, false), code: 'starting' as const } };
+      const never = whyImpossible(wanted.stage, options.bounds());
       // For a forced change, the response still lists the members that the step cuts off.
       const step = wanted.force ? options.step(wanted.stage) : undefined;
       return { step, refused: never === undefined ? undefined : no(never, true) };
@@ -191,7 +191,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     const step = options.step(wanted.stage);
     const refusal = refusalOf(stage, wanted, step, options.bounds());
     if (refusal === undefined && wanted.isRefreshed && !wanted.force && options.needsFreshAnswers?.(step))
-      return { step, refused: no(ASKING_WHY, false) };
+      return { step, refused: no(AWAITING_RESPONSES_WHY, false) };
     return { step, refused: refusal === undefined ? undefined : no(refusal.why, refusal.final, step) };
   };
 
@@ -204,11 +204,11 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     if (!busy && !starting && to === from) {
       if (wanted.origin === 'api' && wanted.force) {
         recordCommand(wanted);
-        await keep();
+        await persist();
       }
       return { ok: true, from, to, step: undefined };
     }
-    let { step, refused } = weigh(wanted);
+    let { step, refused } = evaluate(wanted);
     if (refused === undefined && needsRefresh(wanted)) {
       busy = true;
       try {
@@ -217,7 +217,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
         busy = false;
       }
       // There is no await between this check and the change, so no other request can run in between.
-      ({ step, refused } = weigh({ ...wanted, isRefreshed: true }));
+      ({ step, refused } = evaluate({ ...wanted, isRefreshed: true }));
     }
     if (refused !== undefined) return refused;
     if (wanted.origin === 'api') recordCommand(wanted);
@@ -226,11 +226,11 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
       manualStep = endedLocally(to, lastOrder());
     await enter({ from, to, origin: wanted.origin, force: wanted.force, by: wanted.by, step });
     // The caller may stop the process as soon as it has the response, so the stage is stored first.
-    await keep();
+    await persist();
     return { ok: true, from, to, step };
   };
 
-  const hear = async (step: FleetStep): Promise<void> => {
+  const applyFleetStep = async (step: FleetStep): Promise<void> => {
     if (busy || (manualStep !== undefined && isAfter(manualStep, step))) return;
     const to = nearestPossible(step.stage, options.bounds());
     if (step.kind === 'down' && isBelow(to, stage)) {
@@ -240,14 +240,14 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     // The stage of a starting fence is only a placeholder, and must not be stored.
     if (starting) return;
     const before = manualStep;
-    manualStep = afterHearing(before, step, stage);
-    if (!isDeepStrictEqual(before, manualStep)) await keep();
+    manualStep = afterFleetStep(before, step, stage);
+    if (!isDeepStrictEqual(before, manualStep)) await persist();
   };
 
   const auto: Auto = createAuto({
     clock,
     on: options.auto,
-    heldFrom: () => (isHeld() ? manualStep?.from : undefined),
+    loweredFrom: () => (isManuallyLowered() ? manualStep?.from : undefined),
     settleMs: options.settleMs,
     random: options.random,
     stage: () => stage,
@@ -255,13 +255,13 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
       const goal = options.goal?.();
       return goal !== undefined && isBelow(goal, stage) && overridesGoal() ? undefined : goal;
     },
-    mayLook: () => !busy && !waitsForPeers() && !isUnused(),
-    isLed: () => options.isLed?.() ?? false,
-    whyNotAlone: (to) => options.whyNotAlone?.(to),
+    canEvaluate: () => !busy && !waitsForPeers() && !isUnused(),
+    hasLeader: () => options.hasLeader?.() ?? false,
+    whyManualStepNeeded: (to) => options.whyManualStepNeeded?.(to),
     bounds: options.bounds,
     step: options.step,
     advance: (to) => request({ stage: to, force: false, origin: 'auto', by: 'auto' }),
-    onWaits: options.onWaits,
+    onWaitReason: options.onWaitReason,
   });
 
   return {
@@ -271,35 +271,36 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     starting: () => starting,
     auto: auto.on,
     manualStep: () => manualStep,
-    isHeld,
-    isRaised: () => manualStep?.kind === 'up' && overridesGoal(),
-    hear,
+    isManuallyLowered,
+    isManuallyRaised: () => manualStep?.kind === 'up' && overridesGoal(),
+    applyFleetStep,
     waitsFor: () => (isUnused() ? undefined : auto.waitsFor()),
     request,
     refresh: async (wanted) => (needsRefresh(wanted) ? options.refresh() : undefined),
-    refusal: (wanted) => (!busy && !starting && wanted.stage === stage ? undefined : weigh(wanted).refused),
-    advancedAlone: () => advancedAlone,
+    refusal: (wanted) => (!busy && !starting && wanted.stage === stage ? undefined : evaluate(wanted).refused),
+    advancedAsSingleMember: () => advancedAsSingleMember,
     changes: () => [...changes.values()],
     async begin(reported, from, by) {
       const to = lowestOf([reported, limit()]) as Stage;
-      const late = (origin === 'default' || advancedAlone) && from === 'peers' && to !== stage && !isHeld();
-      if (from === 'peers') advancedAlone = false;
+      const late =
+        (origin === 'default' || advancedAsSingleMember) && from === 'peers' && to !== stage && !isManuallyLowered();
+      if (from === 'peers') advancedAsSingleMember = false;
       if (busy || !(starting || late)) return;
       await enter({ from: stage, to, origin: from, force: false, by, step: undefined });
       // Frames are waiting for the stage, so the write to disk is not awaited.
-      void keep();
+      void persist();
     },
     async follow(to, by) {
       if (busy || (!starting && to === stage)) return;
       await enter({ from: stage, to, origin: 'peers', force: false, by, step: undefined });
-      await keep();
+      await persist();
     },
-    setAuto(on, keepsHold = false) {
-      const endsHold = on && !auto.on() && !keepsHold && limit() !== undefined;
+    setAuto(on, keepsManualStepDown = false) {
+      const endsManualStepDown = on && !auto.on() && !keepsManualStepDown && limit() !== undefined;
       auto.set(on);
-      if (!endsHold) return;
+      if (!endsManualStepDown) return;
       manualStep = endedLocally(stage, lastOrder());
-      void keep();
+      void persist();
     },
     start: auto.start,
     stop: auto.stop,
@@ -311,7 +312,7 @@ export function changeText({ from, to, origin, force, step, by }: StageChange): 
   if (origin === 'peers' || origin === 'default') return `stage ${to}: ${by}`;
   const way = STAGE_INDEX[to] > STAGE_INDEX[from] ? 'advanced' : 'lowered';
   const forced = force ? ', forced' : '';
-  const said = step === undefined ? '' : `; readiness: ${step.readiness}`;
+  const readinessText = step === undefined ? '' : `; readiness: ${step.readiness}`;
   const against = step === undefined || step.againstTotal === 0 ? '' : ` (${describeStep(step)})`;
-  return `stage ${way} from ${from} to ${to} by ${by}${forced}${said}${against}`;
+  return `stage ${way} from ${from} to ${to} by ${by}${forced}${readinessText}${against}`;
 }

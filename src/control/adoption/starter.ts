@@ -9,27 +9,27 @@ import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import { areFarApart, type FirstStage } from './first-stage.ts';
 
 /** The maximum number of addresses to query. Each needs a connection while the app waits. */
-export const ASKED_MAX = 8;
+export const QUERIED_MAX = 8;
 
 /**
  * How many of those addresses may come from DNS alone. The rest are reserved for the peers that the app dials, which
  * become known later.
  */
-export const ASKED_BY_DNS_MAX = 6;
+export const QUERIED_FROM_DNS_MAX = 6;
 
 /**
  * The stage is decided after this fraction of the time that frames may wait, so that it takes effect before the first
  * frame times out.
  */
-const DECIDE_AT = 0.9;
+const DECIDE_AT_FRACTION = 0.9;
 
 /**
  * If no fence responds in time, the same peers are queried again at this interval, for 10 minutes. Otherwise a fence
  * that fell back to its lowest stage in a ring at `enforce` would stay cut off, and would never see gossip that lets it
  * advance.
  */
-export const LATE_EVERY_MS = 5_000;
-export const LATE_MAX = 120;
+export const RETRY_INTERVAL_MS = 5_000;
+export const RETRIES_MAX = 120;
 
 interface StarterOptions {
   readonly clock: Clock;
@@ -42,12 +42,12 @@ interface StarterOptions {
   /** The addresses that DNS lists, without our own. */
   listed(): readonly string[];
   /** Whether `address` is allowed and not our own. */
-  mayAsk(address: string): boolean;
+  mayQuery(address: string): boolean;
   /**
    * Resolves to the stages that the fences at `addresses` report, excluding fences that are starting themselves.
    * `onAnswer` receives them as they arrive. Never rejects.
    */
-  first(addresses: readonly string[], onAnswer?: (stages: readonly Stage[]) => void): Promise<readonly Stage[]>;
+  queryStages(addresses: readonly string[], onAnswer?: (stages: readonly Stage[]) => void): Promise<readonly Stage[]>;
   /**
    * Applies the first stage. It is called again if that stage was the default and a fence responds later. `by` is a
    * one-line reason.
@@ -60,9 +60,9 @@ export interface Starter {
    * Records that a frame of the peer at `address` is waiting. `reached` means that a single forged datagram could not
    * have caused this. The timeout starts with the first such frame, or with the first frame of an allowed address.
    */
-  seen(peer: { readonly address: string; readonly reached: boolean }): void;
+  noteWaitingFrame(peer: { readonly address: string; readonly reached: boolean }): void;
   /** Called when the sources may list more addresses. */
-  look(): void;
+  querySources(): void;
   /**
    * Resolves once the stage is in effect or the starter has stopped. Resolves immediately while no frame is waiting.
    */
@@ -78,10 +78,10 @@ export function createStarter(options: StarterOptions): Starter {
    * Addresses that have only sent datagrams. Those can be forged, so these addresses are queried last, in the retries
    * after startup.
    */
-  const heard = new Set<string>();
+  const unverifiedSenders = new Set<string>();
   /** The responses received so far, for each batch of queries. */
   const batches: (readonly Stage[])[] = [];
-  const reported = () => batches.flatMap((stages) => stages.slice(0, ASKED_MAX));
+  const reported = () => batches.flatMap((stages) => stages.slice(0, QUERIED_MAX));
   let waiting = 0;
   let over = false;
   let stopped = false;
@@ -96,18 +96,18 @@ export function createStarter(options: StarterOptions): Starter {
     over = true;
     cancel?.();
     const { stage, origin, by } = startFrom(reported(), asked.size, options);
-    if (origin === 'default') askLate(LATE_MAX);
+    if (origin === 'default') retryLater(RETRIES_MAX);
     void options.begin(stage, origin, by).finally(release);
   };
-  const askLate = (left: number) => {
+  const retryLater = (left: number) => {
     if (left === 0) return;
-    cancel = clock.after(LATE_EVERY_MS, async () => {
-      const known = new Set([...asked, ...options.listed(), ...heard]);
-      const peers = [...known].filter(options.mayAsk).slice(0, ASKED_MAX);
-      const stages = peers.length === 0 ? [] : await options.first(peers);
+    cancel = clock.after(RETRY_INTERVAL_MS, async () => {
+      const known = new Set([...asked, ...options.listed(), ...unverifiedSenders]);
+      const peers = [...known].filter(options.mayQuery).slice(0, QUERIED_MAX);
+      const stages = peers.length === 0 ? [] : await options.queryStages(peers);
       if (stopped) return;
-      if (stages.length === 0) return askLate(left - 1);
-      const { stage, by } = startFrom(stages.slice(0, ASKED_MAX), peers.length, options);
+      if (stages.length === 0) return retryLater(left - 1);
+      const { stage, by } = startFrom(stages.slice(0, QUERIED_MAX), peers.length, options);
       void options.begin(stage, 'peers', `${by} (queried again after startup)`);
     });
   };
@@ -116,7 +116,7 @@ export function createStarter(options: StarterOptions): Starter {
     for (const address of addresses) asked.add(address);
     waiting++;
     const batch = batches.push([]) - 1;
-    batches[batch] = await options.first(addresses, (stages) => {
+    batches[batch] = await options.queryStages(addresses, (stages) => {
       batches[batch] = [...(batches[batch] ?? []), ...stages];
     });
     waiting--;
@@ -124,23 +124,23 @@ export function createStarter(options: StarterOptions): Starter {
     // running, decide even without a stage, because its gossip must not stay blocked while we wait for another peer.
     if (waiting === 0 && (reported().length > 0 || options.foundRunning)) decide();
   };
-  const look = () => {
+  const querySources = () => {
     if (over || cancel === undefined) return;
-    const room = ASKED_BY_DNS_MAX - asked.size;
-    const fresh = options.listed().filter((address) => !asked.has(address) && options.mayAsk(address));
-    void ask(fresh.slice(0, Math.max(0, room)));
+    const capacity = QUERIED_FROM_DNS_MAX - asked.size;
+    const fresh = options.listed().filter((address) => !asked.has(address) && options.mayQuery(address));
+    void ask(fresh.slice(0, Math.max(0, capacity)));
   };
   return {
-    seen({ address, reached }) {
+    noteWaitingFrame({ address, reached }) {
       // This datagram could be forged, and the app may not be running yet. If it started the timeout, no time would be
       // left for the real peers.
-      if (over || (!reached && !options.mayAsk(address))) return;
-      cancel ??= clock.after(options.waitMs * DECIDE_AT, decide);
-      if (!reached && heard.size < ASKED_MAX) heard.add(address);
-      if (reached && asked.size < ASKED_MAX && !asked.has(address) && options.mayAsk(address)) void ask([address]);
-      look();
+      if (over || (!reached && !options.mayQuery(address))) return;
+      cancel ??= clock.after(options.waitMs * DECIDE_AT_FRACTION, decide);
+      if (!reached && unverifiedSenders.size < QUERIED_MAX) unverifiedSenders.add(address);
+      if (reached && asked.size < QUERIED_MAX && !asked.has(address) && options.mayQuery(address)) void ask([address]);
+      querySources();
     },
-    look,
+    querySources,
     ended: () => (over || cancel !== undefined ? ended : Promise.resolve()),
     stop() {
       over = true;

@@ -16,7 +16,7 @@ import { LABEL_MODES, STAGES, type Stage } from '../../core/policy/stage.ts';
 import { hexOf } from '../../core/protocol/codec/text.ts';
 import { readSmallFile } from '../../inputs/config/secrets/watched-files.ts';
 import { type ManualStep, STEP_KINDS } from './manual-step.ts';
-import type { Remembered } from './readiness/remembered.ts';
+import type { RememberedAddress } from './readiness/remembered.ts';
 
 /** The delay before a failed write is retried. */
 export const RETRY_MS = 30_000;
@@ -28,7 +28,7 @@ export const RETRY_MS = 30_000;
 export const WRITE_WAIT_MS = 1_000;
 
 /** The suffix with which an unreadable file is renamed before it is replaced. */
-const UNREAD = '.unread';
+const UNREADABLE_SUFFIX = '.unread';
 
 interface StateFileOptions {
   readonly file: string;
@@ -61,7 +61,7 @@ export interface StateFile {
    * Stores the ring data of a fence whose stage is already stored. Resolves once the write has succeeded or failed.
    * Never rejects.
    */
-  remember(fence: string, label: Uint8Array, ring: RingMemory): Promise<void>;
+  saveRing(fence: string, label: Uint8Array, ring: RingMemory): Promise<void>;
   /** Deletes the file and stops writing it. Never rejects. */
   discard(): Promise<void>;
   /** Returns the current problem with the file, in one line. */
@@ -74,14 +74,14 @@ export interface StateFile {
 export async function openStateFile(options: StateFileOptions): Promise<StateFile> {
   const { file, clock } = options;
   let problem: string | undefined;
-  const tell = (why: string | undefined) => {
+  const reportProblem = (why: string | undefined) => {
     if (why === problem) return;
     problem = why;
     options.onProblem(why);
   };
   const loaded = await load(file);
-  if (loaded.why !== undefined) tell(`${file}: ${loaded.why}`);
-  let { isUnread } = loaded;
+  if (loaded.why !== undefined) reportProblem(`${file}: ${loaded.why}`);
+  let { isUnreadable } = loaded;
   const kept: Entries = loaded.entries;
   const atStart: ReadonlyMap<string, Entry> = new Map(kept);
   let writing: Promise<void> | undefined;
@@ -94,12 +94,12 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
     while (dirty && !isDiscarded) {
       dirty = false;
       try {
-        if (isUnread) await setAside(file);
-        isUnread = false;
+        if (isUnreadable) await renameUnreadable(file);
+        isUnreadable = false;
         await replaceFile(file, formatState(kept));
-        tell(undefined);
+        reportProblem(undefined);
       } catch (error) {
-        tell(`${file}: ${whyNotWritten(error)}; the stage will not survive a restart`);
+        reportProblem(`${file}: ${whyNotWritten(error)}; the stage will not survive a restart`);
         retryLater();
       }
     }
@@ -141,7 +141,7 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
       for (const name of kept.keys()) if (kept.size > FENCES_KEPT_MAX) kept.delete(name);
       return within(clock, WRITE_WAIT_MS, write());
     },
-    remember(fence, label, ring) {
+    saveRing(fence, label, ring) {
       const before = entryOf(kept, fence, label);
       if (before === undefined) return Promise.resolve();
       kept.set(fence, { ...before, ring: shifted(ring, wallAheadMs(clock)) });
@@ -151,7 +151,8 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
       isDiscarded = true;
       await writing;
       // A file that could not be parsed may belong to another program, so it is not deleted.
-      if (!isUnread) await rm(file, { force: true }).catch((error) => tell(`${file}: ${whyNotWritten(error)}`));
+      if (!isUnreadable)
+        await rm(file, { force: true }).catch((error) => reportProblem(`${file}: ${whyNotWritten(error)}`));
     },
     problem: () => problem,
     async stop() {
@@ -168,7 +169,7 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
  */
 function shifted({ addresses, ...ring }: RingMemory, byMs: number, latestMs = Number.POSITIVE_INFINITY): RingMemory {
   const shift = (ms: number) => (ms === 0 ? 0 : Math.max(0, Math.round(Math.min(ms + byMs, latestMs))));
-  const shiftAll = ({ atMs, ownMs, sharedMs, ...rest }: Remembered): Remembered => ({
+  const shiftAll = ({ atMs, ownMs, sharedMs, ...rest }: RememberedAddress): RememberedAddress => ({
     ...rest,
     atMs: shift(atMs),
     ownMs: shift(ownMs),
@@ -185,7 +186,7 @@ interface Loaded {
    * Whether the file could not be parsed. It must be preserved, because a newer release or another program may have
    * written it.
    */
-  readonly isUnread: boolean;
+  readonly isUnreadable: boolean;
 }
 
 /** Reads the file. Returns no entries if it does not exist. */
@@ -196,21 +197,21 @@ async function load(file: string): Promise<Loaded> {
     bytes = await readSmallFile(file, STATE_FILE_MAX_BYTES);
   } catch (error) {
     const { cause, message } = error as Error;
-    if ((cause as NodeJS.ErrnoException | undefined)?.code === 'ENOENT') return { entries, isUnread: false };
-    return { entries, why: `${message}; no stage is restored from it`, isUnread: true };
+    if ((cause as NodeJS.ErrnoException | undefined)?.code === 'ENOENT') return { entries, isUnreadable: false };
+    return { entries, why: `${message}; no stage is restored from it`, isUnreadable: true };
   }
   const state = parseState(bytes);
-  if (typeof state === 'string') return { entries, why: `${state}; no stage is restored from it`, isUnread: true };
-  if (state.fault === undefined) return { entries: state.entries, isUnread: false };
-  return { entries: state.entries, why: `${state.fault}; only the stages are restored from it`, isUnread: false };
+  if (typeof state === 'string') return { entries, why: `${state}; no stage is restored from it`, isUnreadable: true };
+  if (state.fault === undefined) return { entries: state.entries, isUnreadable: false };
+  return { entries: state.entries, why: `${state.fault}; only the stages are restored from it`, isUnreadable: false };
 }
 
-async function setAside(file: string): Promise<void> {
+async function renameUnreadable(file: string): Promise<void> {
   const isFile = await lstat(file).then(
     (stat) => stat.isFile(),
     () => false,
   );
-  if (isFile) await rename(file, `${file}${UNREAD}`);
+  if (isFile) await rename(file, `${file}${UNREADABLE_SUFFIX}`);
 }
 
 /**
@@ -220,14 +221,14 @@ async function setAside(file: string): Promise<void> {
 const WRITER = randomUUID();
 
 /** Returns the temporary path at which this process writes the next version of `file`. */
-export function temporaryOf(file: string): string {
+export function temporaryPathOf(file: string): string {
   return join(dirname(file), `.${basename(file)}.${WRITER}.new`);
 }
 
 /** Replaces the file atomically, so that a crash leaves either the old or the new version. */
 export async function replaceFile(file: string, text: string): Promise<void> {
   const directory = dirname(file);
-  const next = temporaryOf(file);
+  const next = temporaryPathOf(file);
   const handle = await open(next, 'w', 0o600);
   try {
     await handle.writeFile(text);
@@ -243,7 +244,7 @@ export async function replaceFile(file: string, text: string): Promise<void> {
   await dir.close();
 }
 
-const WHY: Readonly<Record<string, string>> = {
+const WRITE_ERROR_TEXTS: Readonly<Record<string, string>> = {
   EROFS: 'the file system is read-only',
   EACCES: 'permission denied',
   EPERM: 'permission denied',
@@ -256,7 +257,7 @@ const WHY: Readonly<Record<string, string>> = {
 
 function whyNotWritten(error: unknown): string {
   const { code = 'unknown' } = error as NodeJS.ErrnoException;
-  return `it cannot be written: ${WHY[code] ?? code}`;
+  return `it cannot be written: ${WRITE_ERROR_TEXTS[code] ?? code}`;
 }
 
 /**
@@ -298,7 +299,7 @@ const MEMBERS_MAX = 16;
 export interface RingMemory {
   /** The transport that the members use, in case the configuration does not specify it. */
   readonly transport: 'native' | 'dskit' | undefined;
-  readonly addresses: readonly Remembered[];
+  readonly addresses: readonly RememberedAddress[];
   /** Whether the app has ever listened on its gossip port. Undefined while it may still be starting. */
   readonly appPort?: 'used' | 'unused' | undefined;
   /**
@@ -468,7 +469,7 @@ function isJoin(value: unknown): value is IndirectJoin {
   return Array.isArray(members) && members.length <= JOIN_MEMBERS_MAX && members.every(isNamed);
 }
 
-function readAddress(value: unknown): Remembered | undefined {
+function readAddress(value: unknown): RememberedAddress | undefined {
   if (!isRecord(value)) return undefined;
   const { address, atMs, ownMs, sharedMs, members } = value;
   if (typeof address !== 'string' || canonicalAddress(address) !== address) return undefined;
@@ -481,7 +482,7 @@ function isTime(value: unknown): value is number {
   return typeof value === 'number' && value >= 0;
 }
 
-function isMember(value: unknown): value is Remembered['members'][number] {
+function isMember(value: unknown): value is RememberedAddress['members'][number] {
   if (!isRecord(value)) return false;
   const { name, port } = value;
   const isPort = typeof port === 'number' && Number.isInteger(port) && port >= 0 && port <= 65_535;

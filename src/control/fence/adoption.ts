@@ -13,17 +13,17 @@ import { FenceAdmission } from '../../inputs/discovery/admission.ts';
 import { appSeals } from '../../proxy/app.ts';
 import type { UnclearPeer } from '../../proxy/contract.ts';
 import { type FirstStage, firstStage } from '../adoption/first-stage.ts';
-import { namesOthers } from '../adoption/readiness/alone.ts';
 import { autoWaitMs } from '../adoption/readiness/fully-fenced.ts';
+import { listsOtherMembers } from '../adoption/readiness/single-member.ts';
 import { hasOtherLabel, type MarksReport } from '../adoption/readiness/situation.ts';
-import { type StageOrigin, stageAbove, whyNotAlone } from '../adoption/stage-guard.ts';
+import { type StageOrigin, stageAbove, whyManualStepNeeded } from '../adoption/stage-guard.ts';
 import { changeText, createStageMachine, type OwnedStageMachine } from '../adoption/stages.ts';
 import { createStarter, type Starter } from '../adoption/starter.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
-import { LoneApp } from '../identity/lone-app.ts';
+import { IsolationWatch } from '../identity/isolated-app.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { Fleet } from '../probe/fleet.ts';
-import { createPeerLog, FELL_BACK, LEFT } from '../telemetry/log/ring-log.ts';
+import { createPeerLog, LABEL_LOST_WORDS, STALE_DESTINATION_WORDS } from '../telemetry/log/ring-log.ts';
 import { composeEvidence, type FenceEvidence } from './evidence.ts';
 import { composeIdentity, type FenceIdentity } from './identity.ts';
 import { createOwnAddresses, type OwnAddresses } from './own-addresses.ts';
@@ -43,10 +43,10 @@ export interface FenceAdoption {
   readonly identity: FenceIdentity;
   readonly probes: Probes;
   readonly own: OwnAddresses;
-  readonly loneApp: LoneApp;
+  readonly loneApp: IsolationWatch;
   readonly unusedPort: UnusedPort;
   /** Identifies an unknown peer while its frames are buffered. Calls the data path's `answered` when done. */
-  ask(peer: UnclearPeer): void;
+  lookUpPeer(peer: UnclearPeer): void;
   /**
    * Called every few seconds. Logs peers that stopped sending the label, pings missing members, and checks possibly
    * foreign members by pinging them and querying their fences. Resolves once all have responded or timed out.
@@ -80,7 +80,7 @@ export function firstStageOf(
   peerStages?: readonly Stage[],
 ): FirstStage {
   const start = env.starts?.get(config.cluster);
-  return firstStage(config, { ...start, stateFile: env.stateFile, reached: ring.leader.reached(), peerStages });
+  return firstStage(config, { ...start, stateFile: env.stateFile, reached: ring.leader.lastKnownStage(), peerStages });
 }
 
 /** `before` is the ring data from the state file. */
@@ -98,7 +98,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     members: () => Math.max(gossip?.size() ?? 0, admission.listed().length),
     isResting: fence.rest.isResting,
     isStepAwaited() {
-      const [next, goal] = [stageAbove(machine.stage()), fence.ring.leader.goal()];
+      const [next, goal] = [stageAbove(machine.stage()), fence.ring.leader.targetStage()];
       return (
         next !== undefined && goal !== undefined && !isBelow(goal, next) && evidence.step(next).readiness === 'safe'
       );
@@ -110,14 +110,14 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     stage: () => machine.stage(),
     stageSinceMs: () => machine.sinceMs(),
     targets: () => evidence.targets(),
-    firstObjector: () => evidence.firstObjector(),
+    firstBlocker: () => evidence.firstBlocker(),
     pingTargets: () => evidence.pingTargets(),
   });
   const ready = createReadyWatch(fence, clock.now);
   const evidence = composeEvidence({
     memory,
     probeIntervalMs: pace.intervalMs,
-    answersKeptMs: pace.keptMs,
+    answersKeptMs: pace.responseTtlMs,
     isResting: fence.rest.isResting,
     stage: () => machine.stage(),
     // A reload may change the stage and the label modes together, so the new stage is checked against the new label
@@ -132,7 +132,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     dns: admission,
     probe: probes.prober.report,
     fence: ({ address, name }) => probes.fleet.report(address, name),
-    fenceAsked: (address) => env.adminPort === 0 || probes.fleet.asked(address),
+    wasFenceQueried: (address) => env.adminPort === 0 || probes.fleet.asked(address),
     local: own,
     marks: () => marksReport(mode, fence.path.unmarked?.(), own),
     followedStages: () => (unusedPort.isUnused() ? unusedPort.ringStages() : undefined),
@@ -153,9 +153,9 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     stage: () => machine.stage(),
   });
   const expected = () => admission.expected().filter((address) => !own.has(address));
-  const loneApp = new LoneApp({
+  const loneApp = new IsolationWatch({
     now: clock.now,
-    heardMs: () => (guardsOutbound(fence.config) ? gossip?.heardMs() : undefined),
+    lastGossipMs: () => (guardsOutbound(fence.config) ? gossip?.heardMs() : undefined),
     expected: () => expected().filter((address) => !evidence.isIdle(address)),
     isReady() {
       // The fence cannot recognise gossip that has another label or passes through in TLS, so silence means nothing
@@ -163,15 +163,15 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
       const situation = evidence.situation();
       return ready.sinceMs() > 0 && !hasOtherLabel(situation) && situation.tlsWithoutCertificates?.() !== true;
     },
-    isAloneAt: probes.fleet.isAloneAt,
+    isIsolatedAt: probes.fleet.isIsolatedAt,
   });
-  const logFallbacks = watchFallbacks(fence, evidence);
+  const logPeerChanges = createPeerChangeLogger(fence, evidence);
   const starter = fence.firstStage.starting ? startFromPeers(fence, machine, admission, probes.fleet, own) : undefined;
   /**
    * The number of pending lookups for each address. `answered` releases all buffered frames of the address, so it is
    * called only after the last lookup.
    */
-  const asking = new Map<string, number>();
+  const pendingLookups = new Map<string, number>();
   return {
     machine,
     admission,
@@ -181,52 +181,52 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     own,
     loneApp,
     unusedPort,
-    ask(peer) {
-      starter?.seen(peer);
+    lookUpPeer(peer) {
+      starter?.noteWaitingFrame(peer);
       const { address } = peer;
-      asking.set(address, (asking.get(address) ?? 0) + 1);
-      void Promise.all([identity.ask(peer), starter?.ended()]).then(() => {
-        starter?.look();
-        const others = (asking.get(address) ?? 1) - 1;
-        if (others > 0) asking.set(address, others);
+      pendingLookups.set(address, (pendingLookups.get(address) ?? 0) + 1);
+      void Promise.all([identity.lookUp(peer), starter?.ended()]).then(() => {
+        starter?.querySources();
+        const others = (pendingLookups.get(address) ?? 1) - 1;
+        if (others > 0) pendingLookups.set(address, others);
         else {
-          asking.delete(address);
+          pendingLookups.delete(address);
           fence.path.answered(address);
         }
       });
     },
-    peerStages: () => probes.fleet.first(expected()),
+    peerStages: () => probes.fleet.queryStages(expected()),
     async recheckFences() {
       const hasAsked = await probes.fleet.recheck();
-      if (hasAsked) evidence.renew();
+      if (hasAsked) evidence.invalidate();
       return hasAsked;
     },
     missing: identity.missing.all,
     watchPeers() {
-      logFallbacks();
+      logPeerChanges();
       void unusedPort.tick();
-      void identity.missing.look();
-      const leavers = evidence.leaversWithOldProof();
+      void identity.missing.poll();
+      const leavers = evidence.leaversNeedingLabelProof();
       if (leavers.size > 0) void probes.prober.refresh(leavers);
-      const mayAdvanceAlone = stageAbove(machine.stage()) !== undefined && !namesOthers(evidence.evidence());
-      void ready.look(mayAdvanceAlone || loneApp.isQuiet());
-      loneApp.look();
-      if (machine.advancedAlone()) {
+      const mayAdvanceAlone = stageAbove(machine.stage()) !== undefined && !listsOtherMembers(evidence.evidence());
+      void ready.poll(mayAdvanceAlone || loneApp.isQuiet());
+      loneApp.tick();
+      if (machine.advancedAsSingleMember()) {
         // The app may just have been slow to join a ring that is at another stage, so its first peers' fences are still
         // queried.
         const dialled = context.peers
           .records(clock.now())
           .filter(({ lastSentMs, address }) => lastSentMs > 0 && !own.has(address));
-        for (const { address } of dialled) starter?.seen({ address, reached: true });
+        for (const { address } of dialled) starter?.noteWaitingFrame({ address, reached: true });
       }
-      return identity.findForeigners();
+      return identity.findForeignMembers();
     },
     start() {
       logStart(fence, machine);
       if (!machine.starting()) void stateFile?.save(name, label, machine.stage(), machine.manualStep());
       admission.start((rules) => {
         void fence.setRules({ admission: rules });
-        starter?.look();
+        starter?.querySources();
       });
       identity.start();
       probes.prober.start();
@@ -295,17 +295,17 @@ function createMachine(
     bounds: () => fence.incoming,
     step: (to) => evidence.step(to),
     needsFreshAnswers: evidence.needsFreshAnswers,
-    isAlone: () => evidence.situation().alone,
+    isSingleMember: () => evidence.situation().isSingleMember,
     isUnused,
-    isLed: () => fence.ring.leader.decides(fence.config.ownStage),
-    whyNotAlone: (to) =>
-      whyNotAlone(to, evidence.situation(), {
+    hasLeader: () => fence.ring.leader.controlsStage(fence.config.ownStage),
+    whyManualStepNeeded: (to) =>
+      whyManualStepNeeded(to, evidence.situation(), {
         quarantine: fence.config.quarantine,
         command: `ringfence stage ${to} --fleet --ring ${shellWord(ringIdOf(fence.config))}`,
       }),
     async refresh() {
       await probes.refresh();
-      evidence.renew();
+      evidence.invalidate();
     },
     // The stage and the policy change together, so that no frame is evaluated with the new stage and the old label
     // modes.
@@ -314,14 +314,14 @@ function createMachine(
       return fence.setRules({ stage, starting: false, policy: incomingPolicy(fence) });
     },
     lastOrder: () => fence.ring.lastOrder(),
-    keep: (stage, manualStep) => stateFile?.save(name, label, stage, manualStep) ?? Promise.resolve(),
+    persist: (stage, manualStep) => stateFile?.save(name, label, stage, manualStep) ?? Promise.resolve(),
     onChange(change) {
       const { from, to, origin, force, by } = change;
-      fence.say('warn', changeText(change), { from, to, origin, force, by, readiness: change.step?.readiness });
+      fence.log('warn', changeText(change), { from, to, origin, force, by, readiness: change.step?.readiness });
       warnWithoutRules(fence, to);
     },
-    onWaits: (text) =>
-      fence.say('info', text === undefined ? 'auto is no longer waiting' : `auto is waiting to enter ${text}`),
+    onWaitReason: (text) =>
+      fence.log('info', text === undefined ? 'auto is no longer waiting' : `auto is waiting to enter ${text}`),
   });
 }
 
@@ -331,14 +331,14 @@ function incomingPolicy({ incoming, appLabel }: FenceParts): ReturnType<typeof p
 
 function warnWithoutRules(fence: FenceParts, stage: Stage): void {
   if (stage === 'observe' || fence.context.admission().hasRules) return;
-  fence.say('warn', `NO ALLOWLIST at stage ${stage}: every address is allowed, because admit is not configured`);
+  fence.log('warn', `NO ALLOWLIST at stage ${stage}: every address is allowed, because admit is not configured`);
 }
 
 function logStart(fence: FenceParts, machine: OwnedStageMachine): void {
   const first = fence.firstStage;
   const stage = machine.stage();
   if (machine.starting()) {
-    fence.say(
+    fence.log(
       'info',
       "stage not known yet: when the app starts to gossip, the fence will query its peers' fences for their stage",
       {
@@ -350,7 +350,7 @@ function logStart(fence: FenceParts, machine: OwnedStageMachine): void {
   const replaced =
     first.wanted === stage ? '' : `, which specifies ${first.wanted}, but this fence cannot run at that stage`;
   const source = first.isInherited ? 'the previous fence' : ORIGIN_TEXT[machine.origin()];
-  fence.say('info', `stage ${stage} from ${source}${replaced}`, {
+  fence.log('info', `stage ${stage} from ${source}${replaced}`, {
     stage,
     origin: machine.origin(),
   });
@@ -370,8 +370,8 @@ function startFromPeers(
     foundRunning: fence.env.foundRunning ?? false,
     choose: (peerStages) => firstStageOf(fence, peerStages),
     listed: () => admission.expected(),
-    mayAsk: (address) => !own.has(address) && fence.context.admission().admits(address),
-    first: fleet.first,
+    mayQuery: (address) => !own.has(address) && fence.context.admission().admits(address),
+    queryStages: fleet.queryStages,
     begin: machine.begin,
   });
 }
@@ -380,19 +380,19 @@ function startFromPeers(
  * Returns a function that logs stale destinations, and peers that stopped sending our label. Such a peer stays in the
  * list until it sends the label again, so polling misses none.
  */
-function watchFallbacks(fence: FenceParts, evidence: FenceEvidence): () => void {
+function createPeerChangeLogger(fence: FenceParts, evidence: FenceEvidence): () => void {
   const { name } = fence.config;
   const { clock } = fence.env;
-  const words = () => LEFT[listingOf(fence.config.sources)];
+  const words = () => STALE_DESTINATION_WORDS[listingOf(fence.config.sources)];
   const fallen = createPeerLog(
     name,
-    () => FELL_BACK,
-    (fields, message) => fence.say('warn', message, fields),
+    () => LABEL_LOST_WORDS,
+    (fields, message) => fence.log('warn', message, fields),
   );
   // This is logged as info, not as a warning, because every pod restart looks like this for a while.
-  const left = createPeerLog(name, words, (fields, message) => fence.say('info', message, fields));
+  const left = createPeerLog(name, words, (fields, message) => fence.log('info', message, fields));
   return () => {
-    fallen.look(evidence.fallbacks(), clock.now());
-    left.look(evidence.leftListing(), clock.now());
+    fallen.logChanges(evidence.labelRegressions(), clock.now());
+    left.logChanges(evidence.staleDestinations(), clock.now());
   };
 }

@@ -7,7 +7,7 @@
 import type { AdvertisedPort } from '../../core/gossip/advertised-port.ts';
 import type { ListenMode } from '../../inputs/config/resolve.ts';
 import { appSeals } from '../../proxy/app.ts';
-import { SILENCE_MS } from '../adoption/readiness/alone.ts';
+import { SILENCE_MS } from '../adoption/readiness/single-member.ts';
 import type { MemberTransport } from '../probe/member-stream.ts';
 import { keyringInUse } from './app-connection.ts';
 import type { FenceParts } from './parts.ts';
@@ -16,7 +16,7 @@ import type { FenceParts } from './parts.ts';
  * The delay between requests. It doubles after each unanswered request, because the app logs every request that it
  * cannot parse.
  */
-export const ASK_WAIT_MS = { min: 60_000, max: 60 * 60_000 } as const;
+export const REQUEST_INTERVAL_MS = { min: 60_000, max: 60 * 60_000 } as const;
 
 type Parts = Pick<FenceParts, 'config' | 'context' | 'inspection' | 'app'> & {
   readonly path: Pick<FenceParts['path'], 'appUp'>;
@@ -26,7 +26,7 @@ export class AdvertisedPortCheck {
   readonly #fence: Parts;
   /** Undefined while the app is down. */
   #dueMs: number | undefined;
-  #waitMs: number = ASK_WAIT_MS.min;
+  #waitMs: number = REQUEST_INTERVAL_MS.min;
   /** The transport on which the app last responded. */
   #transport: MemberTransport | undefined;
 
@@ -35,7 +35,7 @@ export class AdvertisedPortCheck {
   }
 
   /** Called every few seconds. Never rejects. */
-  async look(): Promise<void> {
+  async tick(): Promise<void> {
     const { config, context, inspection, path } = this.#fence;
     const advertised = inspection.gossip?.advertisedPort;
     if (config.mode.kind !== 'listen' || advertised === undefined) return;
@@ -44,8 +44,8 @@ export class AdvertisedPortCheck {
     if (this.#dueMs === undefined || nowMs < this.#dueMs || advertised.isReached(nowMs)) return;
     if (appSeals(context) === true && keyringInUse(context) === undefined) return;
     this.#dueMs = nowMs + this.#waitMs;
-    const hasAnswered = await this.#ask(advertised, config.mode).catch(() => false);
-    this.#waitMs = hasAnswered ? ASK_WAIT_MS.min : Math.min(2 * this.#waitMs, ASK_WAIT_MS.max);
+    const hasAnswered = await this.#requestTable(advertised, config.mode).catch(() => false);
+    this.#waitMs = hasAnswered ? REQUEST_INTERVAL_MS.min : Math.min(2 * this.#waitMs, REQUEST_INTERVAL_MS.max);
     this.#dueMs = nowMs + this.#waitMs;
   }
 
@@ -53,7 +53,7 @@ export class AdvertisedPortCheck {
    * The response is not fed into the gossip view, because a table that did not pass through the fence must not make a
    * step look safe.
    */
-  async #ask(advertised: AdvertisedPort, { app }: ListenMode): Promise<boolean> {
+  async #requestTable(advertised: AdvertisedPort, { app }: ListenMode): Promise<boolean> {
     const fence = this.#fence;
     for (const transport of this.#transports()) {
       const answer = await fence.app.table({ address: app.address, transport });

@@ -53,12 +53,12 @@ export function wireConnection(
   transport: Contact['transport'],
 ): PushPullOptions {
   return machine.stage() === 'observe' && fence.labelModes.appLabel !== undefined
-    ? bareConnection(fence, transport)
+    ? unfencedConnection(fence, transport)
     : peerConnection(fence, transport, identity.labelMode());
 }
 
 /** Returns connection settings that match what the app would send without a fence. */
-export function bareConnection(fence: FenceParts, transport: Contact['transport']): PushPullOptions {
+export function unfencedConnection(fence: FenceParts, transport: Contact['transport']): PushPullOptions {
   const { sends, appLabel = fence.context.label } = fence.labelModes;
   const label = sends === 'own' ? appLabel : new Uint8Array(0);
   const { seal, ...how } = peerConnection(fence, transport, sends);

@@ -22,7 +22,7 @@ import { escapeBytes } from '../../core/protocol/codec/text.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { appSeals } from '../../proxy/app.ts';
 import { createLabelTrial, type TryLabels } from '../identity/app-label.ts';
-import { answersToLabel } from '../probe/ping.ts';
+import { respondsToLabel } from '../probe/ping.ts';
 import { keyringInUse, sendToApp } from './app-connection.ts';
 import type { FenceParts, LearnedModes } from './parts.ts';
 
@@ -33,14 +33,14 @@ const NO_LABEL = new Uint8Array(0);
  */
 const WRONG_LABEL = new TextEncoder().encode('ringfence-checks-once-that-labels-are-verified');
 
-type Parts = Pick<FenceParts, 'config' | 'firstStage' | 'ring' | 'env' | 'context' | 'tls' | 'say'>;
+type Parts = Pick<FenceParts, 'config' | 'firstStage' | 'ring' | 'env' | 'context' | 'tls' | 'log'>;
 
 export class AppLabelWatch implements LearnedModes {
   readonly #fence: Parts;
   readonly #onChange: () => Promise<void>;
-  readonly #try: TryLabels;
+  readonly #tryLabels: TryLabels;
   #learned: LearnedLabel | undefined;
-  #made = new WeakMap<FenceConfig, AppModes>();
+  #modesByConfig = new WeakMap<FenceConfig, AppModes>();
 
   /**
    * Of the fence's parts, only `config`, `env` and `firstStage` need to exist yet. `onChange` resolves once the rules
@@ -53,9 +53,9 @@ export class AppLabelWatch implements LearnedModes {
     // A new pod may have a different label than the previous pod of the same name.
     if (fence.firstStage.isStoredStateCurrent) this.#learned = env.stateFile?.ringOf(config.name, config.label).app;
     this.#learned = config.learned ?? this.#learned;
-    this.#try = createLabelTrial({
+    this.#tryLabels = createLabelTrial({
       clock: env.clock,
-      answersTo: (label, contact) => this.#answersTo(label, contact),
+      respondsToLabel: (label, contact) => this.#respondsToLabel(label, contact),
       onLearned: (label, contact) => this.#learn(label, contact),
     });
   }
@@ -65,8 +65,8 @@ export class AppLabelWatch implements LearnedModes {
   }
 
   of(config: FenceConfig): AppModes {
-    const modes = this.#made.get(config) ?? appModesOf(config, this.#learned);
-    this.#made.set(config, modes);
+    const modes = this.#modesByConfig.get(config) ?? appModesOf(config, this.#learned);
+    this.#modesByConfig.set(config, modes);
     return modes;
   }
 
@@ -80,13 +80,13 @@ export class AppLabelWatch implements LearnedModes {
     if (source.direction === 'inbound' || source.answer || source.labelState === 'malformed') return;
     const contact = contactOf(source);
     if (contact === undefined || this.#fence.config.learnedModes.length === 0) return;
-    if (this.#isUnexpected(source.label)) void this.ask(Uint8Array.from(source.label), contact);
+    if (this.#isUnexpected(source.label)) void this.verifyLabel(Uint8Array.from(source.label), contact);
     // The fence assumes no label by default, so the app does not need to confirm an unlabelled frame.
     else this.#learned ??= { label: NO_LABEL, wire: 'none' };
   }
 
-  async ask(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void> {
-    if (this.#isUnexpected(label)) await this.#try([label], contact);
+  async verifyLabel(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void> {
+    if (this.#isUnexpected(label)) await this.#tryLabels([label], contact);
   }
 
   /**
@@ -99,7 +99,7 @@ export class AppLabelWatch implements LearnedModes {
     const { config, ring } = this.#fence;
     const { learnsLabel, sends, appLabel = config.label } = this.of(config);
     const others = [...ring.leader.appLabelsAt(contact.address), config.label, NO_LABEL];
-    if (learnsLabel) void this.#try([sends === 'own' ? appLabel : NO_LABEL, ...others], contact);
+    if (learnsLabel) void this.#tryLabels([sends === 'own' ? appLabel : NO_LABEL, ...others], contact);
   }
 
   #isUnexpected(label: Uint8Array): boolean {
@@ -107,13 +107,13 @@ export class AppLabelWatch implements LearnedModes {
     return isUnexpectedLabel(this.of(config), config.label, label);
   }
 
-  async #answersTo(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<boolean> {
+  async #respondsToLabel(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<boolean> {
     const { context } = this.#fence;
     if (appSeals(context) === true && keyringInUse(context) === undefined) return false;
     const ping = sendToApp(
       this.#fence,
       contact,
-      async (how, app) => (await answersToLabel(how, app, label)) || undefined,
+      async (how, app) => (await respondsToLabel(how, app, label)) || undefined,
     );
     return (await ping) === true;
   }
@@ -122,11 +122,12 @@ export class AppLabelWatch implements LearnedModes {
     if (!this.#isUnexpected(label)) return;
     // Only dskit can set a label without verifying it. Such an app responds to a ping with any label, so a label sent
     // by another process in its network namespace is mistaken for the app's.
-    const takesAny = label.length > 0 && contact.transport === 'dskit' && (await this.#answersTo(WRONG_LABEL, contact));
+    const takesAny =
+      label.length > 0 && contact.transport === 'dskit' && (await this.#respondsToLabel(WRONG_LABEL, contact));
     const learned = learnedAt(this.#fence.context.snapshot().settings.stage, label, this.#learned);
     this.#set({ ...learned, ...(takesAny && { takesAny }) });
     const text = escapeBytes(label, label.length);
-    this.#fence.say(
+    this.#fence.log(
       'info',
       label.length > 0
         ? `the app sets the cluster label "${text}"${takesAny ? ', and also accepts any other label' : ''}`
@@ -140,6 +141,6 @@ export class AppLabelWatch implements LearnedModes {
 
   #set(learned: LearnedLabel): void {
     this.#learned = learned;
-    this.#made = new WeakMap();
+    this.#modesByConfig = new WeakMap();
   }
 }

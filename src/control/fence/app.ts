@@ -1,20 +1,20 @@
 /** The client for the app behind a fence. All push/pulls from the fence to its app go through this file. */
 
 import { appLabelMismatch } from '../../core/gossip/app-label.ts';
-import { isLiving, REAPED_MS } from '../../core/gossip/members.ts';
+import { isAliveOrSuspect, REAPED_MS } from '../../core/gossip/members.ts';
 import { appSealForm } from '../../core/policy/decide.ts';
 import type { LearnedLabel } from '../../core/policy/learned-label.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
 import { appSeals } from '../../proxy/app.ts';
 import type { MemberTransport } from '../probe/member-stream.ts';
-import { spokenTransport } from '../probe/ping.ts';
+import { detectTransport } from '../probe/ping.ts';
 import { type PushPullAnswer, pushPull } from '../probe/push-pull.ts';
-import { shareAnswers } from '../probe/shared-answers.ts';
+import { createSingleFlight } from '../probe/shared-answers.ts';
 import { keyringInUse, sendToApp } from './app-connection.ts';
 import type { App, AppContact, FenceParts } from './parts.ts';
 
 /** How often the fence checks whether it can request the first member table, and after how many checks it stops. */
-const FIRST_TABLE = { everyMs: 1_000, looksMax: 30 } as const;
+const FIRST_TABLE = { everyMs: 1_000, checksMax: 30 } as const;
 
 type Parts = Pick<
   FenceParts,
@@ -24,7 +24,7 @@ type Parts = Pick<
 export class FenceApp implements App {
   readonly #fence: Parts;
   readonly #listed: () => readonly string[];
-  readonly #once = shareAnswers<boolean>();
+  readonly #dedupe = createSingleFlight<boolean>();
   #cancel = () => {};
   #recheckedMs = 0;
 
@@ -40,14 +40,14 @@ export class FenceApp implements App {
 
   transport(): MemberTransport | undefined {
     const { transport } = this.#fence.tls.streams;
-    return transport === 'auto' ? spokenTransport(this.#fence.counterBuffers()) : transport;
+    return transport === 'auto' ? detectTransport(this.#fence.counterBuffers()) : transport;
   }
 
   table(contact: AppContact): Promise<PushPullAnswer> {
-    return this.tell(contact, []);
+    return this.pushRows(contact, []);
   }
 
-  async tell(contact: AppContact, rows: readonly PushPullNode[], readsInstances = false): Promise<PushPullAnswer> {
+  async pushRows(contact: AppContact, rows: readonly PushPullNode[], readsInstances = false): Promise<PushPullAnswer> {
     const { labelModes, context, tls } = this.#fence;
     const { appLabel: label = context.label } = labelModes;
     const labelMode = labelModes.takes === 'own' ? 'own' : 'none';
@@ -66,7 +66,7 @@ export class FenceApp implements App {
     // In listen mode gossip may bypass the fence, so the app's table must not make a step look safe.
     const contact = config.mode.kind === 'transparent' ? this.#contact() : undefined;
     if (contact === undefined) return false;
-    return this.#once('', async () => {
+    return this.#dedupe('', async () => {
       const answer = await this.table(contact).catch(() => undefined);
       // A table that exceeds the shield's limit is ignored here. It has to pass through the fence, which records it as
       // an objection to `accept`.
@@ -87,7 +87,7 @@ export class FenceApp implements App {
     if (!isOld(this.#recheckedMs)) return;
     this.#recheckedMs = nowMs;
     const members = this.#fence.inspection.gossip?.members(nowMs) ?? [];
-    if (members.some((one) => isLiving(one) && one.outside && isOld(one.lastSeenMs))) void this.refreshView();
+    if (members.some((one) => isAliveOrSuspect(one) && one.outside && isOld(one.lastSeenMs))) void this.refreshView();
   }
 
   /**
@@ -96,18 +96,18 @@ export class FenceApp implements App {
    * ring's pod.
    */
   start(): void {
-    if (this.#fence.env.foundRunning === true) this.#awaitFirstTable(FIRST_TABLE.looksMax);
+    if (this.#fence.env.foundRunning === true) this.#awaitFirstTable(FIRST_TABLE.checksMax);
   }
 
   stop(): void {
     this.#cancel();
   }
 
-  #awaitFirstTable(looksLeft: number): void {
+  #awaitFirstTable(checksLeft: number): void {
     const { env, inspection } = this.#fence;
     this.#cancel = env.clock.after(FIRST_TABLE.everyMs, () => {
-      if (inspection.gossip?.tableMs() !== 0 || looksLeft === 0) return;
-      if (this.#contact() === undefined) this.#awaitFirstTable(looksLeft - 1);
+      if (inspection.gossip?.tableMs() !== 0 || checksLeft === 0) return;
+      if (this.#contact() === undefined) this.#awaitFirstTable(checksLeft - 1);
       else void this.refreshView();
     });
   }

@@ -4,18 +4,18 @@
  */
 
 import { instanceIds } from '../../core/gossip/gossip.ts';
-import { isLiving } from '../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
+import { isForeignMember } from '../adoption/readiness/ownership.ts';
 import { SHARED_ADDRESS_MS } from '../adoption/readiness/rejected-traffic.ts';
 import { whyUnreadable } from '../adoption/readiness/situation.ts';
-import { isForeigner } from '../adoption/readiness/standing.ts';
-import { CUT_OFF_MS, type CutOff, CutOffWatch, type RingSight } from '../identity/cut-off.ts';
+import { CUT_OFF_MS, type CutOff, CutOffWatch, type RingSnapshot } from '../identity/cut-off.ts';
 import { currentCutOff } from '../identity/cut-off-report.ts';
-import type { VetoedJoin } from '../identity/late-joins.ts';
+import type { VetoedJoin } from '../identity/join-retries.ts';
 import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
 import type { FenceAdoption } from './adoption.ts';
-import { examine, gapTo } from './cut-off-questions.ts';
+import { examine, stageGapTo } from './cut-off-probes.ts';
 import type { FenceParts } from './parts.ts';
 
 /**
@@ -38,7 +38,7 @@ export function composeCutOffWatch(
     clock: fence.env.clock,
     examine: (...asked) => examine(fence, adoption, ...asked),
     refresh: () => void Promise.all([fence.app.refreshView(), adoption.probes.fleet.refresh()]),
-    sight() {
+    snapshot() {
       const before = guarded;
       guarded = new Map();
       const evidence = adoption.evidence.evidence();
@@ -47,7 +47,7 @@ export function composeCutOffWatch(
         if (known !== undefined && state !== 'left' && (listed || known === name)) guarded.set(address, known);
       }
       rememberUnfencedLosses(fence, adoption, evidence);
-      return sightOf(fence, adoption, guarded, vetoed());
+      return snapshotOf(fence, adoption, guarded, vetoed());
     },
   });
 }
@@ -59,7 +59,7 @@ export function reportedCutOffs(fence: FenceParts, adoption: FenceAdoption, watc
   const situation = adoption.evidence.situation();
   // If gossip can no longer be read, the member table is stale.
   const isReadable = situation.inspects && whyUnreadable(situation) === undefined;
-  const rows = situation.evidence.filter((row) => !isForeigner(row) && row.port === adoption.own.port);
+  const rows = situation.evidence.filter((row) => !isForeignMember(row) && row.port === adoption.own.port);
   const shared = fence.rejections
     .rejections(REJECTION_ROWS_MAX)
     .filter(({ reason, lastMs }) => reason === 'peer_foreign' && situation.nowMs - lastMs <= SHARED_ADDRESS_MS);
@@ -85,50 +85,50 @@ function rememberUnfencedLosses(fence: FenceParts, adoption: FenceAdoption, evid
   const nowMs = fence.context.now();
   for (const { address, listed, state, unlabelled } of evidence) {
     const isFailing = state === 'suspect' || state === 'dead';
-    const lacksLabel = unlabelled !== undefined && nowMs - unlabelled.lastMs <= CUT_OFF_MS.calm;
+    const lacksLabel = unlabelled !== undefined && nowMs - unlabelled.lastMs <= CUT_OFF_MS.clearAfter;
     if (listed && isFailing && lacksLabel)
       fence.inspection.gossip?.openJoins.renew(address, nowMs, fence.app.transport());
   }
 }
 
-function sightOf(
+function snapshotOf(
   fence: FenceParts,
   adoption: FenceAdoption,
   guarded: ReadonlyMap<string, string>,
   vetoed: readonly VetoedJoin[],
-): RingSight {
+): RingSnapshot {
   const { context, env, inspection } = fence;
   const { own, admission } = adoption;
   const situation = adoption.evidence.situation();
   const { nowMs, tableMs, inspects } = situation;
-  const rows = situation.evidence.filter((row) => !isForeigner(row) && row.port === own.port);
-  const living = new Set(rows.filter(isLiving).map(({ address }) => address));
+  const rows = situation.evidence.filter((row) => !isForeignMember(row) && row.port === own.port);
+  const aliveAddresses = new Set(rows.filter(isAliveOrSuspect).map(({ address }) => address));
   const isAdmitted = (address: string) => context.admission().admits(address);
-  const isBlind = once(() => !inspects || whyUnreadable(situation) !== undefined);
-  const traffic = once(() => context.peers.records(nowMs).filter(({ address }) => !own.has(address)));
+  const isUnreadable = lazy(() => !inspects || whyUnreadable(situation) !== undefined);
+  const traffic = lazy(() => context.peers.records(nowMs).filter(({ address }) => !own.has(address)));
   // A fence in listen mode does not see what its app sends.
   const passed = fence.config.mode.kind === 'listen' ? 'lastOwnMs' : 'lastSentMs';
-  const passedMs = once(() => traffic().reduce((ms, one) => Math.max(ms, one[passed]), 0));
-  const foreignPeers = once(() => fence.rejections.foreignPeers(nowMs));
-  const isLately = (atMs = 0) => atMs > 0 && nowMs - atMs <= CUT_OFF_MS.trouble;
+  const passedMs = lazy(() => traffic().reduce((ms, one) => Math.max(ms, one[passed]), 0));
+  const foreignPeers = lazy(() => fence.rejections.foreignPeers(nowMs));
+  const isRecent = (atMs = 0) => atMs > 0 && nowMs - atMs <= CUT_OFF_MS.firstExamination;
   const sendsLabel = adoption.identity.labelMode() === 'own';
 
   const isFailing = ({ address, listed, state, unlabelled, fence: other }: Evidence): boolean => {
     const stage = other?.outcome === 'fence' && !other.starting ? other.stage : undefined;
-    if (stage !== undefined && gapTo(stage, fence, adoption) !== undefined) return true;
+    if (stage !== undefined && stageGapTo(stage, fence, adoption) !== undefined) return true;
     if (!listed && !guarded.has(address)) return false;
-    if (sendsLabel && stage !== 'accept' && isLately(unlabelled?.lastMs)) return true;
-    return state === 'suspect' || (tableMs > 0 && !living.has(address));
+    if (sendsLabel && stage !== 'accept' && isRecent(unlabelled?.lastMs)) return true;
+    return state === 'suspect' || (tableMs > 0 && !aliveAddresses.has(address));
   };
   const rejections = fence.rejections.rejections(REJECTION_ROWS_MAX);
   const recentlyDialled = (): readonly { readonly address: string }[] => {
-    const sentTo = traffic().filter(({ lastSentMs }) => isLately(lastSentMs));
+    const sentTo = traffic().filter(({ lastSentMs }) => isRecent(lastSentMs));
     // If a remembered member's kernel fallback drops our pings, its address appears to have a new owner. The app's
     // joins to it are then rejected as `peer_changed`, and never leave the fence.
-    const withheld = rejections.filter(({ reason, lastMs }) => reason === 'peer_changed' && isLately(lastMs));
+    const withheld = rejections.filter(({ reason, lastMs }) => reason === 'peer_changed' && isRecent(lastMs));
     return [...sentTo, ...withheld.map(({ peer }) => peer)];
   };
-  const dialled = living.size > 0 || isBlind() ? [] : recentlyDialled();
+  const dialled = aliveAddresses.size > 0 || isUnreadable() ? [] : recentlyDialled();
   const podAt = (address = '') => env.podAt?.(address);
   const ownPod = podAt(inspection.gossip?.appAddress())?.name;
   const ownName = instanceIds(inspection.gossip?.app() ?? '').findLast((id) => ownPod && id.includes(ownPod));
@@ -136,7 +136,7 @@ function sightOf(
   return {
     failing: [...rows.filter(isFailing), ...dialled.slice(0, DIALLED_MAX), ...vetoed].map(({ address }) => address),
     rejections,
-    about(address, refusal) {
+    factsAbout(address, refusal) {
       const [pod, isListed] = [podAt(address), admission.namedBy(address) === 'listing'];
       const hasOtherLabel = !isListed && foreignPeers().has(address);
       const isOtherPod = pod?.rings.includes(ringIdOf(fence.config)) === false;
@@ -154,8 +154,10 @@ function sightOf(
         fence.proofs.ownLabelMs(address) < refusal.lastMs;
       return {
         ...{ address, refusal, isListed, isAdmitted: isAdmitted(address), guarded: guarded.get(address) },
-        isLiving: isBlind() ? !lacksLabel && hasPassed(CUT_OFF_MS.trouble) : living.has(address),
-        isAppAlone: isBlind() ? !hasPassed(-CUT_OFF_MS.trouble) : living.size === 0,
+        hasAliveMember: isUnreadable()
+          ? !lacksLabel && hasPassed(CUT_OFF_MS.firstExamination)
+          : aliveAddresses.has(address),
+        isAppIsolated: isUnreadable() ? !hasPassed(-CUT_OFF_MS.firstExamination) : aliveAddresses.size === 0,
         stage: situation.stage,
         isVetoed: vetoed.some((join) => join.address === address),
         podName: pod && nameFor(pod.name),
@@ -166,7 +168,7 @@ function sightOf(
 }
 
 /** Computes a value lazily. In a healthy ring these values are never needed. */
-function once<Value>(compute: () => Value): () => Value {
+function lazy<Value>(compute: () => Value): () => Value {
   let value: Value | undefined;
   return () => (value ??= compute());
 }

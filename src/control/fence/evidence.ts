@@ -13,38 +13,44 @@ import type { Stage } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { KnownAddresses } from '../../proxy/contract.ts';
-import { isAlone } from '../adoption/readiness/alone.ts';
 import {
-  createListingLeavers,
+  createStaleDestinationTracker,
   type Evidence,
-  type Fallback,
   type FenceReport,
-  fallbacksOf,
   gatherEvidence,
-  type LeftListing,
+  type LabelRegression,
+  labelRegressionsOf,
   type ProbeReport,
+  type StaleDestination,
   type Target,
 } from '../adoption/readiness/evidence.ts';
 import { needsFreshAnswers } from '../adoption/readiness/fresh-answers.ts';
 import { labellingSince } from '../adoption/readiness/fully-fenced.ts';
 import { isIdle } from '../adoption/readiness/idle.ts';
-import { isJoinOver, wouldRejectJoin } from '../adoption/readiness/joins.ts';
+import { isJoinObsolete, wouldRejectJoin } from '../adoption/readiness/joins.ts';
 import { markQuarantined } from '../adoption/readiness/quarantined.ts';
-import { dropsUnasked, type Removable, readiness, removable, type Step } from '../adoption/readiness/readiness.ts';
 import {
-  type NotedFrame,
+  isKnownToDropLabel,
+  type Removable,
+  readiness,
+  removable,
+  type Step,
+} from '../adoption/readiness/readiness.ts';
+import {
   paddedPingBytes,
+  type RejectedFrameReport,
   type RejectedFrames,
   RejectionMemory,
   rejectedTraffic,
 } from '../adoption/readiness/rejected-traffic.ts';
+import { isSingleMemberRing } from '../adoption/readiness/single-member.ts';
 import { answerLifeMs, type Situation } from '../adoption/readiness/situation.ts';
 import { spareAddresses } from '../adoption/readiness/spare-addresses.ts';
 import { stageAbove } from '../adoption/stage-guard.ts';
 import type { ProbeTarget } from '../probe/prober.ts';
 import { knownAddresses } from './known-addresses.ts';
 import { isProofExpiring, reasonsToPing } from './ping-reasons.ts';
-import { REST_MS } from './rest.ts';
+import { RESTING_SCAN_INTERVAL_MS } from './scan-throttle.ts';
 import type { AdoptionEvidence } from './state.ts';
 
 /** How long the evidence is cached. Collecting it scans every table, which takes about 20 ms for 10,000 members. */
@@ -97,7 +103,7 @@ export interface EvidenceParts {
   /**
    * Whether the admin API at the address has been queried. Also true if this fence does not query admin APIs at all.
    */
-  fenceAsked(address: string): boolean;
+  wasFenceQueried(address: string): boolean;
   /** Our own app's addresses, in the format of formatAddress, and its gossip port. */
   readonly local: { has(address: string): boolean; readonly port: number };
   /** Whether gossip was seen to be encrypted, and there are no keys. */
@@ -111,9 +117,9 @@ export interface EvidenceParts {
 
 export interface FenceEvidence extends AdoptionEvidence {
   /** Records a frame that was rejected, or that a later stage would have rejected or fragmented. */
-  noteRejection(rejection: NotedFrame): void;
+  noteRejection(rejection: RejectedFrameReport): void;
   /** Invalidates the cached evidence. */
-  renew(): void;
+  invalidate(): void;
   /**
    * Returns the members whose fences are queried: all that gossip or DNS lists. This includes members that appear to be
    * foreign, because they may turn out to be ours.
@@ -129,12 +135,12 @@ export interface FenceEvidence extends AdoptionEvidence {
    * Returns the address of the first member that blocks the next step. The step cannot become safe until that member
    * responds differently.
    */
-  firstObjector(): string | undefined;
+  firstBlocker(): string | undefined;
   /**
    * Returns the addresses of members that are no longer listed, and must send the label again before their grace period
    * ends.
    */
-  leaversWithOldProof(): ReadonlySet<string>;
+  leaversNeedingLabelProof(): ReadonlySet<string>;
   /** Returns the addresses that the kernel fallback allows while the fence is down, and those that it must block. */
   knownAddresses(): KnownAddresses;
   /** Whether a listed address belongs to a dual-stack member that gossips at its other address. */
@@ -149,7 +155,7 @@ export interface FenceEvidence extends AdoptionEvidence {
 export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   const watchedSinceMs = parts.now();
   const membersEvictedMs = watchGrowth(() => parts.gossip?.evictions().members ?? 0, parts.now);
-  const leavers = createListingLeavers(parts.memory.windowMs);
+  const staleDestinationTracker = createStaleDestinationTracker(parts.memory.windowMs);
   const rejections = new MemberRejections(parts);
   let last: EvidenceSnapshot | undefined;
   let spare: ReadonlySet<string> = new Set();
@@ -157,9 +163,9 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   /** When each address last belonged to an idle pod. Entries expire after memory.window. */
   const lastIdleMs = new Map<string, number>();
 
-  const look = (maxAgeMs = FRESH_MS): EvidenceSnapshot => {
+  const currentSnapshot = (maxAgeMs = FRESH_MS): EvidenceSnapshot => {
     const nowMs = parts.now();
-    leavers.note(parts.dns.listed(), nowMs);
+    staleDestinationTracker.note(parts.dns.listed(), nowMs);
     const given = { stage: parts.stage(), labelModes: parts.labelModes(), admission: parts.admission() };
     // The cached evidence is invalid after a change of the stage, the label modes or the allowlist.
     const same =
@@ -181,88 +187,97 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
    * While the fence is resting, the last scan is recent enough for choosing which members to probe. Status requests and
    * stage changes always get fresh evidence.
    */
-  const glance = (): EvidenceSnapshot => look(parts.isResting?.() ? REST_MS : FRESH_MS);
-  const step = (to: Stage, { steps, situation } = look()): Step => {
+  const cachedSnapshot = (): EvidenceSnapshot =>
+    currentSnapshot(parts.isResting?.() ? RESTING_SCAN_INTERVAL_MS : FRESH_MS);
+  const step = (to: Stage, { steps, situation } = currentSnapshot()): Step => {
     const known = steps.get(to) ?? readiness(to, situation);
     steps.set(to, known);
     return known;
   };
-  const firstObjector = (): string | undefined => {
+  const firstBlocker = (): string | undefined => {
     const next = stageAbove(parts.stage());
-    return next && step(next, glance()).against.find(({ address }) => address !== undefined)?.address;
+    return next && step(next, cachedSnapshot()).against.find(({ address }) => address !== undefined)?.address;
   };
   return {
-    situation: () => look().situation,
-    evidence: () => look().situation.evidence,
+    situation: () => currentSnapshot().situation,
+    evidence: () => currentSnapshot().situation.evidence,
     step: (to) => step(to),
-    firstObjector,
-    leaversWithOldProof() {
-      const { situation } = look();
+    firstBlocker,
+    leaversNeedingLabelProof() {
+      const { situation } = currentSnapshot();
       const rows = situation.evidence.filter(
-        (row) => row.leaving && isThere(row.state) && isProofExpiring(row, situation),
+        (row) => row.leaving && mayStillBeAtAddress(row.state) && isProofExpiring(row, situation),
       );
       return new Set(rows.map(({ address }) => address));
     },
-    needsFreshAnswers: (step) => needsFreshAnswers(step, look().situation, answerLifeMs(parts.probeIntervalMs())),
+    needsFreshAnswers: (step) =>
+      needsFreshAnswers(step, currentSnapshot().situation, answerLifeMs(parts.probeIntervalMs())),
     noteRejection: (rejection) => rejections.note(rejection),
-    renew() {
+    invalidate() {
       last = undefined;
     },
-    fallbacks() {
-      const seen = look();
+    labelRegressions() {
+      const seen = currentSnapshot();
       const { records, situation, admission } = seen;
-      seen.fallbacks ??= fallbacksOf(records, situation.evidence, (address) => admission.shared(address), situation);
+      seen.fallbacks ??= labelRegressionsOf(
+        records,
+        situation.evidence,
+        (address) => admission.shared(address),
+        situation,
+      );
       return seen.fallbacks;
     },
-    leftListing() {
-      const seen = look();
+    staleDestinations() {
+      const seen = currentSnapshot();
       const { evidence, nowMs } = seen.situation;
-      seen.leftListing ??= leavers.isEmpty() ? [] : leavers.sentTo(parts.peers.records(nowMs), evidence, nowMs);
+      seen.leftListing ??= staleDestinationTracker.isEmpty()
+        ? []
+        : staleDestinationTracker.sentTo(parts.peers.records(nowMs), evidence, nowMs);
       return seen.leftListing;
     },
     ambiguous() {
-      const { records, situation } = look();
+      const { records, situation } = currentSnapshot();
       const rows = [...records, ...situation.evidence].filter(({ ambiguous }) => ambiguous);
       return new Set(rows.map(({ address }) => address)).size;
     },
     removable() {
-      const seen = look();
+      const seen = currentSnapshot();
       seen.removable ??= removable(seen.situation);
       return seen.removable;
     },
     knownAddresses() {
-      const { situation, records } = look();
+      const { situation, records } = currentSnapshot();
       return knownAddresses(withIdlePods(situation), records, situation.stage);
     },
-    isSpare: (address) => look().spare.has(address),
-    isIdle: (address) => look().idleAddresses.has(address),
+    isSpare: (address) => currentSnapshot().spare.has(address),
+    isIdle: (address) => currentSnapshot().idleAddresses.has(address),
     wasIdle: (address) => lastIdleMs.has(address),
-    targets: () => members({ evidence: withIdlePods(glance().situation) }),
+    targets: () => members({ evidence: withIdlePods(cachedSnapshot().situation) }),
     pingTargets() {
       if (parts.stage() === 'observe') return [];
-      const { situation } = glance();
+      const { situation } = cachedSnapshot();
       // Pings are only needed to check the fence's own steps, and a fence whose port is unused checks none.
       if (situation.followedStages !== undefined) return [];
       // An app gossips at only one address of a dual-stack pod. A ping to the other would be refused, and the pod's
       // fence would report its app as down.
       const dualStack = new Set(parts.dns.hosts().flat());
-      const objector = firstObjector();
+      const blocker = firstBlocker();
       const paddings = paddedPingBytes(situation.rejected);
       return (
         members(situation)
-          .filter(({ foreignLabel, state }) => foreignLabel === undefined && isThere(state))
+          .filter(({ foreignLabel, state }) => foreignLabel === undefined && mayStillBeAtAddress(state))
           .filter(({ name, address }) => name !== undefined || !dualStack.has(address))
-          .filter(({ admitted, address }) => admitted && parts.fenceAsked(address))
+          .filter(({ admitted, address }) => admitted && parts.wasFenceQueried(address))
           // The member's fence may have responded since the evidence was collected.
           .map((row) => ({ ...row, fence: parts.fence(targetOf(row)) }))
-          .filter((row) => !dropsUnasked(row, situation))
+          .filter((row) => !isKnownToDropLabel(row, situation))
           .map((row) => ({
             name: row.name,
             address: row.address,
             port: row.port,
             promising: row.fence?.outcome === 'fence',
             known: reasonsToPing(row, situation),
-            isDue: row.address === objector || paddings.has(row.address),
+            isDue: row.address === blocker || paddings.has(row.address),
             ...(isProofExpiring(row, situation) && { needsProof: true }),
             ...(paddings.has(row.address) && { paddedBytes: paddings.get(row.address) }),
           }))
@@ -284,7 +299,7 @@ function members({ evidence }: Pick<Situation, 'evidence'>): readonly Evidence[]
  * Whether a member may still be at its address. If it died or left, the address may have a new owner, which must not be
  * pinged.
  */
-function isThere(state: Evidence['state']): boolean {
+function mayStillBeAtAddress(state: Evidence['state']): boolean {
   return state !== 'dead' && state !== 'left';
 }
 
@@ -307,11 +322,11 @@ class MemberRejections {
     this.#parts = parts;
   }
 
-  note(rejection: NotedFrame): void {
+  note(rejection: RejectedFrameReport): void {
     this.#memory.note(rejection, this.#isMember(rejection.peer.address), this.#parts.settings().shieldLimits);
   }
 
-  lately(nowMs: number, evidence: readonly Evidence[]): RejectedFrames[] {
+  recentRejections(nowMs: number, evidence: readonly Evidence[]): RejectedFrames[] {
     this.#addresses = new Set(members({ evidence }).map(({ address }) => address));
     return this.#memory.since(nowMs - this.#parts.memory.windowMs, this.#isMember);
   }
@@ -326,8 +341,8 @@ interface EvidenceSnapshot {
   readonly idleAddresses: ReadonlySet<string>;
   readonly steps: Map<Stage, Step>;
   /** These are computed on first use and cached, because clients can poll the admin API at any rate. */
-  fallbacks?: readonly Fallback[];
-  leftListing?: readonly LeftListing[];
+  fallbacks?: readonly LabelRegression[];
+  leftListing?: readonly StaleDestination[];
   removable?: Removable;
 }
 
@@ -382,11 +397,11 @@ function takeSnapshot(
   const rejected = rejectedTraffic({
     ...known,
     evidence,
-    rejected: rejections.lately(nowMs, evidence),
+    rejected: rejections.recentRejections(nowMs, evidence),
     policy: { ...labelModes, ...settings, stage, needsListing: admission.needsListing },
   });
   const joinSources = { ...known, local, tableMs, evidence };
-  gossip?.indirectJoins.forget((join) => isJoinOver(join, joinSources));
+  gossip?.indirectJoins.forget((join) => isJoinObsolete(join, joinSources));
   const situation = {
     nowMs,
     stage,
@@ -405,7 +420,7 @@ function takeSnapshot(
     watchedSinceMs,
     inspects: gossip !== undefined,
     tableMs,
-    alone: isAlone({
+    isSingleMember: isSingleMemberRing({
       ...known,
       evidence,
       local,

@@ -27,8 +27,8 @@ import { AdvertisedPortCheck } from './advertised-port.ts';
 import { FenceApp } from './app.ts';
 import { AppLabelWatch } from './app-modes.ts';
 import { composeCutOffWatch, reportedCutOffs } from './cut-off.ts';
-import { keepHoldCurrent } from './held-members.ts';
 import { composeInspection, type FenceInspection } from './inspection.ts';
+import { createKernelFallbackSync } from './kernel-fallback-sync.ts';
 import { KernelPath } from './kernel-path.ts';
 import { NO_LEADER } from './leader.ts';
 import { mergeAlarmsOf, mergeWarningsOf } from './merge-findings.ts';
@@ -37,8 +37,8 @@ import { isAdvancing } from './pace.ts';
 import type { FenceEnv, FenceParts, FenceRing } from './parts.ts';
 import { admissionSettings, PendingStage } from './reconfigure.ts';
 import { composeRepairs, type Repairs } from './repairs.ts';
-import { isWhole, Rest } from './rest.ts';
 import { FenceRuleSet, policyOf, type RulesChange } from './rules.ts';
+import { isRingHealthy, ScanThrottle } from './scan-throttle.ts';
 import type { FenceState } from './state.ts';
 
 /** The maximum length of an error message in the log. */
@@ -62,7 +62,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   readonly inspection: FenceInspection;
   readonly context: FenceContext;
   readonly adoption: FenceAdoption & FenceState['adoption'];
-  readonly rest: Rest;
+  readonly rest: ScanThrottle;
   readonly path: Path;
   readonly engineReason: string;
   readonly #counterBuffer = new SharedArrayBuffer(COUNTER_BYTES);
@@ -74,7 +74,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   readonly #cutOffs: CutOffWatch;
   readonly #neighbours: Neighbours | undefined;
   readonly #kernelPath: KernelPath;
-  readonly #tellHold: () => void;
+  readonly #syncKernelFallback: () => void;
   #config: FenceConfig;
   #incoming: FenceConfig | undefined;
 
@@ -137,7 +137,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.#pendingFrames = createTimedPendingFrames({
       canAsk: () => canAsk(this.rules.current.admission),
       starting: () => this.rules.current.starting,
-      ask: (peer) => this.adoption.ask(peer),
+      ask: (peer) => this.adoption.lookUpPeer(peer),
       now: env.clock.now,
       ...waitLimitsOf(config),
     });
@@ -150,7 +150,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.#repairs = composeRepairs(this, adoption, () => this.#cutOffs);
     this.#cutOffs = composeCutOffWatch(this, adoption, this.#repairs.vetoed);
     this.#neighbours = composeNeighbours(this, adoption);
-    this.#tellHold = keepHoldCurrent(this, adoption.evidence, before);
+    this.#syncKernelFallback = createKernelFallbackSync(this, adoption.evidence, before);
     this.#kernelPath = new KernelPath(this, adoption);
     const { rejoin, withoutKeys, vetoed } = this.#repairs;
     this.adoption = {
@@ -249,8 +249,8 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     return [this.#counterBuffer, ...this.path.counterBuffers()];
   }
 
-  say(level: 'info' | 'warn', message: string, fields?: object): void {
-    this.env.sink.say(this.#config.name, level, message, fields);
+  log(level: 'info' | 'warn', message: string, fields?: object): void {
+    this.env.sink.log(this.#config.name, level, message, fields);
   }
 
   #applyPolicy(): Promise<void> {
@@ -279,7 +279,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       network: env.network,
       foundRunning: env.foundRunning,
       clock: env.clock,
-      proven: proofs.isProven,
+      sentOwnLabelRecently: proofs.sentOwnLabelRecently,
       // At `observe`, quarantine has no effect on traffic. The incoming configuration is used there, so that a reload
       // that enables both quarantine and `accept` is checked with quarantine on.
       quarantine: () => (isObserving() ? this.incoming : this.config).quarantine,
@@ -327,28 +327,28 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     };
   }
 
-  #createRest(): Rest {
+  #createRest(): ScanThrottle {
     const { gossip } = this.inspection;
     const { now } = this.env.clock;
-    return new Rest({
+    return new ScanThrottle({
       now,
       windowMs: this.config.memory.windowMs,
-      signs: () => [
+      watchedValues: () => [
         ...[this.config, this.rules.current, this.ring.leader.stages().join()],
         ...[this.adoption.admission.listed(), this.adoption.admission.optional().size, this.#repairs.vetoed().length],
         ...[gossip?.changes(), gossip?.appLabel(), this.path.appUp(), this.path.unmarked?.()],
       ],
       isBusy: () =>
         isAdvancing(this, this.adoption.machine) ||
-        this.#cutOffs.hasTrouble() ||
+        this.#cutOffs.isTrackingAny() ||
         this.adoption.loneApp.isQuiet() ||
         this.path.isBlocked?.() === true,
       // A pending warning becomes active when its grace period ends, without any change that would wake the fence. A
       // negative grace period includes pending warnings.
-      isWell: () =>
-        isWhole(this.adoption.evidence.situation()) &&
+      isHealthy: () =>
+        isRingHealthy(this.adoption.evidence.situation()) &&
         gossip?.warnings(now(), -1).length === 0 &&
-        gossip.foreigners.suspects(now()).length === 0,
+        gossip.foreignMembers.suspects(now()).length === 0,
     });
   }
 
@@ -359,7 +359,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       peersBuffer: this.#peersBuffer,
       peers: config.memory,
       rules: () => this.rules.current,
-      ask: (peer) => this.adoption.ask(peer),
+      ask: (peer) => this.adoption.lookUpPeer(peer),
       waits: waitLimitsOf(config),
       floodPacketsPerSecond: config.floodPacketsPerSecond,
       payload: inspection.rules,
@@ -375,7 +375,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     const unlisted = rejection.reason === 'peer_not_admitted' && this.rules.admission.awaitsDns(rejection.peer.address);
     const noted = unlisted ? { ...rejection, unlisted } : rejection;
     this.rejections.note(noted);
-    this.rest.noteNews();
+    this.rest.noteChange();
     if (noted.wouldRejectAt === undefined) this.#kernelPath.noteRejection(noted.atMs);
     this.adoption.evidence.noteRejection(noted);
     this.env.sink.rejection(this.config.name, noted);
@@ -393,18 +393,18 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
 
   /** Runs the periodic checks every few seconds. They run together because they share the same cached evidence. */
   async #tick(): Promise<void> {
-    void this.#advertisedPort.look();
+    void this.#advertisedPort.tick();
     void this.adoption.identity.unreachable.tick();
     const { gossip } = this.inspection;
     const unanswered = gossip?.openJoins.takeUnanswered();
     if (unanswered !== undefined) this.appLabel.noteUnansweredJoin(unanswered);
-    const isWalking = this.rest.beginWalk();
-    this.#kernelPath.look(!isWalking);
-    if (!isWalking) return;
-    this.#tellHold();
+    const isScanning = this.rest.beginScan();
+    this.#kernelPath.reconcile(!isScanning);
+    if (!isScanning) return;
+    this.#syncKernelFallback();
     this.app.recheck();
-    void this.#cutOffs.look();
-    if (this.config.stripsOtherRings && this.rules.current.policy.stage !== 'observe') void this.#neighbours?.look();
+    void this.#cutOffs.tick();
+    if (this.config.stripsOtherRings && this.rules.current.policy.stage !== 'observe') void this.#neighbours?.poll();
     const findings = gossip && {
       alarms: (nowMs: number) => mergeAlarmsOf(this, nowMs),
       warnings: (nowMs: number) => mergeWarningsOf(this, nowMs),

@@ -12,14 +12,14 @@ import type { FenceAdmission } from '../../inputs/discovery/admission.ts';
 import type { UnclearPeer } from '../../proxy/contract.ts';
 import { knowsMembers } from '../adoption/readiness/situation.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
-import { createAddressOwners, createForeignerWatch } from '../identity/address-owners.ts';
+import { createAddressOwners, createForeignMemberWatch } from '../identity/address-owners.ts';
 import { type MissingMembers, watchMissingMembers } from '../identity/missing-members.ts';
 import { createRememberedMembers, type RememberedMembers } from '../identity/remembered-members.ts';
 import { createLabelCheck, createTemporaryAdmission } from '../identity/temporary-admission.ts';
 import { UnreachableMembers } from '../identity/unreachable-members.ts';
 import { fencesOfRing } from '../probe/fleet.ts';
 import { createIdentityProbe, type IdentityProbe } from '../probe/identity-probe.ts';
-import { spokenTransport } from '../probe/ping.ts';
+import { detectTransport } from '../probe/ping.ts';
 import type { ProbeTarget } from '../probe/prober.ts';
 import type { FenceEvidence } from './evidence.ts';
 import type { OwnAddresses } from './own-addresses.ts';
@@ -43,9 +43,9 @@ interface IdentityParts {
 
 export interface FenceIdentity {
   /** Looks up `peer`, and resolves once the allowlist reflects the result. Never rejects. */
-  ask(peer: UnclearPeer): Promise<void>;
+  lookUp(peer: UnclearPeer): Promise<void>;
   /** Probes the members that appear to be foreign. Resolves once all have responded or timed out. Never rejects. */
-  findForeigners(): Promise<void>;
+  findForeignMembers(): Promise<void>;
   readonly missing: MissingMembers;
   readonly unreachable: UnreachableMembers;
   /** The label mode of the app's frames when they leave the fence. */
@@ -54,7 +54,7 @@ export interface FenceIdentity {
    * Whether another member at the address proves now that it is ours: it responds to a ping with the ring's label, or
    * has a fence of the ring.
    */
-  isProven(address: string): Promise<boolean>;
+  probeOwnership(address: string): Promise<boolean>;
   start(): void;
   stop(): void;
 }
@@ -73,21 +73,22 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   let isStopped = false;
   // A delayed probe may run after the fence has stopped, when the pod's network namespace is already closed.
   const round = () => (isStopped ? undefined : probes.pinger.round(labelMode()));
-  const isFenced = async (address: string) => {
+  const hasFenceOfRing = async (address: string) => {
     if (adminPort === 0 || isStopped) return false;
     // The API server lists a new pod only seconds after it starts. Until then, only a gateway of this installation can
     // confirm the address. The confirmation allows the address until the API server lists the pod, or for up to a
     // minute. If the pod is deleted before it is listed, or the gateway has not seen the deletion yet, the next owner
     // of the address is allowed for that time.
     const isUnlisted = lacksListing(context.admission(), address);
-    const told = isUnlisted ? fence.ring.leader.fencesAt(address) : undefined;
+    const roster = isUnlisted ? fence.ring.leader.fencesAt(address) : undefined;
     // The leader's roster keeps a deleted pod's fence for some seconds, so it counts only for an address at which no
     // earlier pod is known. At any other address, the new pod's own fence must respond on the admin port.
-    if (fencesOfRing(told, fence.config).length > 0 && pods?.at(new Set([address])).length === 0) return true;
-    const fences = fencesOfRing(await probes.askAdmin(address), fence.config);
+    if (fencesOfRing(roster, fence.config).length > 0 && pods?.at(new Set([address])).length === 0) return true;
+    const fences = fencesOfRing(await probes.queryAdmin(address), fence.config);
     return fences.some(({ installation }) => !isUnlisted || installation === fence.config.installation);
   };
-  const showsLabel = async (address: string) => !lacksListing(context.admission(), address) && checkLabel(address);
+  const respondsWithOwnLabel = async (address: string) =>
+    !lacksListing(context.admission(), address) && checkLabel(address);
   const checkLabel = createLabelCheck({
     round: () => (labelMode() === 'own' && !fence.config.isLabelShared ? round() : undefined),
     port: own.port,
@@ -96,40 +97,46 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   });
   const share = fence.ring.answers.paced;
   const times = lookupTimesFor(fence.config.adoption.strangerWaitMs);
-  const callAnybody = createIdentityProbe({ clock, round, secondaryChecks: [showsLabel, isFenced], share, times });
+  const probeAnyMember = createIdentityProbe({
+    clock,
+    round,
+    secondaryChecks: [respondsWithOwnLabel, hasFenceOfRing],
+    share,
+    times,
+  });
   // Gossip may have listed another ring's pod before the API server did. Such a pod responds to its name, but that does
   // not make it a member.
   const isOtherPod = ({ name = '', address, port }: ProbeTarget) =>
     gossip?.isOtherPod({ name, address, port }, context.now());
-  const call: IdentityProbe = (address, members, isPatient) =>
-    callAnybody(
+  const probeIdentity: IdentityProbe = (address, members, isPatient) =>
+    probeAnyMember(
       address,
       members.filter((member) => !isOtherPod(member)),
       isPatient,
     );
-  const known = composeKnownMembers(fence, parts, call);
+  const known = composeKnownMembers(fence, parts, probeIdentity);
   const owners = createAddressOwners({
     clock,
     at: (address) => (stage() === 'observe' ? [] : known.at(address)),
     wasIdle: (address) => stage() !== 'observe' && evidence.wasIdle(address),
-    call,
+    probeIdentity,
     ownLabelMs,
-    isNamed: (address, sinceMs) =>
+    isAllowlisted: (address, sinceMs) =>
       !admission.isLeaving(address) &&
       context.admission().admits(address) &&
       admission.sources().every(({ lastSuccessMs }) => lastSuccessMs >= sinceMs),
     onChange: (changed) => admission.learn({ changed }),
   });
-  const findForeigners =
+  const findForeignMembers =
     gossip === undefined
       ? async () => {}
-      : createForeignerWatch({
+      : createForeignMemberWatch({
           gossip,
           fleet: probes.fleet,
           members: evidence.targets,
           now: context.now,
           // There are no secondary checks, because they only recognise members of this ring.
-          call: createIdentityProbe({ clock, round, secondaryChecks: [] }),
+          probeIdentity: createIdentityProbe({ clock, round, secondaryChecks: [] }),
         });
   const missing = watchMissingMembers({
     clock,
@@ -144,7 +151,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
       const hasNewOwner = context.admission().hasNewOwner(address);
       // After a long partition the app no longer sends to the address, so no frame would trigger another check of its
       // owner.
-      if (hasNewOwner) void owners.ask(address);
+      if (hasNewOwner) void owners.check(address);
       return !hasNewOwner;
     },
   });
@@ -159,18 +166,20 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
         return member.app ? [] : { ...member, lastHeardMs };
       }) ?? [],
   });
-  const isProven = async (address: string) => !own.has(address) && (await call(address, [])) === 'answered';
+  const probeOwnership = async (address: string) =>
+    !own.has(address) && (await probeIdentity(address, [])) === 'answered';
   return {
-    async ask(peer) {
+    async lookUp(peer) {
       const { address, appFrame } = peer;
-      if (appFrame !== undefined) await fence.appLabel.ask(appFrame.label, { address, transport: appFrame.transport });
-      else await Promise.all([known.ask(peer), owners.ask(peer.address)]);
+      if (appFrame !== undefined)
+        await fence.appLabel.verifyLabel(appFrame.label, { address, transport: appFrame.transport });
+      else await Promise.all([known.lookUp(peer), owners.check(peer.address)]);
     },
-    findForeigners,
+    findForeignMembers,
     missing,
     unreachable,
     labelMode,
-    isProven,
+    probeOwnership,
     start: known.start,
     stop() {
       isStopped = true;
@@ -184,7 +193,7 @@ interface KnownMembers {
    * Resolves once the allowlist includes `peer`, a member or fence has confirmed it, or both lookups have failed. Never
    * rejects.
    */
-  ask(peer: UnclearPeer): Promise<void>;
+  lookUp(peer: UnclearPeer): Promise<void>;
   /** Returns the members that gossip lists at `address`. If there are none, returns those stored before the restart. */
   at(address: string): readonly ProbeTarget[];
   start(): void;
@@ -198,20 +207,20 @@ interface KnownMembers {
 function composeKnownMembers(
   fence: FenceParts,
   { before, admission, evidence, unusedPort, stage }: IdentityParts,
-  call: IdentityProbe,
+  probeIdentity: IdentityProbe,
 ): KnownMembers {
   const { context } = fence;
   const { clock, stateFile, podUid } = fence.env;
   const { gossip } = fence.inspection;
   const { name, label, memory } = fence.config;
   const { windowMs } = memory;
-  const remembering: RememberedMembers = createRememberedMembers({
+  const rememberedMembers: RememberedMembers = createRememberedMembers({
     clock,
     windowMs,
     before,
     answered: () => admission.answered(),
     isResting: fence.rest.isResting,
-    now() {
+    currentFacts() {
       const shared = new Set(gossip?.addressRules(context.now()).shared);
       return {
         evidence: evidence.evidence(),
@@ -219,11 +228,11 @@ function composeKnownMembers(
         ownMs: (address) => (recall(address)?.proven === true ? fence.proofs.ownLabelMs(address) : 0),
       };
     },
-    transport: () => spokenTransport(fence.counterBuffers()),
+    transport: () => detectTransport(fence.counterBuffers()),
     app: () => fence.appLabel.learned,
     appPort: () => unusedPort.state(),
     joins: gossip?.indirectJoins,
-    save: (known) => void stateFile?.remember(name, label, { ...known, podUid }),
+    save: (known) => void stateFile?.saveRing(name, label, { ...known, podUid }),
   });
   const recall = (address: string) => {
     const bytes = parseAddress(address);
@@ -232,32 +241,32 @@ function composeKnownMembers(
   const temporary = createTemporaryAdmission({
     clock,
     windowMs,
-    remembering,
-    isNamed: (address) => stage() === 'observe' || context.admission().admits(address),
+    rememberedMembers,
+    isAllowlisted: (address) => stage() === 'observe' || context.admission().admits(address),
     isListedPod: (address) => admission.namedBy(address) === 'listing' && !admission.listedByDns().includes(address),
     byListing: () => fence.config.sources.length > 0,
     answeredMs: () => admission.answeredMs(),
-    call,
+    probeIdentity,
     onChange: (temporary) => admission.learn({ temporary }),
   });
   let forgetShared = () => {};
   return {
-    async ask(peer) {
+    async lookUp(peer) {
       // The peer is already allowed, so a DNS lookup would add nothing.
       if (peer.mayHaveLeft === true) return;
       const byListing = admission.ask(peer);
-      const byOthers = temporary.ask(peer);
+      const byOthers = temporary.lookUp(peer);
       await Promise.race([byListing, byOthers.then((isOurs) => (isOurs ? undefined : byListing))]);
       if (!context.admission().admits(peer.address)) await byOthers;
     },
     at(address) {
       const members = gossip?.at(address, context.now()) ?? [];
       if (members.length > 0) return members;
-      return remembering.of(address)?.members.map((member) => ({ ...member, address })) ?? [];
+      return rememberedMembers.of(address)?.members.map((member) => ({ ...member, address })) ?? [];
     },
     start() {
       const nowMs = context.now();
-      const known = remembering.all();
+      const known = rememberedMembers.all();
       for (const { address, ownMs } of known) {
         const bytes = parseAddress(address);
         if (ownMs > 0 && bytes !== undefined) context.peers.restore(bytes, ownMs, nowMs);
@@ -267,11 +276,11 @@ function composeKnownMembers(
         admission.learn({ shared });
         forgetShared = clock.after(windowMs, () => admission.learn({ shared: [] }));
       }
-      remembering.start();
+      rememberedMembers.start();
     },
     stop() {
       forgetShared();
-      remembering.stop();
+      rememberedMembers.stop();
       temporary.stop();
     },
   };

@@ -35,11 +35,11 @@ import { appPortOf, createOwnAddresses } from './own-addresses.ts';
  * How often the quarantine rules are checked for changes. This is the longest delay before the engine thread learns of
  * a change.
  */
-const LOOK_INTERVAL_MS = 1_000;
+const QUARANTINE_SYNC_MS = 1_000;
 /**
  * Merge findings are computed only once per this many checks, because that scans every table: 17 ms for 10,000 members.
  */
-const LOOKS_PER_FINDING = 3;
+const SYNCS_PER_FINDINGS_CHECK = 3;
 
 export interface FenceInspection {
   /** The interface that the data path calls, through FenceContext. */
@@ -77,7 +77,7 @@ interface InspectionOptions {
   readonly foundRunning?: boolean | undefined;
   readonly clock: Clock;
   /** Whether the address recently sent our label. */
-  proven(address: string, nowMs: number): boolean;
+  sentOwnLabelRecently(address: string, nowMs: number): boolean;
   /** Whether foreign members are stripped. It is called about once a second, because a reload can change it. */
   quarantine(): boolean;
   /** The pods of other rings, which are stripped even if `quarantine` is false. */
@@ -105,7 +105,7 @@ export function composeInspection(options: InspectionOptions): FenceInspection {
   const quarantine = keepQuarantineCurrent(inspected?.gossip, options);
   const { reseal } = config.encryption;
   let stopWatching: (() => void) | undefined;
-  let stopLooking: (() => void) | undefined;
+  let stopSyncing: (() => void) | undefined;
   return {
     payload: {
       keyring: keys.keyring,
@@ -133,15 +133,15 @@ export function composeInspection(options: InspectionOptions): FenceInspection {
       // Update the rules as soon as the pods change, because a new pod may have the name of one of the app's members,
       // and that member must not be stripped.
       stopWatching ??= options.pods?.watch(() => quarantine.look() && onChange());
-      let looks = 0;
-      stopLooking ??= every(clock, LOOK_INTERVAL_MS, () => {
+      let syncs = 0;
+      stopSyncing ??= every(clock, QUARANTINE_SYNC_MS, () => {
         if (quarantine.look()) onChange();
-        if (++looks % LOOKS_PER_FINDING === 0) onFindings();
+        if (++syncs % SYNCS_PER_FINDINGS_CHECK === 0) onFindings();
       });
     },
     stop() {
       stopWatching?.();
-      stopLooking?.();
+      stopSyncing?.();
       keys.stop();
       inspected?.inspection.stop();
     },
@@ -153,7 +153,7 @@ function isQuarantining({ quarantine, otherPods }: InspectionOptions): boolean {
 }
 
 function openInspection(options: InspectionOptions, keys: GossipKeys) {
-  const { config, scheduler, network, proven, mayChange, onFault } = options;
+  const { config, scheduler, network, sentOwnLabelRecently, mayChange, onFault } = options;
   const { now } = options.clock;
   const own = createOwnAddresses(config.mode, network, now);
   const { mode } = config;
@@ -167,7 +167,7 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
     get graceMs() {
       return options.graceMs();
     },
-    proven,
+    proven: sentOwnLabelRecently,
     isLocal: (address, port) => port === own.port && own.has(address),
     isAppPort: appPortOf(mode, network, now),
     // No setting can route through the fence what an app dials in listen mode, or traffic that stays inside the
@@ -192,7 +192,7 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
     bytesPerSecond: config.inspectBytesPerSecond,
     scheduler,
     now,
-    inspector: createInspector(gossip, seals, openerOf(keys, fit, options), options),
+    inspector: createInspector(gossip, seals, decrypterOf(keys, fit, options), options),
     threadQueues: queues,
   });
   return { gossip, queues, seals, fit, inspection };
@@ -205,7 +205,7 @@ const KEYS_MATCH: Fault = { code: 'gossip_keys_match', message: "the gossip keys
  * Returns a function that decrypts frames with the current keys, and reports each result to `keys` and `fit`. Undefined
  * without keys.
  */
-function openerOf(keys: GossipKeys, fit: KeyFit, options: InspectionOptions): OpenFrame | undefined {
+function decrypterOf(keys: GossipKeys, fit: KeyFit, options: InspectionOptions): OpenFrame | undefined {
   const first = keys.keyring();
   if (first === undefined) return undefined;
   return (source, sealed) => {
@@ -239,21 +239,21 @@ function keepQuarantineCurrent(gossip: GossipView | undefined, options: Inspecti
   let rules: QuarantineRules | undefined;
   let set: QuarantineSet | undefined;
   /** Reads the view's rules. Returns whether they changed. */
-  const look = (): boolean => {
+  const sync = (): boolean => {
     const latest = isQuarantining(options) ? gossip?.quarantineRules(options.clock.now()) : undefined;
     if (latest === rules) return false;
     rules = latest;
     set = latest === undefined ? undefined : createQuarantine(latest, options.otherPods());
     return true;
   };
-  return { set: () => set, rules: () => rules, look };
+  return { set: () => set, rules: () => rules, look: sync };
 }
 
 /**
  * The maximum bytes buffered for one encrypted stream, which can only be decrypted as a whole. A larger stream is not
  * inspected. Up to 192 streams are buffered at once.
  */
-const SEALED_HELD_BYTES = 4 * 1024 * 1024;
+const ENCRYPTED_BUFFER_MAX_BYTES = 4 * 1024 * 1024;
 
 /**
  * Creates the inspector, which feeds frame contents to `gossip`, and encryption details to `seals`. `onExcerpt`
@@ -267,7 +267,7 @@ function createInspector(
 ): Inspector {
   const treated = (source: FrameSource, isEncrypted: boolean) =>
     asAppTreats(source, isEncrypted, appDemands(), isAdmitted);
-  const budget = { ...STREAM_BUDGET, sealedBytes: SEALED_HELD_BYTES };
+  const budget = { ...STREAM_BUDGET, sealedBytes: ENCRYPTED_BUFFER_MAX_BYTES };
   // Joining members send their tables to an idle pod too. The fence ignores those tables, because no later gossip would
   // update them, and members that die would look alive and foreign.
   const isUndelivered = (source: FrameSource) =>

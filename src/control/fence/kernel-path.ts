@@ -6,7 +6,7 @@
 import { readStripped } from '../../core/policy/counters.ts';
 import { whyKernelPathIsClosed } from '../adoption/readiness/kernel-path.ts';
 import type { StageMachine } from '../adoption/stage-guard.ts';
-import { spokenTransport } from '../probe/ping.ts';
+import { detectTransport } from '../probe/ping.ts';
 import type { FenceEvidence } from './evidence.ts';
 import { isAdvancing } from './pace.ts';
 import type { FenceParts } from './parts.ts';
@@ -20,7 +20,7 @@ export const TABLE_EVERY_MS = 20_000;
 
 export interface KernelPathParts {
   readonly evidence: Pick<FenceEvidence, 'situation'>;
-  readonly machine: Pick<StageMachine, 'stage' | 'auto' | 'isHeld'>;
+  readonly machine: Pick<StageMachine, 'stage' | 'auto' | 'isManuallyLowered'>;
 }
 
 export class KernelPath {
@@ -56,7 +56,7 @@ export class KernelPath {
    * Call it every few seconds. While the fence is resting, an open path is re-evaluated only when the next table is
    * due.
    */
-  look(isResting = false): void {
+  reconcile(isResting = false): void {
     const { config, rules } = this.#fence;
     if (config.mode.kind !== 'transparent' || !config.mode.kernelPath) return;
     const stripped = readStripped(this.#fence.counterBuffers());
@@ -85,7 +85,7 @@ export class KernelPath {
     const { gossip } = inspection;
     const findings = gossip && [gossip.alarms(nowMs), gossip.warnings(nowMs), gossip.quarantineRules(nowMs).instances];
     return {
-      isDskit: tls.streams.tls === undefined && spokenTransport(this.#fence.counterBuffers()) === 'dskit',
+      isDskit: tls.streams.tls === undefined && detectTransport(this.#fence.counterBuffers()) === 'dskit',
       isAppUp: path.appUp() === true,
       hasSecondLabel: config.secondLabel !== undefined,
       isAdvancing: isAdvancing(this.#fence, this.#parts.machine),

@@ -9,21 +9,25 @@ import type { PeerRecord } from '../../core/gossip/peers.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import type { KnownAddresses } from '../../proxy/contract.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
-import { isAtForeignAddress, isForeigner } from '../adoption/readiness/standing.ts';
+import { isAtForeignAddress, isForeignMember } from '../adoption/readiness/ownership.ts';
 
-type Shown = Pick<PeerRecord, 'address' | 'lastOwnMs' | 'lastForeignMs'>;
+type LabelTimes = Pick<PeerRecord, 'address' | 'lastOwnMs' | 'lastForeignMs'>;
 
-export function knownAddresses(evidence: readonly Evidence[], records: readonly Shown[], stage: Stage): KnownAddresses {
+export function knownAddresses(
+  evidence: readonly Evidence[],
+  records: readonly LabelTimes[],
+  stage: Stage,
+): KnownAddresses {
   const isMember = (row: Evidence) =>
-    (row.state === 'alive' || row.state === 'suspect') && !isForeigner(row) && (row.admitted || row.ownMs > 0);
-  const isKeptOut = (row: Evidence) =>
+    (row.state === 'alive' || row.state === 'suspect') && !isForeignMember(row) && (row.admitted || row.ownMs > 0);
+  const isBlocked = (row: Evidence) =>
     isAtForeignAddress(row) || (stage === 'enforce' && row.unlabelled !== undefined && row.ownMs === 0);
   const members = addressesOf(evidence.filter(isMember));
   const showedForeignLabel = records.filter(({ lastOwnMs, lastForeignMs }) => lastForeignMs > lastOwnMs);
   const listed = new Set(evidence.filter(({ admitted }) => admitted).map(({ address }) => address));
   // Never block an alive member's address, because the evidence against it may concern a previous owner.
   for (const address of members) listed.delete(address);
-  const foreigners = addressesOf([...evidence.filter(isKeptOut), ...showedForeignLabel]);
+  const foreigners = addressesOf([...evidence.filter(isBlocked), ...showedForeignLabel]);
   return { members, foreigners: foreigners.filter((address) => listed.has(address)) };
 }
 

@@ -13,15 +13,15 @@ export interface RingLeader {
    * Whether the leader changes this fence's stage, together with the whole ring. `ownStage` is the stage configured for
    * this fence alone.
    */
-  decides(ownStage?: Stage): boolean;
+  controlsStage(ownStage?: Stage): boolean;
   /** The ring's last known stage. It is also available while the ring has no pods or there is no leader. */
-  reached(): Stage | undefined;
+  lastKnownStage(): Stage | undefined;
   /** The ring's last `--fleet` command, as recorded in its GossipRing. */
   fleetStep(): FleetStep | undefined;
   /** The stages of the ring's fences. Empty if the leader has not reported them. */
   stages(): readonly Stage[];
   /** The ring's target stage, if it has one. */
-  goal(): Stage | undefined;
+  targetStage(): Stage | undefined;
   /** Whether no leader has ever seen a fence of the ring, as is the case right after installation. */
   isNew(): boolean;
   /** The fences at the address, if their gateway has reported them recently. */
@@ -38,11 +38,11 @@ export interface RingLeader {
 }
 
 export const NO_LEADER: RingLeader = {
-  decides: () => false,
-  reached: () => undefined,
+  controlsStage: () => false,
+  lastKnownStage: () => undefined,
   fleetStep: () => undefined,
   stages: () => [],
-  goal: () => undefined,
+  targetStage: () => undefined,
   isNew: () => false,
   fencesAt: () => undefined,
   gatheredMs: () => 0,

@@ -9,13 +9,13 @@
  */
 import { instanceIds, type Tuple, tupleKey } from '../../core/gossip/gossip.ts';
 import type { KvInstance } from '../../core/gossip/instances.ts';
-import { isLiving, type Member } from '../../core/gossip/members.ts';
+import { isAliveOrSuspect, type Member } from '../../core/gossip/members.ts';
 import type { GossipView } from '../../core/gossip/view.ts';
 import { isHostLocal, type WrongAddress } from '../../core/gossip/wrong-addresses.ts';
 import { withWrongAddress } from '../../core/gossip/wrong-instance-addresses.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
-import { standingOf } from '../adoption/readiness/standing.ts';
+import { ownershipOf } from '../adoption/readiness/ownership.ts';
 import { type MissingMember, missingAmong } from '../identity/missing-members.ts';
 import type { FenceState } from './state.ts';
 
@@ -43,7 +43,7 @@ export class MemberAddresses {
   readonly wrong: readonly WrongAddress[];
   readonly #fence: FenceState;
   readonly #behindNat: ReadonlyMap<string, MemberBehindNat>;
-  #provenIds: ReadonlySet<string> | undefined;
+  #verifiedIds: ReadonlySet<string> | undefined;
   #addressesByName: ReadonlyMap<string, readonly string[]> | undefined;
 
   constructor(fence: FenceState) {
@@ -80,19 +80,21 @@ export class MemberAddresses {
   }
 
   /** Whether the ID belongs to an alive member that has sent the ring's label or has a fence of the ring. */
-  isProvenId(id: string): boolean {
-    this.#provenIds ??= new Set(
+  isVerifiedMemberId(id: string): boolean {
+    this.#verifiedIds ??= new Set(
       this.#fence.adoption.evidence
         .evidence()
-        .flatMap((row) => (isLiving(row) && standingOf(row, row).is === 'own' ? instanceIds(row.name ?? '') : [])),
+        .flatMap((row) =>
+          isAliveOrSuspect(row) && ownershipOf(row, row).is === 'own' ? instanceIds(row.name ?? '') : [],
+        ),
     );
-    return this.#provenIds.has(id);
+    return this.#verifiedIds.has(id);
   }
 
   /** Returns the running instances that the other members cannot reach at their registered address. */
   wrongInstances(instances: readonly KvInstance[], members: readonly Member[]): ReadonlySet<KvInstance> {
     const { adoption, context } = this.#fence;
-    const elsewhere = members.filter((member) => isLiving(member) && !adoption.own.has(member.address));
+    const elsewhere = members.filter((member) => isAliveOrSuspect(member) && !adoption.own.has(member.address));
     const remoteIds = new Set(elsewhere.flatMap(({ name }) => instanceIds(name)));
     const leadsHere = ({ id, ip }: KvInstance): boolean =>
       ip !== undefined &&
@@ -133,7 +135,7 @@ export function membersBehindNat(
     // The fence at the listed address is the most reliable source for which member runs there now.
     const name = guarded ?? sender?.name;
     const member = name === undefined ? undefined : gossip.member(name);
-    if (member === undefined || !isLiving(member) || isHostLocal(member.address)) return [];
+    if (member === undefined || !isAliveOrSuspect(member) || isHostLocal(member.address)) return [];
     const isConfirmed = formatEndpoint(member) === advertises;
     // If the sender has a listed address of its own, its traffic is only masqueraded to this address, and another
     // member may still be missing here.

@@ -38,7 +38,7 @@ export function mergeWarningsOf(fence: FenceState, nowMs: number): readonly Merg
     if (addresses.explains(name, ip) || isHostLocal(ip) || wrongIds.has(JSON.stringify([key, name]))) return true;
     // A member overwrites its own entry with every heartbeat. So if an instance has a proven member's ID and keeps its
     // address beyond the grace period, the address is that member's.
-    return fromOtherRing !== true && addresses.isProvenId(name);
+    return fromOtherRing !== true && addresses.isVerifiedMemberId(name);
   };
   return gossip.warnings(nowMs, undefined, isExplained);
 }

@@ -3,7 +3,7 @@ import { Neighbours } from '../identity/neighbours.ts';
 import { pingAs } from '../probe/ping.ts';
 import { pushPull } from '../probe/push-pull.ts';
 import type { FenceAdoption } from './adoption.ts';
-import { bareConnection } from './app-connection.ts';
+import { unfencedConnection } from './app-connection.ts';
 import type { FenceParts } from './parts.ts';
 
 /** Returns undefined outside of a gateway, and while inspection is off. */
@@ -13,7 +13,7 @@ export function composeNeighbours(fence: FenceParts, { own }: FenceAdoption): Ne
   if (pods === undefined || hasAddress === undefined || gossip === undefined) return undefined;
   // The other ring met the app while the app had no fence, so its members are probed the way the unfenced app would
   // contact them.
-  const bare = () => bareConnection(fence, fence.app.transport() ?? 'native');
+  const bare = () => unfencedConnection(fence, fence.app.transport() ?? 'native');
   return new Neighbours({
     ring: fence.config.cluster,
     port,
@@ -24,11 +24,11 @@ export function composeNeighbours(fence: FenceParts, { own }: FenceAdoption): Ne
     instances: () => gossip.instances(now()).instances,
     mayBeOurs: (address, sinceMs = Number.POSITIVE_INFINITY) =>
       admission().admits(address) || own.has(address) || fence.proofs.ownLabelMs(address) > sinceMs,
-    answers: async (member) => (await pingAs(bare(), member)).outcome === 'answered',
+    respondsToName: async (member) => (await pingAs(bare(), member)).outcome === 'answered',
     tableAt: (address) => pushPull({ ...bare(), readsInstances: true }, { address, port }, []),
-    onMet({ name, address }) {
+    onForeignMemberSeen({ name, address }) {
       gossip.lastMet = { name, address, atMs: now() };
     },
-    hasMet: () => gossip.lastMet !== undefined,
+    hasSeenForeignMember: () => gossip.lastMet !== undefined,
   });
 }

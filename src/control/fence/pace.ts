@@ -5,7 +5,7 @@
 
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import { answerLifeMs } from '../adoption/readiness/situation.ts';
-import { impossible, type StageMachine, stageAbove } from '../adoption/stage-guard.ts';
+import { type StageMachine, stageAbove, whyImpossible } from '../adoption/stage-guard.ts';
 import type { FenceParts } from './parts.ts';
 
 /**
@@ -32,17 +32,17 @@ export const WAITING_MS = { period: 20 * 60_000, asking: 2 * 60_000 } as const;
 /** Whether `auto` or the ring's spec asks for a higher stage that the fence is able to enter. */
 export function isAdvancing(
   { config, ring }: Pick<FenceParts, 'config' | 'ring'>,
-  machine: Pick<StageMachine, 'stage' | 'auto' | 'isHeld'>,
+  machine: Pick<StageMachine, 'stage' | 'auto' | 'isManuallyLowered'>,
 ): boolean {
-  const [stage, goal] = [machine.stage(), ring.leader.goal() ?? config.goal];
+  const [stage, goal] = [machine.stage(), ring.leader.targetStage() ?? config.goal];
   const next = stageAbove(stage);
   const wantsMore = goal === undefined ? machine.auto() : isBelow(stage, goal);
   return (
     wantsMore &&
     next !== undefined &&
     !isBelow(config.ownStage ?? next, next) &&
-    !impossible(next, config) &&
-    !machine.isHeld()
+    !whyImpossible(next, config) &&
+    !machine.isManuallyLowered()
   );
 }
 
@@ -66,7 +66,7 @@ export class Pace {
    * The total time spent waiting for the step from this stage. It accumulates, so that frequent pod restarts do not
    * restart the first `WAITING_MS.period` each time.
    */
-  #awaited: { readonly from: Stage; readonly totalMs: number; readonly lookedMs: number } | undefined;
+  #awaited: { readonly from: Stage; readonly totalMs: number; readonly checkedMs: number } | undefined;
 
   constructor(sources: PaceSources) {
     this.#sources = sources;
@@ -80,7 +80,7 @@ export class Pace {
    * How long a response stays valid. This is long enough for every member to be probed again, even while the fence is
    * resting. Taking a step requires more recent responses.
    */
-  readonly keptMs = (): number =>
+  readonly responseTtlMs = (): number =>
     answerLifeMs(this.intervalMs()) + (REST_FACTOR + 2) * this.#sources.members() * this.#sources.probeIntervalMs;
 
   /** How many unchanged members to probe in the round that starts now. */
@@ -90,7 +90,7 @@ export class Pace {
       : Math.round((MEMBERS_PER_INTERVAL.usual * this.intervalMs()) / this.#sources.probeIntervalMs);
 
   /** Whether the next round can be postponed, given that the last one started `sinceMs` ago. */
-  readonly canWait = (sinceMs: number): boolean =>
+  readonly canPostponeRound = (sinceMs: number): boolean =>
     sinceMs < REST_FACTOR * this.#sources.probeIntervalMs && this.#sources.isResting() && !this.#needsAll();
 
   /** Records that a stage change was requested at this fence. */
@@ -103,8 +103,8 @@ export class Pace {
   #needsAll(): boolean {
     const [nowMs, from] = [this.#sources.now(), this.#sources.stage()];
     const [isAwaited, last] = [this.#sources.isStepAwaited(), this.#awaited];
-    const totalMs = last?.from === from ? last.totalMs + (isAwaited ? nowMs - last.lookedMs : 0) : 0;
-    this.#awaited = { from, totalMs, lookedMs: nowMs };
+    const totalMs = last?.from === from ? last.totalMs + (isAwaited ? nowMs - last.checkedMs : 0) : 0;
+    this.#awaited = { from, totalMs, checkedMs: nowMs };
     if (this.#request?.from === from && nowMs < this.#request.untilMs) return true;
     // The step needs fresh responses on all nodes at once, so all nodes align their periods to the time of day.
     const isTime = nowMs % WAITING_MS.period < Math.max(WAITING_MS.asking, 3 * this.intervalMs());

@@ -25,8 +25,8 @@ import type { RecentRejections } from '../telemetry/recent-rejections.ts';
 import type { Engines } from './engines.ts';
 import type { FenceInspection } from './inspection.ts';
 import type { RingLeader } from './leader.ts';
-import type { Rest } from './rest.ts';
 import type { RulesChange } from './rules.ts';
+import type { ScanThrottle } from './scan-throttle.ts';
 
 /** The state that the fences of one ring share. */
 export interface FenceRing {
@@ -43,7 +43,7 @@ export interface FenceSink {
   fault(fence: string, fault: Fault): void;
   absence(fence: string, absence: Absence): void;
   /** Reports an action of the fence itself, such as a stage change. */
-  say(fence: string, level: 'info' | 'warn', message: string, fields?: object): void;
+  log(fence: string, level: 'info' | 'warn', message: string, fields?: object): void;
   /** Called every few seconds while inspection is on. */
   findings(fence: string, findings: MergeFindings, nowMs: number): void;
 }
@@ -92,7 +92,7 @@ export interface App {
    */
   table(contact: AppContact): Promise<PushPullAnswer>;
   /** Like `table`, but the push/pull also sends `rows` to the app. */
-  tell(contact: AppContact, rows: readonly PushPullNode[], readsInstances?: boolean): Promise<PushPullAnswer>;
+  pushRows(contact: AppContact, rows: readonly PushPullNode[], readsInstances?: boolean): Promise<PushPullAnswer>;
   /**
    * Reads the app's member table into the gossip view. Concurrent calls share one request. Resolves to whether it
    * succeeded. Never rejects.
@@ -112,7 +112,7 @@ export interface LearnedModes {
    * Checks with the app whether the label seen on an outbound frame is its own. Resolves once the result is in effect.
    * Never rejects.
    */
-  ask(label: Uint8Array, contact: AppContact): Promise<void>;
+  verifyLabel(label: Uint8Array, contact: AppContact): Promise<void>;
 }
 
 /** The interface of a fence for its components. `path` does not exist yet while they are being created. */
@@ -137,7 +137,7 @@ export interface FenceParts {
   readonly proofs: LabelProofs;
   readonly inspection: FenceInspection;
   readonly tls: FenceTls;
-  readonly rest: Pick<Rest, 'isResting' | 'noteNews'>;
+  readonly rest: Pick<ScanThrottle, 'isResting' | 'noteChange'>;
   readonly path: DataPath;
   counterBuffers(): readonly ArrayBufferLike[];
   /**
@@ -146,5 +146,5 @@ export interface FenceParts {
    */
   setRules(change: RulesChange): Promise<void>;
   /** Logs an action of the fence itself. `message` is one escaped line. */
-  say(level: 'info' | 'warn', message: string, fields?: object): void;
+  log(level: 'info' | 'warn', message: string, fields?: object): void;
 }

@@ -3,7 +3,7 @@
 import type { Stage } from '../../core/policy/stage.ts';
 import { parseAddress } from '../../core/protocol/address.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
-import { type AdminAnswer, createAdminAsker, createFleet, type Fleet, RECHECK } from '../probe/fleet.ts';
+import { type AdminAnswer, createAdminClient, createFleet, type Fleet, RECHECK } from '../probe/fleet.ts';
 import { createPinger } from '../probe/ping.ts';
 import { createProber, type Pinger, type Prober } from '../probe/prober.ts';
 import type { FenceEvidence } from './evidence.ts';
@@ -14,7 +14,7 @@ import type { FenceParts } from './parts.ts';
  * The maximum age of a shared response, as a fraction of the interval. It is below 1, so that the next fence to probe
  * the member sends a new request.
  */
-const SHARED_PART = 0.8;
+const SHARED_MAX_AGE_FRACTION = 0.8;
 
 export interface Probes {
   /** Pings the members in rounds. */
@@ -23,12 +23,12 @@ export interface Probes {
   readonly fleet: Fleet;
   /** `pinger` and `askAdmin` are for one-off probes. */
   readonly pinger: Pinger;
-  askAdmin(address: string): Promise<AdminAnswer>;
+  queryAdmin(address: string): Promise<AdminAnswer>;
   /** Probes the members and their fences again, before a step. Has a timeout and never rejects. */
   refresh(): Promise<void>;
 }
 
-interface ProbesOptions extends Pick<FenceEvidence, 'targets' | 'pingTargets' | 'firstObjector'> {
+interface ProbesOptions extends Pick<FenceEvidence, 'targets' | 'pingTargets' | 'firstBlocker'> {
   readonly pace: Pace;
   stage(): Stage;
   stageSinceMs(): number;
@@ -39,11 +39,11 @@ interface ProbesOptions extends Pick<FenceEvidence, 'targets' | 'pingTargets' | 
 /** Creates the probes without starting them. */
 export function createProbes(
   fence: FenceParts,
-  { pace, stage, stageSinceMs, targets, pingTargets, firstObjector, transportBefore }: ProbesOptions,
+  { pace, stage, stageSinceMs, targets, pingTargets, firstBlocker, transportBefore }: ProbesOptions,
 ): Probes {
   const { context, ring } = fence;
-  const { intervalMs, quota, keptMs, canWait } = pace;
-  const onNews = (): void => fence.rest.noteNews();
+  const { intervalMs, quota, responseTtlMs, canPostponeRound } = pace;
+  const onNews = (): void => fence.rest.noteChange();
   const { clock, network, adminPort, isPod } = fence.env;
   const { mode, encryption } = fence.config;
   const pinger = createPinger({
@@ -61,17 +61,17 @@ export function createProbes(
     counterBuffers: () => fence.counterBuffers(),
     transportBefore,
   });
-  const askAdmin = createAdminAsker({ network, port: adminPort, clock });
+  const queryAdmin = createAdminClient({ network, port: adminPort, clock });
   // A fence with a different transport, keys or certificates may get a different response from the same member, so
   // those are part of the cache key.
-  const manner = JSON.stringify([fence.config.streams.transport, encryption, fence.config.tls]);
-  const share = ring.answers.recent(manner, () => SHARED_PART * intervalMs());
+  const settingsKey = JSON.stringify([fence.config.streams.transport, encryption, fence.config.tls]);
+  const share = ring.answers.recent(settingsKey, () => SHARED_MAX_AGE_FRACTION * intervalMs());
   const prober = createProber({
     clock,
     intervalMs,
     quota,
-    canWait,
-    onNews,
+    canPostponeRound,
+    onChange: onNews,
     targets: pingTargets,
     isGone({ name }) {
       const state = name === undefined ? undefined : fence.inspection.gossip?.stateOf(name);
@@ -79,7 +79,7 @@ export function createProbes(
     },
     pinger,
     share,
-    onOwn(address) {
+    onOwnLabel(address) {
       const bytes = parseAddress(address);
       if (bytes !== undefined) context.peers.learn(bytes, 'own', context.now());
     },
@@ -88,19 +88,19 @@ export function createProbes(
     clock,
     intervalMs,
     quota,
-    canWait,
-    onNews,
-    keptMs,
-    firstObjector,
+    canPostponeRound,
+    onChange: onNews,
+    responseTtlMs,
+    firstBlocker,
     stage,
     stageSinceMs,
-    ask: askAdmin,
+    ask: queryAdmin,
     leader: ring.leader,
     // A running app is suspected by its ring while its frames wait for an admin port that a NetworkPolicy blocks. Right
     // after installation no other fence could respond anyway, so do not wait long.
     isHurried: () => fence.env.foundRunning === true && ring.leader.isNew(),
     share,
-    shareFresh: ring.answers.recent(manner, () => Math.min(RECHECK.freshMs, clock.now() - stageSinceMs())),
+    shareFresh: ring.answers.recent(settingsKey, () => Math.min(RECHECK.freshMs, clock.now() - stageSinceMs())),
     ring: () => fence.config,
     targets: () => (adminPort === 0 ? [] : targets()),
     admits: (address) => adminPort !== 0 && (context.admission().admits(address) || isPod?.(address) === true),
@@ -110,5 +110,5 @@ export function createProbes(
     onNews();
     await Promise.all([fleet.refresh(), prober.refresh()]);
   };
-  return { prober, fleet, pinger, askAdmin, refresh };
+  return { prober, fleet, pinger, queryAdmin, refresh };
 }

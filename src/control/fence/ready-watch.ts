@@ -8,13 +8,13 @@ import type { FenceParts } from './parts.ts';
  * How long the result of a check stays valid. A longer gap means that the process was frozen, and that downtime may not
  * have been reported yet.
  */
-export const ANSWER_LIFE_MS = 10_000;
+export const CHECK_VALID_MS = 10_000;
 
 export interface ReadyWatch {
   /** Returns 0 while the time is unknown. */
   sinceMs(): number;
   /** Checks again if `matters` is true, and otherwise discards the last result. Never rejects. */
-  look(matters: boolean): Promise<void>;
+  poll(matters: boolean): Promise<void>;
 }
 
 export function createReadyWatch(fence: Pick<FenceParts, 'path'>, now: () => number): ReadyWatch {
@@ -24,16 +24,18 @@ export function createReadyWatch(fence: Pick<FenceParts, 'path'>, now: () => num
   };
   let readyMs = 0;
   let answeredMs = 0;
-  const stillReadyMs = () => (now() - answeredMs > ANSWER_LIFE_MS ? 0 : readyMs);
+  const stillReadyMs = () => (now() - answeredMs > CHECK_VALID_MS ? 0 : readyMs);
   return {
     sinceMs() {
       const sinceMs = stillReadyMs();
       // While the fence was down, the kernel fallback may have forwarded a whole ring's gossip without the fence seeing
       // it.
-      const away = fence.path.absences?.();
-      return sinceMs !== 0 && away !== undefined && away.passed > 0 ? Math.max(sinceMs, away.endMs) : sinceMs;
+      const downtime = fence.path.absences?.();
+      return sinceMs !== 0 && downtime !== undefined && downtime.passed > 0
+        ? Math.max(sinceMs, downtime.endMs)
+        : sinceMs;
     },
-    async look(matters) {
+    async poll(matters) {
       const ready = matters && (await isReady().catch(() => false));
       readyMs = ready ? stillReadyMs() || now() : 0;
       answeredMs = now();

@@ -48,7 +48,7 @@ export class PendingStage {
     else if (stage !== this.#pending?.stage) this.#pending = { stage, manualStep: machine.manualStep() };
     const isOverridden =
       this.#pending !== undefined &&
-      machine.isHeld() &&
+      machine.isManuallyLowered() &&
       isBelow(machine.stage(), this.#pending.stage) &&
       !isDeepStrictEqual(machine.manualStep(), this.#pending.manualStep);
     return stageRequestFor(next, isOverridden ? { ...before, stage } : before, machine);

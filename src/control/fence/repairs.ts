@@ -1,5 +1,5 @@
 /**
- * Repairs what happened to an app in the seconds before its fence started: a failed join (identity/late-joins.ts), or
+ * Repairs what happened to an app in the seconds before its fence started: a failed join (identity/join-retries.ts), or
  * another ring's members in its table (identity/foreign-removal.ts). On request it also joins the halves of a split
  * ring (identity/rejoin.ts). This file connects those modules to the app, its peers and the fence's view of the ring.
  */
@@ -8,21 +8,21 @@ import type { Contact } from '../../core/gossip/open-joins.ts';
 import { STAGE_INDEX } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
-import { standingsOf } from '../adoption/readiness/standing.ts';
+import { ownershipLookup } from '../adoption/readiness/ownership.ts';
 import type { CutOffWatch } from '../identity/cut-off.ts';
 import { createForeignRemoval } from '../identity/foreign-removal.ts';
+import { createJoinRetries, type JoinRetries } from '../identity/join-retries.ts';
 import type { JoinFacts } from '../identity/join-veto.ts';
-import { createLateJoins, type LateJoins } from '../identity/late-joins.ts';
 import { type Rejoined, type RejoinOptions, rejoin } from '../identity/rejoin.ts';
 import { fencesOfRing } from '../probe/fleet.ts';
 import { type PushPullAnswer, pushPull } from '../probe/push-pull.ts';
-import { shareAnswers } from '../probe/shared-answers.ts';
+import { createSingleFlight } from '../probe/shared-answers.ts';
 import type { FenceAdoption } from './adoption.ts';
 import { wireConnection } from './app-connection.ts';
 import { membersBehindNat } from './member-addresses.ts';
 import type { FenceParts } from './parts.ts';
 
-export interface Repairs extends LateJoins {
+export interface Repairs extends JoinRetries {
   /**
    * Resolves to the result for each missing member, or to a string that explains why nothing was tried. Never rejects.
    */
@@ -51,7 +51,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   const [{ port }, { openJoins }] = [own, gossip];
   for (const { address, atMs, transport } of fence.env.starts?.get(fence.config.cluster)?.openJoins ?? [])
     openJoins.renew(address, atMs, transport);
-  const toApp: Send = (contact, rows) => fence.app.tell(contact, rows, rows.length === 0);
+  const toApp: Send = (contact, rows) => fence.app.pushRows(contact, rows, rows.length === 0);
   const toPeer: Send = ({ address, transport }, rows) => {
     const how = wireConnection(fence, adoption, transport);
     return pushPull({ ...how, readsInstances: rows.length === 0 }, { address, port }, rows);
@@ -61,19 +61,19 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   const factsWith = (admits: (address: string) => boolean): JoinFacts => {
     const listed = new Set(admission.listed());
     return {
-      standingOf: standingsOf(gossip.signs(context.now()), adoption.evidence.evidence()),
+      ownershipOf: ownershipLookup(gossip.signs(context.now()), adoption.evidence.evidence()),
       isListed: (address) => listed.has(address),
       isAdmitted: (address) => own.has(address) || admits(address),
     };
   };
-  const lateJoins = createLateJoins({
+  const lateJoins = createJoinRetries({
     port,
     // At `observe` the fence changes nothing, except to repair damage from a higher stage.
     listed: () => [
       ...lostJoins().map(({ address }) => address),
       ...(machine.stage() === 'observe' ? [] : admission.listed()),
     ],
-    isProven: identity.isProven,
+    probeOwnership: identity.probeOwnership,
     cutOffAt: (address) => lostJoins().find((one) => one.address === address)?.name,
     facts: () => factsWith((address) => context.admission().admits(address) || fence.proofs.ownLabelMs(address) > 0),
     quarantine: () => gossip.quarantineSet(context.now()),
@@ -87,8 +87,8 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
       all(nowMs) {
         // Keep the join open for as long as the member is cut off, which may be days. A member that lost its fence was
         // already in the ring, and will not join again automatically.
-        for (const { address, isProven } of cutOffs())
-          openJoins.renew(address, nowMs, isProven ? fence.app.transport() : undefined);
+        for (const { address, hasLastingProof } of cutOffs())
+          openJoins.renew(address, nowMs, hasLastingProof ? fence.app.transport() : undefined);
         return openJoins.all(nowMs);
       },
       renew: (address, atMs) => openJoins.renew(address, atMs),
@@ -97,7 +97,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
     toApp,
     onJoined(name, address) {
       const who = `${escapeText(name)} ${address}`;
-      fence.say(
+      fence.log(
         'info',
         `retried a join with ${who} that had failed before both members had fences (by a push/pull with each member)`,
         {
@@ -121,7 +121,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
     onRemoved(members) {
       const names = members.slice(0, NAMES_LOGGED).map(({ name }) => escapeText(name));
       const more = members.length > names.length ? ` and ${members.length - names.length} more` : '';
-      fence.say(
+      fence.log(
         'warn',
         `the app listed members of another ring, so the fence marked them as left: ${names.join(', ')}${more}`,
         {},
@@ -130,7 +130,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   });
   let isStopped = false;
   const rejoinNow: Repairs['rejoin'] = async () => {
-    const ring = ringNow(fence, adoption);
+    const ring = rejoinFactsOf(fence, adoption);
     if (typeof ring === 'string') return ring;
     const [first] = ring.addresses;
     if (first === undefined) return [];
@@ -151,7 +151,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
     if (typeof members !== 'string') logRejoin(fence, members);
     return members;
   };
-  const once = shareAnswers<readonly Rejoined[] | string>();
+  const once = createSingleFlight<readonly Rejoined[] | string>();
   return {
     withoutKeys: lateJoins.withoutKeys,
     vetoed: lateJoins.vetoed,
@@ -170,10 +170,10 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
 }
 
 /** Returns the facts about the ring that a rejoin needs, or the reason why a rejoin is not possible. */
-function ringNow(
+function rejoinFactsOf(
   fence: FenceParts,
   { admission, evidence, identity, machine, own, probes }: FenceAdoption,
-): Pick<RejoinOptions, 'addresses' | 'proves' | 'stageConflict'> | string {
+): Pick<RejoinOptions, 'addresses' | 'hasOwnershipProofSince' | 'stageConflict'> | string {
   const { adminPort } = fence.env;
   const { gossip } = fence.inspection;
   const { stage } = machine;
@@ -189,7 +189,7 @@ function ringNow(
       .filter((address) => !own.has(address) && !evidence.isSpare(address) && !evidence.isIdle(address)),
     async stageConflict(address) {
       const answer =
-        fence.ring.leader.fencesAt(address) ?? (adminPort === 0 ? undefined : await probes.askAdmin(address));
+        fence.ring.leader.fencesAt(address) ?? (adminPort === 0 ? undefined : await probes.queryAdmin(address));
       const ours = fencesOfRing(answer, fence.config).filter((one) => !one.starting);
       const far = ours.find((one) => Math.abs(STAGE_INDEX[one.stage] - STAGE_INDEX[stage()]) > 1);
       return (
@@ -197,12 +197,12 @@ function ringNow(
         `its fence is at ${far.stage} and this one at ${stage()}, so they would cut each other off; bring them within one stage of each other first`
       );
     },
-    async proves({ name, address }, sinceMs) {
-      const told = fence.ring.leader.fencesAt(address);
-      const isGuarded = fencesOfRing(told, fence.config).some((one) => one.member === name);
+    async hasOwnershipProofSince({ name, address }, sinceMs) {
+      const roster = fence.ring.leader.fencesAt(address);
+      const isGuarded = fencesOfRing(roster, fence.config).some((one) => one.member === name);
       const pingMs = fence.config.isLabelShared ? 0 : (gossip?.labelledPingMs(address) ?? 0);
       const labelMs = Math.max(fence.proofs.ownLabelMs(address), pingMs);
-      return isGuarded || labelMs >= sinceMs || identity.isProven(address);
+      return isGuarded || labelMs >= sinceMs || identity.probeOwnership(address);
     },
   };
 }
@@ -210,6 +210,6 @@ function ringNow(
 function logRejoin(fence: FenceParts, members: readonly Rejoined[]): void {
   for (const { name, address, outcome, why } of members.slice(0, NAMES_LOGGED)) {
     const who = name === undefined ? address : `${escapeText(name)} ${address}`;
-    fence.say('warn', `rejoin of ${who}: ${outcome}${why === undefined ? '' : `: ${why}`}`, { peer: address });
+    fence.log('warn', `rejoin of ${who}: ${outcome}${why === undefined ? '' : `: ${why}`}`, { peer: address });
   }
 }

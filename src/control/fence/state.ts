@@ -22,14 +22,14 @@ import type { FenceAdmission } from '../../inputs/discovery/admission.ts';
 import { isWildcard } from '../../proxy/addresses.ts';
 import type { DataPath, FenceContext } from '../../proxy/contract.ts';
 import type { InspectionSkipped } from '../../proxy/inspection/queue.ts';
-import type { Evidence, Fallback, LeftListing } from '../adoption/readiness/evidence.ts';
+import type { Evidence, LabelRegression, StaleDestination } from '../adoption/readiness/evidence.ts';
 import type { Removable, Step } from '../adoption/readiness/readiness.ts';
 import type { Situation } from '../adoption/readiness/situation.ts';
 import { type StageMachine, stageAbove } from '../adoption/stage-guard.ts';
 import type { StateFile } from '../adoption/state-file.ts';
 import type { CutOff } from '../identity/cut-off.ts';
-import type { VetoedJoin } from '../identity/late-joins.ts';
-import type { LoneApp } from '../identity/lone-app.ts';
+import type { IsolationWatch } from '../identity/isolated-app.ts';
+import type { VetoedJoin } from '../identity/join-retries.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { Rejoined } from '../identity/rejoin.ts';
 import type { UnreachableMember } from '../identity/unreachable-members.ts';
@@ -82,7 +82,7 @@ export interface FenceState {
     missing(): readonly MissingMember[];
     /** The running members that do not accept the app's connections. */
     unreachable(): readonly UnreachableMember[];
-    readonly loneApp: Pick<LoneApp, 'isAlone' | 'unmet'>;
+    readonly loneApp: Pick<IsolationWatch, 'isIsolated' | 'unmet'>;
     readonly unusedPort: Pick<UnusedPort, 'isUnused' | 'isIdle' | 'ringStages'>;
     readonly own: OwnAddresses;
     /** The members that a fence is cutting off from the ring. This can include the app itself. */
@@ -121,9 +121,9 @@ export interface AdoptionEvidence {
   /** Evaluates a change from the current stage to `to`. */
   step(to: Stage): Step;
   /** The peers that stopped sending our label and now send unlabelled frames, most recent first. */
-  fallbacks(): readonly Fallback[];
+  labelRegressions(): readonly LabelRegression[];
   /** The addresses that have left DNS but that the app still sends to, most recent first. */
-  leftListing(): readonly LeftListing[];
+  staleDestinations(): readonly StaleDestination[];
   /** How many addresses are known to have several members behind them. */
   ambiguous(): number;
   /** Whether the step looks safe only because of responses that are too old to act on. */

@@ -23,7 +23,7 @@ export const START_WITHIN_MS = 30_000;
 /** Stage changes from these origins apply to the whole ring, but the other fences may report them a little later. */
 const RING_WIDE_ORIGINS: readonly StageOrigin[] = ['api', 'ring', 'config'];
 
-export interface UnusedPortFence extends Pick<FenceParts, 'say'> {
+export interface UnusedPortFence extends Pick<FenceParts, 'log'> {
   readonly config: FenceConfig;
   readonly env: { readonly clock: Pick<Clock, 'now'>; readonly podUid?: string };
   readonly path: Pick<DataPath, 'appUp' | 'isPortClosed' | 'isPortClosedNow'>;
@@ -114,6 +114,6 @@ export class UnusedPort {
     const message = isUnused
       ? 'the app has not opened its gossip port, so it counts as idle'
       : 'the app is no longer idle: it has opened its gossip port';
-    this.#fence.say('info', message, { idle: isUnused });
+    this.#fence.log('info', message, { idle: isUnused });
   }
 }

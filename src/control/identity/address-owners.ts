@@ -7,9 +7,9 @@ import type { Clock } from '../../base/process/clock.ts';
 import type { GossipView } from '../../core/gossip/view.ts';
 import { mayHaveNewOwner } from '../../core/policy/admission.ts';
 import type { Fleet } from '../probe/fleet.ts';
-import type { IdentityProbe, Outcome } from '../probe/identity-probe.ts';
+import type { IdentityOutcome, IdentityProbe } from '../probe/identity-probe.ts';
 import type { ProbeTarget } from '../probe/prober.ts';
-import { shareAnswers } from '../probe/shared-answers.ts';
+import { createSingleFlight } from '../probe/shared-answers.ts';
 
 /**
  * The maximum number of addresses with an unresponsive member that are tracked. A ring of thousands has hundreds of
@@ -28,26 +28,26 @@ export interface AddressOwnersOptions {
    * the pod still has it.
    */
   wasIdle(address: string): boolean;
-  readonly call: IdentityProbe;
+  readonly probeIdentity: IdentityProbe;
   /** When the address last sent our label, or 0 if never. */
   ownLabelMs(address: string): number;
   /**
    * Whether the allowlist includes the address without relying on the grace period, and DNS has responded since
    * `sinceMs`.
    */
-  isNamed(address: string, sinceMs: number): boolean;
+  isAllowlisted(address: string, sinceMs: number): boolean;
   /** Called with all addresses whose owner may have changed. */
   onChange(changed: readonly string[]): void;
 }
 
 interface AddressOwners {
   /** Checks who has `address`, and resolves after `onChange` has received the result. Never rejects. */
-  ask(address: string): Promise<void>;
+  check(address: string): Promise<void>;
 }
 
 export function createAddressOwners(options: AddressOwnersOptions): AddressOwners {
   const { clock } = options;
-  const share = shareAnswers<void>();
+  const share = createSingleFlight<void>();
   /** For each address, since when no member has responded there. */
   const silent = new Map<string, number>();
   const changed = new Set<string>();
@@ -68,7 +68,7 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
   };
 
   /** `isKnown` is whether a member or an idle pod is known at the address. */
-  const judge = (address: string, found: Outcome, isKnown: boolean, askedMs: number): void => {
+  const applyOutcome = (address: string, found: IdentityOutcome, isKnown: boolean, askedMs: number): void => {
     // If no response arrives in time, the address counts as having a new owner. That is the safer error: a member gets
     // a missed broadcast with the next push/pull, but a merge is permanent. If the fence cannot probe at all, the state
     // of the address stays as it was.
@@ -78,72 +78,73 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
     const answered = found === 'answered';
     const showedLabel = options.ownLabelMs(address) >= sinceMs;
     const silentMs = clock.now() - sinceMs;
-    const isNamed = options.isNamed(address, sinceMs + DNS_ANSWER_MS);
-    const hasChanged = mayHaveNewOwner({ isKnown, answered, showedLabel, silentMs, isNamed });
+    const isAllowlisted = options.isAllowlisted(address, sinceMs + DNS_ANSWER_MS);
+    const hasChanged = mayHaveNewOwner({ isKnown, answered, showedLabel, silentMs, isNamed: isAllowlisted });
     note(address, isKnown && !answered && !showedLabel ? sinceMs : undefined, hasChanged);
   };
 
-  const look = async (address: string): Promise<void> => {
+  const probeOwner = async (address: string): Promise<void> => {
     const askedMs = clock.now();
     const members = options.at(address);
     const isKnown = members.length > 0 || options.wasIdle(address);
-    const found = isKnown ? await options.call(address, members, true) : 'silent';
-    judge(address, found, isKnown, askedMs);
+    const found = isKnown ? await options.probeIdentity(address, members, true) : 'silent';
+    applyOutcome(address, found, isKnown, askedMs);
   };
 
-  return { ask: (address) => share(address, () => look(address)) };
+  return { check: (address) => share(address, () => probeOwner(address)) };
 }
 
 /** How many suspected foreign members are pinged per round. The others follow in later rounds. */
-const ASKED_MAX = 16;
+const PINGED_MAX = 16;
 
-interface ForeignerWatchOptions {
-  readonly gossip: Pick<GossipView, 'foreigners'>;
-  readonly fleet: Pick<Fleet, 'meet' | 'guarded'>;
-  members(): Parameters<Fleet['meet']>[0];
+interface ForeignMemberWatchOptions {
+  readonly gossip: Pick<GossipView, 'foreignMembers'>;
+  readonly fleet: Pick<Fleet, 'queryNewMembers' | 'guarded'>;
+  members(): Parameters<Fleet['queryNewMembers']>[0];
   /**
    * Pings only the members. It must have no secondary checks, because one of our fences at the address would confirm
    * our own member instead of the suspect.
    */
-  readonly call: IdentityProbe;
+  readonly probeIdentity: IdentityProbe;
   now(): number;
 }
 
 /**
- * Pings by name the members that look foreign in gossip (gossip/merge/foreigners.ts), and queries the fences of new
- * members for the member that they guard. The responses can raise a merge alarm. The returned function runs one round,
- * never two concurrently, and never rejects.
+ * Pings by name the members that look foreign in gossip (gossip/merge/foreign-members.ts), and queries the fences of
+ * new members for the member that they guard. The responses can raise a merge alarm. The returned function runs one
+ * round, never two concurrently, and never rejects.
  */
-export function createForeignerWatch({
+export function createForeignMemberWatch({
   gossip,
   fleet,
   members,
-  call,
+  probeIdentity,
   now,
-}: ForeignerWatchOptions): () => Promise<void> {
-  const { foreigners } = gossip;
+}: ForeignMemberWatchOptions): () => Promise<void> {
+  const { foreignMembers } = gossip;
   /** The index at which the next round starts, so that unresponsive suspects are retried only after the others. */
   let from = 0;
-  const askByName = async (): Promise<void> => {
-    const suspects = foreigners.suspects(now());
+  const pingSuspects = async (): Promise<void> => {
+    const suspects = foreignMembers.suspects(now());
     from = from < suspects.length ? from : 0;
-    const asked = suspects.slice(from, from + ASKED_MAX);
-    from += ASKED_MAX;
+    const asked = suspects.slice(from, from + PINGED_MAX);
+    from += PINGED_MAX;
     await Promise.all(
       asked.map(async (suspect) => {
-        if ((await call(suspect.address, [suspect])) === 'answered') foreigners.answered(suspect, now());
+        if ((await probeIdentity(suspect.address, [suspect])) === 'answered') foreignMembers.answered(suspect, now());
       }),
     );
   };
-  const look = async (): Promise<void> => {
-    await Promise.all([askByName(), fleet.meet(members())]);
-    for (const { member, address, label, atMs } of fleet.guarded()) foreigners.guarded(member, address, label, atMs);
+  const probeOwner = async (): Promise<void> => {
+    await Promise.all([pingSuspects(), fleet.queryNewMembers(members())]);
+    for (const { member, address, label, atMs } of fleet.guarded())
+      foreignMembers.guarded(member, address, label, atMs);
   };
-  let looking: Promise<void> | undefined;
+  let running: Promise<void> | undefined;
   return () => {
-    looking ??= look().finally(() => {
-      looking = undefined;
+    running ??= probeOwner().finally(() => {
+      running = undefined;
     });
-    return looking;
+    return running;
   };
 }

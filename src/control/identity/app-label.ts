@@ -24,7 +24,7 @@ export const TRIALS_MAX = 8;
 export interface AppLabelOptions {
   readonly clock: Pick<Clock, 'now'>;
   /** Whether the app responds to a ping with the label. */
-  answersTo(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<boolean>;
+  respondsToLabel(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<boolean>;
   /** Resolves once the label is in effect. */
   onLearned(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void>;
 }
@@ -35,7 +35,7 @@ export interface AppLabelOptions {
  */
 export type TryLabels = (labels: readonly Uint8Array[], contact: Omit<Contact, 'atMs'>) => Promise<void>;
 
-export function createLabelTrial({ clock, answersTo, onLearned }: AppLabelOptions): TryLabels {
+export function createLabelTrial({ clock, respondsToLabel, onLearned }: AppLabelOptions): TryLabels {
   const refusedMs = new BoundedTable<number>(REFUSED_MAX);
   const trials = new Map<string, Promise<void>>();
   let last = Promise.resolve();
@@ -44,7 +44,7 @@ export function createLabelTrial({ clock, answersTo, onLearned }: AppLabelOption
       const key = hexOf(label);
       if (clock.now() - (refusedMs.get(key) ?? Number.NEGATIVE_INFINITY) < REFUSED_MS) continue;
       // The pod's network namespace may disappear while its addresses are read.
-      if (await answersTo(label, contact).catch(() => false)) return onLearned(label, contact).catch(() => {});
+      if (await respondsToLabel(label, contact).catch(() => false)) return onLearned(label, contact).catch(() => {});
       refusedMs.put(key, clock.now(), false);
     }
   };

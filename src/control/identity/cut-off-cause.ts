@@ -40,7 +40,7 @@ export interface Diagnosis {
 }
 
 /** This fence's rejections of traffic between its app and one address. */
-export interface Refusal {
+export interface RejectedSpan {
   readonly reason: RejectReason;
   readonly direction: Direction;
   readonly firstMs: number;
@@ -48,16 +48,16 @@ export interface Refusal {
 }
 
 /** What the fence knows about an address before probing it. */
-export interface Suspicion {
+export interface AddressFacts {
   readonly address: string;
   /** The stage of our own fence. */
   readonly stage: Stage;
   readonly isListed: boolean;
   readonly isAdmitted: boolean;
   /** Whether the app has an alive member at the address. */
-  readonly isLiving: boolean;
-  readonly isAppAlone: boolean;
-  readonly refusal: Refusal | undefined;
+  readonly hasAliveMember: boolean;
+  readonly isAppIsolated: boolean;
+  readonly refusal: RejectedSpan | undefined;
   /** Whether a fence is known to have blocked a join with the address. */
   readonly hasLostJoin: boolean;
   /** Whether the fence refuses to retry that join, because it might merge two rings. */
@@ -80,13 +80,13 @@ export interface Suspicion {
 export type Reply = 'answers' | 'rebuffs' | 'hangs' | 'absent';
 
 /** The results of probing the address. */
-export interface Answers {
+export interface ExaminationResult {
   /** `none` means that the host is up, and refuses connections to the admin port. */
   readonly fence: 'ours' | 'foreign' | 'none' | 'unknown';
   /** The member that our fence there guards. */
   readonly member?: string | undefined;
   /** The diagnosis that follows from that fence's response alone. */
-  readonly told?: Pick<Diagnosis, 'cause' | 'isApp'> | undefined;
+  readonly reportedCause?: Pick<Diagnosis, 'cause' | 'isApp'> | undefined;
   /** The result of a ping that looks like the app's gossip after it has left the fence. Undefined if none was sent. */
   readonly reply?: Reply;
   /** Whether the member responds to a ping with a label that only this ring uses. */
@@ -95,7 +95,11 @@ export interface Answers {
    * A summary of its member table, if it responds to what the app would send without a fence. `hasStrangers` means that
    * the table has an alive member that is not known to be ours.
    */
-  readonly bare?: { readonly writer: string | undefined; readonly hasStrangers: boolean; readonly endsAt: Stage };
+  readonly unfencedTable?: {
+    readonly writer: string | undefined;
+    readonly hasUnknownMembers: boolean;
+    readonly endsAt: Stage;
+  };
 }
 
 /**
@@ -107,49 +111,55 @@ const REPEATED_MS = 25_000;
 const RESTART_PAUSE_MAX_MS = 330_000;
 
 /** Returns the diagnosis, or undefined if no fence is the cause. */
-export function diagnose(suspicion: Suspicion, answers: Answers, nowMs: number): Diagnosis | undefined {
-  const ours = whose(suspicion, answers);
+export function diagnose(suspicion: AddressFacts, answers: ExaminationResult, nowMs: number): Diagnosis | undefined {
+  const ours = ownershipConfidence(suspicion, answers);
   const found = ours && causeOf(suspicion, answers, nowMs);
-  return ours && found && { ...found, ours, name: answers.member ?? answers.bare?.writer ?? suspicion.guarded };
+  return (
+    ours && found && { ...found, ours, name: answers.member ?? answers.unfencedTable?.writer ?? suspicion.guarded }
+  );
 }
 
-function whose(
-  { isListed, guarded, podName, areNamedAsPods, isAppAlone, isLiving, hasLostJoin, refusal }: Suspicion,
-  { fence, bare, takesLabel, reply }: Answers,
+function ownershipConfidence(
+  { isListed, guarded, podName, areNamedAsPods, isAppIsolated, hasAliveMember, hasLostJoin, refusal }: AddressFacts,
+  { fence, unfencedTable, takesLabel, reply }: ExaminationResult,
 ): Diagnosis['ours'] | undefined {
   if (fence === 'ours') return 'proven';
   // If an isolated app dials an unlisted address and our ring responds there, the address is a load balancer or
   // similar.
-  const isWayIn = isAppAlone && refusal?.direction === 'outbound';
-  if (fence === 'foreign' || !(isListed || isWayIn || guarded !== undefined)) return undefined;
-  if (bare === undefined) {
+  const isLoadBalancer = isAppIsolated && refusal?.direction === 'outbound';
+  if (fence === 'foreign' || !(isListed || isLoadBalancer || guarded !== undefined)) return undefined;
+  if (unfencedTable === undefined) {
     if (takesLabel) return 'proven';
     if (guarded !== undefined && reply === 'hangs') return 'likely';
     return isListed && refusal?.reason !== 'label_foreign' && refusal?.reason !== 'peer_foreign' ? 'likely' : undefined;
   }
-  const { writer, hasStrangers } = bare;
+  const { writer, hasUnknownMembers } = unfencedTable;
   if (writer !== undefined && (writer === guarded || instanceIds(writer).some((id) => id === podName)))
-    return hasStrangers ? 'likely' : 'proven';
+    return hasUnknownMembers ? 'likely' : 'proven';
   // A different name at a previous member's address is a new owner, unless it has tried to join the ring.
-  const isNewOwner = guarded !== undefined && refusal?.direction !== 'inbound' && !isLiving && !hasLostJoin;
-  const fits = isListed ? writer !== undefined && !areNamedAsPods && !isNewOwner : isWayIn;
-  return fits && !hasStrangers ? 'likely' : undefined;
+  const isNewOwner = guarded !== undefined && refusal?.direction !== 'inbound' && !hasAliveMember && !hasLostJoin;
+  const fits = isListed ? writer !== undefined && !areNamedAsPods && !isNewOwner : isLoadBalancer;
+  return fits && !hasUnknownMembers ? 'likely' : undefined;
 }
 
-function causeOf(suspicion: Suspicion, answers: Answers, nowMs: number): Answers['told'] {
-  const { address, refusal, isLiving, isAppAlone, hasLostJoin, guarded } = suspicion;
-  const { fence, told, reply, bare } = answers;
-  if (told !== undefined && reply !== 'absent') return told;
-  if (bare !== undefined && reply === 'rebuffs' && suspicion.isAdmitted)
-    return { cause: { code: 'unfenced', endsAt: bare.endsAt }, isApp: false };
-  if (isLiving) return undefined;
+function causeOf(
+  suspicion: AddressFacts,
+  answers: ExaminationResult,
+  nowMs: number,
+): ExaminationResult['reportedCause'] {
+  const { address, refusal, hasAliveMember, isAppIsolated, hasLostJoin, guarded } = suspicion;
+  const { fence, reportedCause, reply, unfencedTable } = answers;
+  if (reportedCause !== undefined && reply !== 'absent') return reportedCause;
+  if (unfencedTable !== undefined && reply === 'rebuffs' && suspicion.isAdmitted)
+    return { cause: { code: 'unfenced', endsAt: unfencedTable.endsAt }, isApp: false };
+  if (hasAliveMember) return undefined;
   if (fence === 'none' && reply === 'hangs' && shouldHaveFence(suspicion)) {
     // The kernel fallback knows only the members from before its fence went down, so it drops a new member's gossip.
-    const isNewcomer = isAppAlone && guarded === undefined;
+    const isNewcomer = isAppIsolated && guarded === undefined;
     return { cause: { code: 'fence_away', ...(isNewcomer && { address }) }, isApp: isNewcomer };
   }
-  const isApp = isAppAlone && refusal?.direction !== 'inbound';
-  if (refusal === undefined || isMended(refusal, suspicion, answers)) {
+  const isApp = isAppIsolated && refusal?.direction !== 'inbound';
+  if (refusal === undefined || isFixed(refusal, suspicion, answers)) {
     const isLost = (hasLostJoin || refusal !== undefined) && reply === 'answers';
     return isLost
       ? { cause: { code: 'join_lost', hasFence: fence === 'ours', isVetoed: suspicion.isVetoed }, isApp }
@@ -165,15 +175,15 @@ function causeOf(suspicion: Suspicion, answers: Answers, nowMs: number): Answers
  * Whether a fence of the ring is known or likely to have left its rules at the address. "Likely" is needed because a
  * fence that has just started has not seen any other fence yet.
  */
-export function shouldHaveFence({ guarded, isListed, stage }: Suspicion): boolean {
+export function shouldHaveFence({ guarded, isListed, stage }: AddressFacts): boolean {
   return guarded !== undefined || (isListed && stage !== 'observe');
 }
 
 /** Whether the same frames would be allowed now. */
-function isMended(
-  { reason, direction }: Refusal,
-  { isAdmitted, stage }: Suspicion,
-  { fence, reply }: Answers,
+function isFixed(
+  { reason, direction }: RejectedSpan,
+  { isAdmitted, stage }: AddressFacts,
+  { fence, reply }: ExaminationResult,
 ): boolean {
   // A frame that exceeds a limit of the fence itself is rejected at every stage.
   if (stage === 'observe') return !LIMITED_REASONS.some((one) => one === reason);

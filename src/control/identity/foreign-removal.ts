@@ -9,7 +9,7 @@ import type { Contact } from '../../core/gossip/open-joins.ts';
 import { NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
 
-const LOOK_EVERY_MS = 1_000;
+const POLL_INTERVAL_MS = 1_000;
 /**
  * A member must count as foreign in two of the app's tables that are this far apart. The reason is that one of our pods
  * can get the address of another ring's pod with the same name, and then looks foreign until the API server lists its
@@ -44,32 +44,32 @@ export function createForeignRemoval(options: ForeignRemovalOptions): ForeignRem
   let isStopped = false;
   let cancel = () => {};
 
-  const isForeigner = (row: PushPullNode) =>
+  const isForeignRow = (row: PushPullNode) =>
     (row.State === NODE_STATE.alive || row.State === NODE_STATE.suspect) && options.isOtherPod(tupleOf(row.Name, row));
   const keyOf = (row: PushPullNode) => tupleKey(tupleOf(row.Name, row));
   const remove = async (contact: Contact) => {
     const table = await options.toApp(contact, []);
-    const foreigners = table.outcome === 'table' ? table.rows.filter(isForeigner) : [];
-    const certain = foreigners.filter((row) => seen.has(keyOf(row)));
-    seen = new Set(foreigners.map(keyOf));
-    options.onFound(foreigners.map((row) => tupleOf(row.Name, row)));
+    const foreignRows = table.outcome === 'table' ? table.rows.filter(isForeignRow) : [];
+    const certain = foreignRows.filter((row) => seen.has(keyOf(row)));
+    seen = new Set(foreignRows.map(keyOf));
+    options.onFound(foreignRows.map((row) => tupleOf(row.Name, row)));
     if (certain.length === 0 || isStopped) return;
     // The incarnation number is left unchanged, so that the member could refute this.
     const left = certain.map((row) => ({ ...row, State: NODE_STATE.left }));
     const answer = await options.toApp(contact, left);
     if (answer.outcome === 'table') options.onRemoved(certain.map((row) => tupleOf(row.Name, row)));
   };
-  const look = async () => {
+  const poll = async () => {
     const contact = options.sighting();
     const isDue = contact !== undefined && (contact !== handled || seen.size > 0);
     handled = contact;
     // The pod's network namespace may disappear while its addresses are read.
     if (isDue) await remove(contact).catch(() => {});
     if (!isStopped)
-      cancel = clock.after(isDue ? CERTAIN_AFTER_MS : untilMultiple(clock, LOOK_EVERY_MS), () => void look());
+      cancel = clock.after(isDue ? CERTAIN_AFTER_MS : untilMultiple(clock, POLL_INTERVAL_MS), () => void poll());
   };
   return {
-    start: () => void look(),
+    start: () => void poll(),
     stop() {
       isStopped = true;
       cancel();

@@ -7,13 +7,13 @@
 import { hostOf, instanceIds, type Tuple, tupleOf } from '../../core/gossip/gossip.ts';
 import { hexOf } from '../../core/protocol/codec/text.ts';
 import { NODE_STATE } from '../../core/protocol/messages.ts';
-import type { Standing, StandingOf } from '../adoption/readiness/standing.ts';
+import type { Ownership, OwnershipOf } from '../adoption/readiness/ownership.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
 
 export type Table = Extract<PushPullAnswer, { outcome: 'table' }>;
 
 /** One half of a ring, according to a member's response to a push/pull. */
-export interface Half {
+export interface RingHalf {
   /** The members that are alive or suspect. A join does not import members that are dead or have left. */
   readonly members: readonly Tuple[];
   /** The hash ring instances that have not left. Undefined if some could not be read. */
@@ -27,7 +27,7 @@ export interface HalfInstance {
   readonly ip: string | undefined;
 }
 
-export function halfOf({ rows, instances }: Pick<Table, 'rows' | 'instances'>): Half {
+export function halfOf({ rows, instances }: Pick<Table, 'rows' | 'instances'>): RingHalf {
   return {
     members: rows
       .filter(({ State }) => State === NODE_STATE.alive || State === NODE_STATE.suspect)
@@ -39,7 +39,7 @@ export function halfOf({ rows, instances }: Pick<Table, 'rows' | 'instances'>): 
 }
 
 export interface JoinFacts {
-  readonly standingOf: StandingOf;
+  readonly ownershipOf: OwnershipOf;
   /** Whether a source lists the address now. */
   isListed(address: string): boolean;
   /** Whether a member of this ring may have the address. That does not prove who has it. */
@@ -59,7 +59,7 @@ export interface Veto {
   readonly key?: string;
 }
 
-export function vetoOf(standing: Standing): 'foreign' | 'misnamed' | undefined {
+export function vetoOf(standing: Ownership): 'foreign' | 'misnamed' | undefined {
   if (standing.is === 'foreign') return 'foreign';
   return standing.isMisnamed ? 'misnamed' : undefined;
 }
@@ -70,16 +70,21 @@ export function vetoOf(standing: Standing): 'foreign' | 'misnamed' | undefined {
  * Foreign entries on the app's side do not block the join if that side is the larger one. `here` is the app's half, and
  * `otherLabel` is `OpenJoin.otherLabel`.
  */
-export function vetoOfLateJoin(here: Half, there: Half, facts: JoinFacts, otherLabel?: string): Veto | undefined {
+export function vetoOfLateJoin(
+  here: RingHalf,
+  there: RingHalf,
+  facts: JoinFacts,
+  otherLabel?: string,
+): Veto | undefined {
   const codeOf = (name: string, address: string | undefined, hasOwnName = false) => {
-    const standing = facts.standingOf(name, address);
+    const standing = facts.ownershipOf(name, address);
     if (standing.is !== 'foreign' || standing.by !== 'label' || standing.isMisnamed) return vetoOf(standing);
     // Our own pods can appear under another label too: during an update that changes the label, and in the gossip of a
     // ring that they met before they had fences.
     const mayBeOurs = hasOwnName || facts.isListed(address as string) || hexOf(standing.label) === otherLabel;
     return mayBeOurs ? undefined : vetoOf(standing);
   };
-  const oursIn = ({ members }: Half) => members.filter(({ name, address }) => codeOf(name, address) === undefined);
+  const oursIn = ({ members }: RingHalf) => members.filter(({ name, address }) => codeOf(name, address) === undefined);
   const ours = [here, there].flatMap(oursIn);
   const ids = new Set(ours.flatMap(({ name }) => instanceIds(name)));
   const addresses = new Set<string | undefined>(ours.map(({ address }) => address));
@@ -88,7 +93,7 @@ export function vetoOfLateJoin(here: Half, there: Half, facts: JoinFacts, otherL
   const namesFitInstances = ![here, there].some(({ instances }) =>
     instances?.some(({ id, ip }) => (ids.has(id) || addresses.has(ip)) && codeOf(id, ip) === 'misnamed'),
   );
-  const vetoesIn = ({ members, instances = [] }: Half): Veto[] => [
+  const vetoesIn = ({ members, instances = [] }: RingHalf): Veto[] => [
     ...members.flatMap(({ name, address }) => {
       const code = codeOf(name, address);
       return code === undefined ? [] : { code, name, address };

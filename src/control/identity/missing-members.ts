@@ -5,22 +5,22 @@
  */
 
 import type { Clock } from '../../base/process/clock.ts';
-import { isLiving } from '../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import { DNS_AGE_MS } from '../../core/policy/admission.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
-import { isAtForeignAddress } from '../adoption/readiness/standing.ts';
+import { isAtForeignAddress } from '../adoption/readiness/ownership.ts';
 import type { PingRound } from '../probe/prober.ts';
 
 /**
  * How long an app must respond from outside of the ring to count as split off. A starting app listens before it joins,
  * and gossip needs some seconds to reach every member.
  */
-export const APART_AFTER_MS = 15_000;
+export const SPLIT_AFTER_MS = 15_000;
 /**
  * Replaces APART_AFTER_MS for a member that has announced its leave. It responds until its process exits, for which
  * Kubernetes allows 30 s by default.
  */
-export const LEFT_APART_AFTER_MS = 60_000;
+export const SPLIT_AFTER_LEAVE_MS = 60_000;
 /** The minimum delay between two pings of an address. It is tripled after an unanswered ping. */
 const PAUSE_MS = 2_500;
 /** Every fence pings every missing member, so in rings above this size the delay grows in proportion. */
@@ -49,7 +49,7 @@ export interface MissingMembersOptions {
 export interface MissingMembers {
   all(): readonly MissingMember[];
   /** Pings the addresses that are due. Call it every few seconds. Never rejects. */
-  look(): Promise<void>;
+  poll(): Promise<void>;
 }
 
 interface Watched {
@@ -62,7 +62,7 @@ interface Watched {
 export function watchMissingMembers(options: MissingMembersOptions): MissingMembers {
   const { clock, evidence, mayPing, isLabelled, round } = options;
   let watched = new Map<string, Watched>();
-  let isLooking = false;
+  let isPolling = false;
 
   const ping = async (pings: PingRound, row: Evidence, entry: Watched, pauseMs: number) => {
     const nowMs = clock.now();
@@ -80,11 +80,11 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
     all: () =>
       missingAmong(evidence()).map((row) => {
         const { firstMs = 0, lastMs = 0 } = watched.get(row.address)?.answers ?? {};
-        const isApart = lastMs - firstMs >= (row.state === 'left' ? LEFT_APART_AFTER_MS : APART_AFTER_MS);
+        const isApart = lastMs - firstMs >= (row.state === 'left' ? SPLIT_AFTER_LEAVE_MS : SPLIT_AFTER_MS);
         return { name: guardedMember(row) ?? row.name, address: row.address, isApart };
       }),
-    async look() {
-      if (isLooking) return;
+    async poll() {
+      if (isPolling) return;
       const [nowMs, rows] = [clock.now(), evidence()];
       const entries = missingAmong(rows)
         .filter(({ address }) => mayPing(address))
@@ -97,9 +97,9 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
       const pings = due.length > 0 ? round() : undefined;
       if (pings === undefined) return;
       const pauseMs = PAUSE_MS * Math.max(1, rows.length / SMALL_RING);
-      isLooking = true;
+      isPolling = true;
       await Promise.allSettled(due.slice(0, PINGED_AT_ONCE).map(({ row, entry }) => ping(pings, row, entry, pauseMs)));
-      isLooking = false;
+      isPolling = false;
       pings.close();
     },
   };
@@ -110,10 +110,10 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
  * ring.
  */
 export function missingAmong(evidence: readonly Evidence[]): Evidence[] {
-  const taken = new Set(evidence.filter(isLiving).map(({ address }) => address));
+  const taken = new Set(evidence.filter(isAliveOrSuspect).map(({ address }) => address));
   const rows = evidence
     .filter((row) => row.listed && !taken.has(row.address) && !isAtForeignAddress(row))
-    .sort((a, b) => a.namedMs - b.namedMs);
+    .sort((a, b) => a.lastMentionedMs - b.lastMentionedMs);
   // If an address has several previous members, the most recent one is used.
   return [...new Map(rows.map((row) => [row.address, row])).values()];
 }

@@ -12,18 +12,18 @@ import { type Clock, wallTime } from '../../base/process/clock.ts';
 import { BoundedTable } from '../../core/gossip/bounded.ts';
 import { hostOf, instanceIds, type Tuple } from '../../core/gossip/gossip.ts';
 import type { KvInstance } from '../../core/gossip/instances.ts';
-import { isLiving, type MemberView } from '../../core/gossip/members.ts';
+import { isAliveOrSuspect, type MemberView } from '../../core/gossip/members.ts';
 import { placeOf } from '../../core/gossip/merge/other-pods.ts';
 import type { DirectoryPod, PodAddress, PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
 import { merged } from '../../inputs/discovery/resolver.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
-import { writerOf } from './late-joins.ts';
+import { senderRowOf } from './join-retries.ts';
 
 /**
  * How many pods are probed in one round, and from how many of them the whole state is requested. A state can be several
  * megabytes.
  */
-const ASKED_MAX = { pods: 16, tables: 2 } as const;
+const PROBED_MAX = { pods: 16, tables: 2 } as const;
 /** The maximum number of tracked pods. It equals the largest supported ring. */
 const KEPT_MAX = 10_000;
 /** The maximum number of names for one pod. Its app may choose a new name at each start. */
@@ -56,15 +56,15 @@ export interface NeighboursOptions {
   instances(): readonly Instance[];
   /** Whether the address is allowed, or has sent the ring's label since `sinceMs`. */
   mayBeOurs(address: string, sinceMs?: number): boolean;
-  answers(member: Tuple): Promise<boolean>;
+  respondsToName(member: Tuple): Promise<boolean>;
   /** Reads the state of the member at the address, without sending it any rows. */
   tableAt(address: string): Promise<PushPullAnswer>;
   /** Whether the gateway on the pod's node confirms that the pod has the address. */
   hasAddress(pod: DirectoryPod, address: string): Promise<boolean>;
   /** Called with a proven foreign member that appears in the ring's gossip. */
-  onMet(foreigner: Pick<Tuple, 'name' | 'address'>): void;
+  onForeignMemberSeen(foreignMember: Pick<Tuple, 'name' | 'address'>): void;
   /** Whether a proven foreign member has ever appeared in the ring's gossip. */
-  hasMet(): boolean;
+  hasSeenForeignMember(): boolean;
 }
 
 /** Another ring's pod at its current address. */
@@ -85,7 +85,7 @@ export class Neighbours {
   readonly #options: NeighboursOptions;
   readonly #known = new BoundedTable<Neighbour>(KEPT_MAX);
   #places: readonly string[] = [];
-  #isLooking = false;
+  #isPolling = false;
 
   constructor(options: NeighboursOptions) {
     this.#options = options;
@@ -100,19 +100,19 @@ export class Neighbours {
   }
 
   /** Call it every few seconds. Never rejects. */
-  async look(): Promise<void> {
-    if (this.#isLooking) return;
-    this.#isLooking = true;
+  async poll(): Promise<void> {
+    if (this.#isPolling) return;
+    this.#isPolling = true;
     // The pod's network namespace may disappear while its addresses are read.
     await this.#round().catch(() => {});
-    this.#isLooking = false;
+    this.#isPolling = false;
   }
 
   async #round(): Promise<void> {
-    const odd = this.#unexplained();
-    this.#publish(odd);
-    const room = { tables: ASKED_MAX.tables as number };
-    const asked = this.#dueFor(odd).map((neighbour) => this.#ask(neighbour, odd, room));
+    const unexplained = this.#unexplained();
+    this.#publish(unexplained);
+    const budget = { tables: PROBED_MAX.tables as number };
+    const asked = this.#dueFor(unexplained).map((neighbour) => this.#probe(neighbour, unexplained, budget));
     await Promise.allSettled(asked);
     if (asked.length > 0) this.#publish(this.#unexplained());
   }
@@ -121,7 +121,9 @@ export class Neighbours {
   #unexplained(): Unexplained {
     const { members, instances, mayBeOurs, clock } = this.#options;
     const all = members();
-    const ours = new Set(all.flatMap((one) => (isLiving(one) && mayBeOurs(one.address) ? instanceIds(one.name) : [])));
+    const ours = new Set(
+      all.flatMap((one) => (isAliveOrSuspect(one) && mayBeOurs(one.address) ? instanceIds(one.name) : [])),
+    );
     const isOdd = (one: Instance): boolean => !mayBeOurs(one.ip ?? '') || hasStopped(one, clock.wallNow());
     return {
       members: all.filter(({ address, state }) => state !== 'left' && !mayBeOurs(address)),
@@ -154,7 +156,7 @@ export class Neighbours {
         return neighbour;
       });
     const due = [...new Set(neighbours)].filter(({ dueMs }) => dueMs <= clock.now());
-    return due.sort((a, b) => a.dueMs - b.dueMs).slice(0, ASKED_MAX.pods);
+    return due.sort((a, b) => a.dueMs - b.dueMs).slice(0, PROBED_MAX.pods);
   }
 
   #isNeighbour({ pod: name, address, sinceMs }: Omit<Neighbour, 'names' | 'backoff' | 'dueMs'>): boolean {
@@ -165,27 +167,27 @@ export class Neighbours {
     return isThere && pods.isOutside(ring, pod) && !mayBeOurs(address, sinceMs);
   }
 
-  async #ask(neighbour: Neighbour, odd: Unexplained, room: { tables: number }): Promise<void> {
-    const { port, answers, tableAt, hasAddress, clock } = this.#options;
+  async #probe(neighbour: Neighbour, unexplained: Unexplained, budget: { tables: number }): Promise<void> {
+    const { port, respondsToName, tableAt, hasAddress, clock } = this.#options;
     const { pod, address, names, sinceMs, backoff } = neighbour;
-    const member = odd.members.findLast((one) => one.address === address && !names.has(one.name));
-    const found = member !== undefined && (await answers(member)) ? instanceIds(member.name) : [];
-    if (found.length === 0 && odd.instances.some(({ ip }) => pod.addresses.some((one) => one.address === ip))) {
-      if (room.tables-- <= 0) return;
+    const member = unexplained.members.findLast((one) => one.address === address && !names.has(one.name));
+    const found = member !== undefined && (await respondsToName(member)) ? instanceIds(member.name) : [];
+    if (found.length === 0 && unexplained.instances.some(({ ip }) => pod.addresses.some((one) => one.address === ip))) {
+      if (budget.tables-- <= 0) return;
       const table = await tableAt(address);
       const { rows = [], instances = [] } = table.outcome === 'table' ? table : {};
-      const name = writerOf(rows, port, (at) => at === address)?.Name;
+      const name = senderRowOf(rows, port, (at) => at === address)?.Name;
       // Count only instances with a heartbeat since the pod got the address. Older ones may belong to a previous owner,
       // which may have been ours.
       const ownedFromMs = wallTime(clock, sinceMs) + SKEW_MS;
       const beating = instances.filter(
         (one) => one.state !== 'LEFT' && hostOf(one.address) === address && one.timestamp * 1_000 > ownedFromMs,
       );
-      if (name !== undefined && (await answers({ name, address, port })))
+      if (name !== undefined && (await respondsToName({ name, address, port })))
         found.push(...instanceIds(name), ...beating.map(({ id }) => id));
     }
     neighbour.dueMs = clock.now() + backoff.next();
-    const ours = namedBefore(odd, address, sinceMs - STOPPED_MS);
+    const ours = namedBefore(unexplained, address, sinceMs - STOPPED_MS);
     const theirs = found.filter((name) => !ours.includes(name)).slice(0, NAMES_MAX - names.size);
     if (theirs.every((name) => names.has(name)) || !(await hasAddress(pod, address))) return;
     for (const name of theirs) names.add(name);
@@ -210,10 +212,13 @@ export class Neighbours {
     const present = placesAt(({ address }) => [address]);
     const named = [...members, ...instances.map(({ id, ip = '' }) => ({ name: id, address: ip }))];
     const met = named.find(({ name, address }) => present.has(placeOf(name, address)));
-    if (met !== undefined && !this.#places.includes(placeOf(met.name, met.address))) this.#options.onMet(met);
+    if (met !== undefined && !this.#places.includes(placeOf(met.name, met.address)))
+      this.#options.onForeignMemberSeen(met);
     // After a reboot, the other ring still has instances at its pods' previous addresses. Those addresses may be ours
     // by now, so such an entry counts only until the app has dropped the instance.
-    const previous = placesAt(({ pod }) => (this.#options.hasMet() ? pod.addresses.map(({ address }) => address) : []));
+    const previous = placesAt(({ pod }) =>
+      this.#options.hasSeenForeignMember() ? pod.addresses.map(({ address }) => address) : [],
+    );
     const stopped = instances
       .filter((one) => hasStopped(one, clock.wallNow()))
       .map(({ id, ip = '' }) => placeOf(id, ip));

@@ -5,11 +5,11 @@
 
 import { instanceIds, type Tuple } from '../../core/gossip/gossip.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
-import { type Half, type HalfInstance, type JoinFacts, vetoOf } from './join-veto.ts';
+import { type HalfInstance, type JoinFacts, type RingHalf, vetoOf } from './join-veto.ts';
 
 export interface RejoinFacts extends JoinFacts {
   /** Whether this specific member has sent the ring's label, or has a fence of the ring. */
-  isProven(member: Tuple): boolean;
+  isVerifiedForRejoin(member: Tuple): boolean;
 }
 
 /**
@@ -17,12 +17,12 @@ export interface RejoinFacts extends JoinFacts {
  * further parts of the split ring, whose members may own an instance.
  */
 export function refusalOfRejoin(
-  here: Half,
-  there: Half,
-  others: readonly Half[],
+  here: RingHalf,
+  there: RingHalf,
+  others: readonly RingHalf[],
   facts: RejoinFacts,
 ): string | undefined {
-  const ours = [here, there, ...others].flatMap(({ members }) => members).filter((one) => !doubtOf(one, facts));
+  const ours = [here, there, ...others].flatMap(({ members }) => members).filter((one) => !whyNotVerified(one, facts));
   const ids = new Set(ours.flatMap(({ name }) => instanceIds(name)));
   const addresses = new Set(ours.map(({ address }) => address));
   // A restarted member's instance may still have its old address, so match by ID too. A member that is down has its
@@ -34,14 +34,14 @@ export function refusalOfRejoin(
     ['the other half', there],
   ] as const) {
     for (const member of members) {
-      const doubt = doubtOf(member, facts);
+      const doubt = whyNotVerified(member, facts);
       if (doubt !== undefined)
         return `${which} has the member ${escapeText(member.name)} (${member.address}), ${doubt}`;
     }
     if (instances === undefined) return `the hash rings of ${which} cannot be read`;
-    const odd = instances.find((one) => vetoOf(facts.standingOf(one.id, one.ip)) || !isOurs(one));
-    if (odd !== undefined) {
-      return `${which} has the instance ${escapeText(odd.id)} in ${escapeText(odd.key)}, which is not known to belong to this ring; forget it on the app's ring page first`;
+    const unknownInstance = instances.find((one) => vetoOf(facts.ownershipOf(one.id, one.ip)) || !isOurs(one));
+    if (unknownInstance !== undefined) {
+      return `${which} has the instance ${escapeText(unknownInstance.id)} in ${escapeText(unknownInstance.key)}, which is not known to belong to this ring; forget it on the app's ring page first`;
     }
   }
   const addressOf = new Map(here.members.map(({ name, address }) => [name, address]));
@@ -49,9 +49,11 @@ export function refusalOfRejoin(
   return twin && `both halves have a member named ${escapeText(twin.name)}, at different addresses`;
 }
 
-function doubtOf(member: Tuple, facts: RejoinFacts): string | undefined {
-  if (vetoOf(facts.standingOf(member.name, member.address))) return 'which belongs to another ring';
+function whyNotVerified(member: Tuple, facts: RejoinFacts): string | undefined {
+  if (vetoOf(facts.ownershipOf(member.name, member.address))) return 'which belongs to another ring';
   if (!facts.isAdmitted(member.address))
     return 'which is not on the allowlist; if it has just crashed, wait until it is declared dead';
-  return facts.isProven(member) ? undefined : "which has not sent this ring's cluster label and has no known fence";
+  return facts.isVerifiedForRejoin(member)
+    ? undefined
+    : "which has not sent this ring's cluster label and has no known fence";
 }

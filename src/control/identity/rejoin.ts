@@ -10,8 +10,8 @@ import { inLanes } from '../../base/process/lanes.ts';
 import { type Tuple, tupleKey, tupleOf } from '../../core/gossip/gossip.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
-import { type Half, halfOf, type JoinFacts, type Table, vetoOf } from './join-veto.ts';
-import { accusations, isAlive, writerOf } from './late-joins.ts';
+import { accusations, isAlive, senderRowOf } from './join-retries.ts';
+import { halfOf, type JoinFacts, type RingHalf, type Table, vetoOf } from './join-veto.ts';
 import { refusalOfRejoin } from './rejoin-decision.ts';
 
 /** The maximum number of concurrent push/pulls. Each makes a member serialise its whole state. */
@@ -42,7 +42,7 @@ export interface RejoinOptions {
    * Whether this ring's label or one of its fences has been seen at the member's address since `sinceMs`. Never
    * rejects.
    */
-  proves(member: Tuple, sinceMs: number): Promise<boolean>;
+  hasOwnershipProofSince(member: Tuple, sinceMs: number): Promise<boolean>;
   /**
    * Resolves to the reason why the stage of the fence at the address is incompatible with ours, if it is. Never
    * rejects.
@@ -81,7 +81,7 @@ export async function rejoin(options: RejoinOptions): Promise<readonly Rejoined[
   const present = new Set(halfOf(here).members.map(({ address }) => address));
   const lacking = options.addresses.filter((address) => !present.has(address));
   const { halves, results } = await readHalves(options, lacking, endMs);
-  const proven = await prove(options, here, [...halves.values()]);
+  const proven = await verifyMembers(options, here, [...halves.values()]);
   const names = new Map<string, string>();
   const others = [...halves.values()].map(halfOf);
   for (const [contact, there] of halves) {
@@ -120,24 +120,28 @@ async function readHalves({ clock, toPeer }: RejoinOptions, addresses: readonly 
  * the tables are read again before a join. This ensures that the proof did not come from a previous owner of the
  * address.
  */
-async function prove(options: RejoinOptions, here: Table, halves: readonly Table[]): Promise<ReadonlySet<string>> {
+async function verifyMembers(
+  options: RejoinOptions,
+  here: Table,
+  halves: readonly Table[],
+): Promise<ReadonlySet<string>> {
   const { clock, port } = options;
   const sinceMs = clock.now();
-  const app = writerOf(here.rows, port, options.isLocal);
-  const { isAdmitted, standingOf } = options.facts();
+  const app = senderRowOf(here.rows, port, options.isLocal);
+  const { isAdmitted, ownershipOf } = options.facts();
   const known = [here, ...halves]
     .flatMap((table) => halfOf(table).members)
-    .filter((one) => standingOf(one.name, one.address, one.port).is === 'own');
+    .filter((one) => ownershipOf(one.name, one.address, one.port).is === 'own');
   const proven = new Set([...known, ...(app ? [tupleOf(app.Name, app)] : [])].map(tupleKey));
   // A proof for an address does not cover a member on another port at that address.
   let open = (halves.length === 0 ? [] : [here, ...halves])
     .flatMap((table) => halfOf(table).members)
-    .filter((one) => one.port === port && isAdmitted(one.address) && !vetoOf(standingOf(one.name, one.address)));
+    .filter((one) => one.port === port && isAdmitted(one.address) && !vetoOf(ownershipOf(one.name, one.address)));
   const isInTime = () => clock.now() - sinceMs < PROOF_WAIT_MS;
   while (open.length > 0 && isInTime()) {
     await inLanes(open, PROVEN_AT_ONCE, async (member) => {
       const key = tupleKey(member);
-      if (!proven.has(key) && isInTime() && (await options.proves(member, sinceMs))) proven.add(key);
+      if (!proven.has(key) && isInTime() && (await options.hasOwnershipProofSince(member, sinceMs))) proven.add(key);
     });
     open = open.filter((member) => !proven.has(tupleKey(member)));
     if (open.length > 0) await pause(clock);
@@ -152,7 +156,7 @@ async function prove(options: RejoinOptions, here: Table, halves: readonly Table
 async function join(
   options: RejoinOptions,
   contact: string,
-  others: readonly Half[],
+  others: readonly RingHalf[],
   proven: ReadonlySet<string>,
   endMs: number,
 ): Promise<Result> {
@@ -163,13 +167,13 @@ async function join(
     const [here, there] = await Promise.all([toApp([]), toPeer(contact, [])]);
     if (here.outcome !== 'table') return failed(`the fence's own app ${UNANSWERED[here.outcome]}`);
     if (there.outcome !== 'table') return failed(`${contact} ${UNANSWERED[there.outcome]}`);
-    const [forApp, forPeer] = [lackedBy(here, there), lackedBy(there, here)];
+    const [forApp, forPeer] = [missingFrom(here, there), missingFrom(there, here)];
     if (tries > 0 && forApp.length + forPeer.length === 0) return { outcome: 'joined', why: undefined };
-    const facts = { ...options.facts(), isProven: (member: Tuple) => proven.has(tupleKey(member)) };
+    const facts = { ...options.facts(), isVerifiedForRejoin: (member: Tuple) => proven.has(tupleKey(member)) };
     const why = refusalOfRejoin(halfOf(here), halfOf(there), others, facts);
     if (why !== undefined && tries > 0) return failed(`the join was started, but now ${why}`);
     if (why !== undefined) return { outcome: 'refused', why };
-    if (writerOf(there.rows, port, (address) => address === contact) === undefined) {
+    if (senderRowOf(there.rows, port, (address) => address === contact) === undefined) {
       return {
         outcome: 'refused',
         why: `the member list from ${contact} does not identify the member at that address`,
@@ -183,10 +187,10 @@ async function join(
     const accused = [
       ...forApp.map((row) => ({ row, charges: accusations(here.rows, row) })),
       ...forPeer.map((row) => ({ row, charges: accusations(there.rows, row) })),
-    ].filter(({ row, charges }) => charges.length > 0 && row.Port === port);
-    await inLanes(accused, READ_AT_ONCE, async ({ row, charges }) => {
+    ].filter(({ row, charges: accusingRows }) => accusingRows.length > 0 && row.Port === port);
+    await inLanes(accused, READ_AT_ONCE, async ({ row, charges: accusingRows }) => {
       const { address } = tupleOf(row.Name, row);
-      if (clock.now() < endMs) await (options.isLocal(address) ? toApp(charges) : toPeer(address, charges));
+      if (clock.now() < endMs) await (options.isLocal(address) ? toApp(accusingRows) : toPeer(address, accusingRows));
     });
     await Promise.all([toPeer(contact, forPeer), toApp(forApp)]);
     await pause(clock);
@@ -194,7 +198,7 @@ async function join(
 }
 
 /** Returns the alive members of `other` that are missing from `table`. */
-function lackedBy(table: Table, other: Table): Rows {
+function missingFrom(table: Table, other: Table): Rows {
   const had = new Set(halfOf(table).members.map(tupleKey));
   return other.rows.filter((row) => isAlive(row) && !had.has(tupleKey(tupleOf(row.Name, row))));
 }

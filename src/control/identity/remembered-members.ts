@@ -2,11 +2,16 @@
 
 import { type Clock, every } from '../../base/process/clock.ts';
 import type { IndirectJoins } from '../../core/gossip/indirect-joins.ts';
-import { type Remembered, type RingNow, remember, sameMembers } from '../adoption/readiness/remembered.ts';
+import {
+  type RememberedAddress,
+  type RememberSources,
+  sameMembers,
+  updateRemembered,
+} from '../adoption/readiness/remembered.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
 
 /** How often to check whether members have joined or left. If they have, the file is written immediately. */
-export const LOOK_EVERY_MS = 10_000;
+export const CHECK_INTERVAL_MS = 10_000;
 
 /** Even without a change, the file is written after this fraction of the window, to keep its timestamps recent. */
 const WRITE_AFTER = 0.1;
@@ -16,7 +21,7 @@ export interface RememberedMembersOptions {
   readonly windowMs: number;
   /** The content of the state file at startup. */
   readonly before: RingMemory;
-  now(): Pick<RingNow, 'evidence' | 'isShared' | 'ownMs'>;
+  currentFacts(): Pick<RememberSources, 'evidence' | 'isShared' | 'ownMs'>;
   /**
    * Whether DNS has responded since startup. Until then, members are allowed based on the stored data, which is not new
    * evidence.
@@ -34,8 +39,8 @@ export interface RememberedMembersOptions {
 
 export interface RememberedMembers {
   /** Returns the entry for `address`, unless it is older than the window. */
-  of(address: string): Remembered | undefined;
-  all(): readonly Remembered[];
+  of(address: string): RememberedAddress | undefined;
+  all(): readonly RememberedAddress[];
   /** Records that a stored member at `address` responded to a ping by name. */
   confirm(address: string): void;
   start(): void;
@@ -46,12 +51,12 @@ export interface RememberedMembers {
 export function createRememberedMembers(options: RememberedMembersOptions): RememberedMembers {
   const { clock, windowMs, before } = options;
   const startedMs = clock.now();
-  const isValid = ({ atMs }: Remembered) => clock.now() - atMs <= windowMs;
+  const isValid = ({ atMs }: RememberedAddress) => clock.now() - atMs <= windowMs;
   // If the wall clock was set back, stored times can be in the future. They are treated as now, or dropped if they are
   // more than one window ahead.
   const sane = before.addresses.filter(({ atMs }) => atMs - startedMs <= windowMs);
   let known = new Map(sane.map((row) => [row.address, { ...row, atMs: Math.min(row.atMs, startedMs) }]));
-  let written: ReadonlyMap<string, Remembered> = known;
+  let written: ReadonlyMap<string, RememberedAddress> = known;
   let writtenMs = Number.NEGATIVE_INFINITY;
   let writtenApp = before.app;
   let writtenAppPort = before.appPort;
@@ -62,7 +67,7 @@ export function createRememberedMembers(options: RememberedMembersOptions): Reme
 
   const renew = () => {
     const isCertain = (address: string) => options.answered() || !known.has(address);
-    known = remember({ ...options.now(), nowMs: clock.now(), windowMs, before: known, isCertain });
+    known = updateRemembered({ ...options.currentFacts(), nowMs: clock.now(), windowMs, before: known, isCertain });
   };
   const write = () => {
     written = known;
@@ -79,7 +84,7 @@ export function createRememberedMembers(options: RememberedMembersOptions): Reme
       ...(writtenJoins.length > 0 && { joins: writtenJoins }),
     });
   };
-  const look = () => {
+  const saveIfChanged = () => {
     const isDue = clock.now() - writtenMs >= windowMs * WRITE_AFTER;
     if (isDue || !options.isResting?.()) renew();
     const isChanged =
@@ -101,7 +106,7 @@ export function createRememberedMembers(options: RememberedMembersOptions): Reme
     },
     start() {
       // All fences of a process check at the same moment, so that they share one write of the file.
-      cancel = every(clock, LOOK_EVERY_MS, look);
+      cancel = every(clock, CHECK_INTERVAL_MS, saveIfChanged);
     },
     stop() {
       cancel();

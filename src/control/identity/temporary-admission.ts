@@ -7,28 +7,28 @@
 import type { Clock } from '../../base/process/clock.ts';
 import { DNS_AGE_MS } from '../../core/policy/admission.ts';
 import type { UnclearPeer } from '../../proxy/contract.ts';
-import type { Remembered } from '../adoption/readiness/remembered.ts';
+import type { RememberedAddress } from '../adoption/readiness/remembered.ts';
 import type { IdentityProbe } from '../probe/identity-probe.ts';
 import type { PingRound } from '../probe/prober.ts';
-import { shareAnswers } from '../probe/shared-answers.ts';
+import { createSingleFlight } from '../probe/shared-answers.ts';
 import type { RememberedMembers } from './remembered-members.ts';
 
 /**
  * How long a stored member is allowed if the fence could not ping it, or was too starved of CPU to receive the
  * response. A ping may succeed shortly afterwards.
  */
-const UNASKED_MS = 5_000;
+const UNVERIFIED_TTL_MS = 5_000;
 /** How often expired entries are removed. */
-const LOOK_EVERY_MS = 1_000;
+const EXPIRY_INTERVAL_MS = 1_000;
 /** The maximum number of temporarily allowed addresses. The oldest is dropped first. */
-const LET_IN_MAX = 10_000;
+const ALLOWED_MAX = 10_000;
 
 interface TemporaryAdmissionOptions {
   readonly clock: Clock;
   readonly windowMs: number;
-  readonly remembering: Pick<RememberedMembers, 'of' | 'confirm'>;
+  readonly rememberedMembers: Pick<RememberedMembers, 'of' | 'confirm'>;
   /** Whether the address is on the allowlist, or the stage rejects nothing. */
-  isNamed(address: string): boolean;
+  isAllowlisted(address: string): boolean;
   /**
    * Whether the API server lists a pod of the ring at the address. If so, the temporary entry is removed, so that it
    * cannot outlast the pod.
@@ -38,7 +38,7 @@ interface TemporaryAdmissionOptions {
   byListing(): boolean;
   /** The time by which every source had responded at least once. Undefined until then. */
   answeredMs(): number | undefined;
-  readonly call: IdentityProbe;
+  readonly probeIdentity: IdentityProbe;
   /** Called with all addresses that are temporarily allowed now. */
   onChange(addresses: readonly string[]): void;
 }
@@ -47,11 +47,11 @@ interface TemporaryAdmission {
   /**
    * Checks `peer`, and resolves to whether it is temporarily allowed, after `onChange` has been called. Never rejects.
    */
-  ask(peer: UnclearPeer): Promise<boolean>;
+  lookUp(peer: UnclearPeer): Promise<boolean>;
   stop(): void;
 }
 
-interface LetIn {
+interface TemporaryEntry {
   readonly sinceMs: number;
   readonly untilMs: number;
   /**
@@ -62,9 +62,9 @@ interface LetIn {
 }
 
 export function createTemporaryAdmission(options: TemporaryAdmissionOptions): TemporaryAdmission {
-  const { clock, windowMs, remembering } = options;
-  const letIn = new Map<string, LetIn>();
-  const share = shareAnswers<boolean>();
+  const { clock, windowMs, rememberedMembers } = options;
+  const allowed = new Map<string, TemporaryEntry>();
+  const share = createSingleFlight<boolean>();
   let cancel: (() => void) | undefined;
 
   /** DNS alone decides once its response can no longer come from a stale cache. */
@@ -73,54 +73,54 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
     return answeredMs !== undefined && clock.now() - Math.max(sinceMs, answeredMs) >= DNS_AGE_MS;
   };
   const hasAnswered = () => options.answeredMs() !== undefined;
-  const publish = () => options.onChange([...letIn.keys()]);
-  const look = () => {
+  const publish = () => options.onChange([...allowed.keys()]);
+  const removeExpired = () => {
     cancel = undefined;
-    const before = letIn.size;
-    for (const [address, { sinceMs, untilMs, isUnnamed }] of letIn) {
+    const before = allowed.size;
+    for (const [address, { sinceMs, untilMs, isUnnamed }] of allowed) {
       const hasExpired = clock.now() >= untilMs || (isUnnamed ? hasAnswered() : hasDns(sinceMs));
-      if (hasExpired || options.isListedPod(address)) letIn.delete(address);
+      if (hasExpired || options.isListedPod(address)) allowed.delete(address);
     }
-    if (letIn.size < before) publish();
-    if (letIn.size > 0) cancel = clock.after(LOOK_EVERY_MS, look);
+    if (allowed.size < before) publish();
+    if (allowed.size > 0) cancel = clock.after(EXPIRY_INTERVAL_MS, removeExpired);
   };
   const admit = (address: string, forMs: number, isUnnamed = false) => {
-    const isNew = !letIn.delete(address);
-    letIn.set(address, { sinceMs: clock.now(), untilMs: clock.now() + forMs, isUnnamed });
-    const [oldest] = letIn.keys();
-    if (letIn.size > LET_IN_MAX && oldest !== undefined) letIn.delete(oldest);
+    const isNew = !allowed.delete(address);
+    allowed.set(address, { sinceMs: clock.now(), untilMs: clock.now() + forMs, isUnnamed });
+    const [oldest] = allowed.keys();
+    if (allowed.size > ALLOWED_MAX && oldest !== undefined) allowed.delete(oldest);
     if (isNew) publish();
-    cancel ??= clock.after(LOOK_EVERY_MS, look);
+    cancel ??= clock.after(EXPIRY_INTERVAL_MS, removeExpired);
   };
 
   /** Pings the stored members by name, and queries the fence at the address. */
-  const askFor = async (address: string, members: Remembered['members']): Promise<boolean> => {
-    const outcome = await options.call(
+  const verify = async (address: string, members: RememberedAddress['members']): Promise<boolean> => {
+    const outcome = await options.probeIdentity(
       address,
       members.map((member) => ({ ...member, address })),
     );
     if (outcome === 'answered') {
-      remembering.confirm(address);
+      rememberedMembers.confirm(address);
       // Half a window, so that the member is pinged again before its stored entry expires.
       admit(address, windowMs / 2);
-    } else if (members.length > 0 && (outcome === 'unable' || outcome === 'late')) admit(address, UNASKED_MS);
+    } else if (members.length > 0 && (outcome === 'unable' || outcome === 'late')) admit(address, UNVERIFIED_TTL_MS);
     else return false;
     return true;
   };
   const inquire = async ({ address, reached }: UnclearPeer): Promise<boolean> => {
-    const known = hasDns(Number.NEGATIVE_INFINITY) ? undefined : remembering.of(address);
+    const known = hasDns(Number.NEGATIVE_INFINITY) ? undefined : rememberedMembers.of(address);
     const members = known?.members ?? [];
     if (known !== undefined && members.length === 0 && !hasAnswered()) {
       admit(address, known.atMs + windowMs - clock.now(), true);
       return true;
     }
     // A single forged datagram must not make the fence connect to an address.
-    return reached || members.length > 0 ? askFor(address, members) : false;
+    return reached || members.length > 0 ? verify(address, members) : false;
   };
   return {
-    async ask(peer) {
+    async lookUp(peer) {
       const { address, reached } = peer;
-      if (!options.byListing() || options.isNamed(address)) return false;
+      if (!options.byListing() || options.isAllowlisted(address)) return false;
       return share(`${address} ${reached}`, () => inquire(peer));
     },
     stop: () => cancel?.(),

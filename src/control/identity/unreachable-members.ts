@@ -5,7 +5,7 @@
  */
 import type { Clock } from '../../base/process/clock.ts';
 import { endpointKey } from '../../core/gossip/gossip.ts';
-import { isLiving, type MemberView } from '../../core/gossip/members.ts';
+import { isAliveOrSuspect, type MemberView } from '../../core/gossip/members.ts';
 import type { Endpoint, FailedDial } from '../../proxy/contract.ts';
 import type { PingRound } from '../probe/prober.ts';
 
@@ -128,7 +128,7 @@ export class UnreachableMembers {
 
 /** A restarted member may have its predecessor's address and port, so a live member takes precedence. */
 function byEndpoint(members: readonly WatchedMember[]): ReadonlyMap<string, WatchedMember> {
-  const sorted = members.toSorted((a, b) => Number(isLiving(a)) - Number(isLiving(b)));
+  const sorted = members.toSorted((a, b) => Number(isAliveOrSuspect(a)) - Number(isAliveOrSuspect(b)));
   return new Map(sorted.map((member) => [endpointKey(member.address, member.port), member]));
 }
 

@@ -16,23 +16,23 @@ import { hexOf } from '../../core/protocol/codec/text.ts';
 import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Network } from '../../proxy/network.ts';
 import type { Evidence, FenceProblem, FenceReport, UnusedFence } from '../adoption/readiness/evidence.ts';
+import { ProbeRotation } from './rotation.ts';
 import { createRounds, ROUND_TARGETS_MAX, visitNow } from './rounds.ts';
-import { askAlone, type Share, shareAnswers } from './shared-answers.ts';
-import { Turns } from './turns.ts';
+import { createSingleFlight, noSharing, type Share } from './shared-answers.ts';
 
 /** The maximum number of concurrent queries. */
 export const FLEET_IN_FLIGHT_MAX = 16;
 
 /** How many addresses a starting fence queries at once. */
-export const FIRST_ASKED_MAX = 8;
+export const STARTUP_QUERIES_MAX = 8;
 /** How long a starting fence waits for those responses. */
-export const FIRST_WAIT_MS = 2_000;
+export const STARTUP_WAIT_MS = 2_000;
 
 /**
  * Replaces FIRST_WAIT_MS if the leader has reported the ring's stages. The fences' own responses are more recent, but a
  * NetworkPolicy may block them.
  */
-export const FIRST_WAIT_LED_MS = 200;
+export const STARTUP_WAIT_WITH_LEADER_MS = 200;
 
 /**
  * The fences of a ring take a step within this time of each other. So a response from within this time after our own
@@ -58,16 +58,16 @@ interface FleetOptions {
    */
   intervalMs(): number;
   quota(): number;
-  keptMs(): number;
-  canWait?(sinceMs: number): boolean;
+  responseTtlMs(): number;
+  canPostponeRound?(sinceMs: number): boolean;
   /** Called when a response differs from the previous one. */
-  onNews?(): void;
+  onChange?(): void;
   /** The stage of our own fence. */
   stage(): Stage;
   /** When our own fence entered that stage. */
   stageSinceMs(): number;
   /** Returns an address that is queried in every round, because it blocks the next step. */
-  firstObjector?(): string | undefined;
+  firstBlocker?(): string | undefined;
   /** Queries the admin API at an address. Has a timeout and never rejects. */
   ask(address: string): Promise<AdminAnswer>;
   /**
@@ -111,14 +111,14 @@ export interface Fleet {
    * member names. `onAnswer` receives each address's stages as they arrive, for callers that cannot wait for the
    * slowest.
    */
-  first(addresses: readonly string[], onAnswer?: (stages: readonly Stage[]) => void): Promise<readonly Stage[]>;
+  queryStages(addresses: readonly string[], onAnswer?: (stages: readonly Stage[]) => void): Promise<readonly Stage[]>;
   /**
    * Queries up to FLEET_IN_FLIGHT_MAX addresses that have not been queried yet, or not since a member became alive
    * there. Resolves once they have responded. Never rejects.
    */
-  meet(members: readonly Member[]): Promise<void>;
+  queryNewMembers(members: readonly Member[]): Promise<void>;
   /** Whether a fence of the ring at `address` last reported that its app is isolated. */
-  isAloneAt(address: string): boolean;
+  isIsolatedAt(address: string): boolean;
   /**
    * The stages of the ring's fences that have our label, know their stage, and whose gossip port is in use. Each stage
    * is listed once.
@@ -168,9 +168,9 @@ interface Answered extends DatedAnswer {
 
 /** Keeps at most ROUND_TARGETS_MAX responses. */
 export function createFleet(options: FleetOptions): Fleet {
-  const { clock, intervalMs, ask, leader, share = askAlone, shareFresh = askAlone, ring, targets, admits } = options;
+  const { clock, intervalMs, ask, leader, share = noSharing, shareFresh = noSharing, ring, targets, admits } = options;
   const answers = new Map<string, Answered>();
-  const turns = new Turns();
+  const turns = new ProbeRotation();
   /**
    * Returns the stage of the ring's fence in a response. Undefined until that fence knows its stage, and has either
    * identified its member or found its port unused.
@@ -200,7 +200,7 @@ export function createFleet(options: FleetOptions): Fleet {
       return { answer: await ask(address), askedMs };
     });
 
-  const visit = async (address: string, through: Share = askAlone): Promise<void> => {
+  const visit = async (address: string, through: Share = noSharing): Promise<void> => {
     // The allowlist may have changed since the round began.
     if (!admits(address)) return;
     const asked = await askFence(address, through);
@@ -209,7 +209,7 @@ export function createFleet(options: FleetOptions): Fleet {
 
   const store = (address: string, { answer, askedMs }: DatedAnswer): void => {
     const before = answers.get(address);
-    if (!isDeepStrictEqual(answer, before?.answer)) options.onNews?.();
+    if (!isDeepStrictEqual(answer, before?.answer)) options.onChange?.();
     // Fences take their steps together. If this one has left our stage, the others may have too, so query them all.
     if (stageIn(before?.answer) === options.stage() && (stageIn(answer) ?? options.stage()) !== options.stage())
       turns.reset();
@@ -222,9 +222,9 @@ export function createFleet(options: FleetOptions): Fleet {
 
   /** Copies the roster's entry for the address. Returns whether there was one. */
   const copyRoster = (address: string): boolean => {
-    const told = fromRoster(address);
-    if (told !== undefined) answers.set(address, { atMs: clock.now(), missed: false, ...told });
-    return told !== undefined;
+    const roster = fromRoster(address);
+    if (roster !== undefined) answers.set(address, { atMs: clock.now(), missed: false, ...roster });
+    return roster !== undefined;
   };
 
   /**
@@ -251,18 +251,18 @@ export function createFleet(options: FleetOptions): Fleet {
     });
     return true;
   };
-  const once = shareAnswers<boolean>();
+  const once = createSingleFlight<boolean>();
 
   const rounds = createRounds<string>({
     clock,
     intervalMs,
-    canWait: options.canWait,
+    canPostponeRound: options.canPostponeRound,
     inFlightMax: FLEET_IN_FLIGHT_MAX,
     begin() {
       const admitted = targets().filter(({ address }) => admits(address));
       const members = groupBy(admitted.slice(0, ROUND_TARGETS_MAX), ({ address }) => address);
       for (const address of answers.keys()) if (!members.has(address)) answers.delete(address);
-      const [stage, objector] = [options.stage(), options.firstObjector?.()];
+      const [stage, blocker] = [options.stage(), options.firstBlocker?.()];
       const candidates = [...members].flatMap(([address, here]) => {
         if (copyRoster(address)) return [];
         const last = answers.get(address);
@@ -270,7 +270,7 @@ export function createFleet(options: FleetOptions): Fleet {
         return {
           key: address,
           known,
-          isDue: address === objector,
+          isDue: address === blocker,
           isAsExpected: stageIn(last?.answer) === stage && !last?.missed,
         };
       });
@@ -278,9 +278,9 @@ export function createFleet(options: FleetOptions): Fleet {
       return asked.length === 0 && members.size > 0 ? undefined : asked;
     },
     async visit(address) {
-      const told = fromRoster(address);
-      if (told === undefined) await visit(address, share);
-      else if (admits(address)) store(address, told);
+      const roster = fromRoster(address);
+      if (roster === undefined) await visit(address, share);
+      else if (admits(address)) store(address, roster);
     },
     end() {},
   });
@@ -289,7 +289,7 @@ export function createFleet(options: FleetOptions): Fleet {
     report(address, name) {
       const answered = answers.get(address);
       // If many addresses hang, a round takes minutes, so a response can expire before it is renewed.
-      if (answered === undefined || clock.now() - answered.atMs > options.keptMs()) return undefined;
+      if (answered === undefined || clock.now() - answered.atMs > options.responseTtlMs()) return undefined;
       const { answer, atMs } = answered;
       if (answer.outcome !== 'fences') return { atMs, ...answer };
       const found = fenceOf(answer.fences, ring(), name);
@@ -298,13 +298,16 @@ export function createFleet(options: FleetOptions): Fleet {
       return { outcome: 'fence', stage, starting, atMs, ...(isOutdated(answered, stage) && { isOutdated: true }) };
     },
     asked: (address) => answers.has(address),
-    first(addresses, onAnswer) {
-      const asked = [...new Set(addresses)].filter(admits).slice(0, FIRST_ASKED_MAX);
+    queryStages(addresses, onAnswer) {
+      const asked = [...new Set(addresses)].filter(admits).slice(0, STARTUP_QUERIES_MAX);
       const stages: Stage[] = [];
-      const told = leader?.stages() ?? [];
+      const roster = leader?.stages() ?? [];
       return new Promise((resolve) => {
-        const end = () => resolve(stages.length > 0 ? [...stages] : told);
-        const cancel = clock.after(told.length > 0 || options.isHurried?.() ? FIRST_WAIT_LED_MS : FIRST_WAIT_MS, end);
+        const end = () => resolve(stages.length > 0 ? [...stages] : roster);
+        const cancel = clock.after(
+          roster.length > 0 || options.isHurried?.() ? STARTUP_WAIT_WITH_LEADER_MS : STARTUP_WAIT_MS,
+          end,
+        );
         const each = asked.map(async (address) => {
           const answer = await ask(address);
           if (answer.outcome !== 'fences') return;
@@ -319,7 +322,7 @@ export function createFleet(options: FleetOptions): Fleet {
         });
       });
     },
-    async meet(members) {
+    async queryNewMembers(members) {
       const isNew = ({ address, state, changedMs = 0 }: Member): boolean =>
         (answers.get(address)?.atMs ?? -1) < (state === 'alive' ? changedMs : 0);
       const fresh = [...new Set(members.filter(isNew).map(({ address }) => address))].filter(admits);
@@ -328,14 +331,14 @@ export function createFleet(options: FleetOptions): Fleet {
       fresh.sort((a, b) => Number(answers.has(a)) - Number(answers.has(b)));
       await Promise.all(fresh.slice(0, FLEET_IN_FLIGHT_MAX).map((address) => visit(address)));
     },
-    isAloneAt(address) {
+    isIsolatedAt(address) {
       const answer = leader?.fencesAt(address) ?? answers.get(address)?.answer;
       return fencesOfRing(answer, ring()).some((fence) => fence.isAppAlone);
     },
     gossipingStages() {
       const label = hexOf(ring().label);
       const fences = [...answers.values()]
-        .filter(({ atMs }) => clock.now() - atMs <= options.keptMs())
+        .filter(({ atMs }) => clock.now() - atMs <= options.responseTtlMs())
         .flatMap(({ answer }) => fencesOfRing(answer, ring()))
         .filter((fence) => fence.label === label && !fence.starting && !fence.isUnused);
       return STAGES.filter((stage) => fences.some((fence) => fence.stage === stage));
@@ -396,7 +399,7 @@ export interface AnsweredFence {
   readonly stage: Stage;
   /** Whether its stage is not known yet. */
   readonly starting: boolean;
-  /** Whether its app receives no gossip from any listed member (identity/lone-app.ts). */
+  /** Whether its app receives no gossip from any listed member (identity/isolated-app.ts). */
   readonly isAppAlone?: boolean | undefined;
   /** Whether its app has never opened the gossip port (fence/unused-port.ts). */
   readonly isUnused?: boolean | undefined;
@@ -512,15 +515,15 @@ function fenceOf(
   name: string | undefined,
 ): { readonly fence: AnsweredFence } | NoFenceOfMember {
   const ours = fences.filter((fence) => isOfRing(fence, ring));
-  const [first] = ours;
-  if (first === undefined) return { problem: 'other_cluster' };
+  const [queryStages] = ours;
+  if (queryStages === undefined) return { problem: 'other_cluster' };
   if (ours.every(({ isUnused }) => isUnused))
-    return { problem: 'member_unknown', unused: { stage: first.stage, starting: first.starting } };
+    return { problem: 'member_unknown', unused: { stage: queryStages.stage, starting: queryStages.starting } };
   const [fence, ...more] = ours.filter(({ member }) => member !== null && member === name);
   if (fence === undefined) {
     const mayBe = name === undefined || ours.some(({ member }) => member === null);
     const problem = mayBe ? 'member_unknown' : 'other_member';
-    const { member, advertises } = first;
+    const { member, advertises } = queryStages;
     if (ours.length > 1 || !member) return { problem };
     return { problem, member, ...(advertises !== undefined && { advertises }) };
   }
@@ -550,11 +553,11 @@ function guardedBy(
 }
 
 /** The timeout from dialling to the last byte of the response. */
-const ASK_TIMEOUT_MS = 2_000;
+const QUERY_TIMEOUT_MS = 2_000;
 
 const HEADERS_MAX_BYTES = 8 * 1024;
 
-interface AskOptions {
+interface AdminClientOptions {
   readonly network: Network;
   /** The peers' admin port, which is the same as our own. */
   readonly port: number;
@@ -568,12 +571,12 @@ interface AskOptions {
  * of the address may respond, so time, bytes and headers are limited, redirects are not followed, and no secret is
  * sent.
  */
-export function createAdminAsker({
+export function createAdminClient({
   network,
   port,
   clock,
-  timeoutMs = ASK_TIMEOUT_MS,
-}: AskOptions): (address: string) => Promise<AdminAnswer> {
+  timeoutMs = QUERY_TIMEOUT_MS,
+}: AdminClientOptions): (address: string) => Promise<AdminAnswer> {
   return (address) =>
     new Promise((resolve) => {
       const socket = network.connect({ address, port });

@@ -5,9 +5,9 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { DEFAULT_LOOKUP_TIMES, type LookupTimes } from '../../inputs/config/lookup-times.ts';
-import { answerTimeout } from './ping.ts';
+import { responseTimeout } from './ping.ts';
 import type { PingResult, PingRound, ProbeTarget } from './prober.ts';
-import { askAlone, type Share, shareAnswers } from './shared-answers.ts';
+import { createSingleFlight, noSharing, type Share } from './shared-answers.ts';
 
 /** The timeout for the secondary checks. It is slightly less than the default time for which frames are buffered. */
 export const ANSWER_WAIT_MS = DEFAULT_LOOKUP_TIMES.unableMs;
@@ -35,7 +35,7 @@ const NAMES_MAX = 4;
  * - `unable`: the probe could not be sent.
  * - `late`: this process was too busy to receive a response in time.
  */
-export type Outcome = PingResult['outcome'] | 'nobody' | 'late';
+export type IdentityOutcome = PingResult['outcome'] | 'nobody' | 'late';
 
 export interface IdentityProbeOptions {
   readonly clock: Clock;
@@ -58,17 +58,21 @@ export interface IdentityProbeOptions {
  * Checks whether one of `members` responds at `address`, or a secondary check confirms the address. With `isPatient`,
  * it waits longer for a slow member. Never rejects.
  */
-export type IdentityProbe = (address: string, members: readonly ProbeTarget[], isPatient?: boolean) => Promise<Outcome>;
+export type IdentityProbe = (
+  address: string,
+  members: readonly ProbeTarget[],
+  isPatient?: boolean,
+) => Promise<IdentityOutcome>;
 
 export function createIdentityProbe({
   clock,
   round: open,
   secondaryChecks,
-  share = askAlone,
+  share = noSharing,
   times: hurriedTimes = DEFAULT_LOOKUP_TIMES,
 }: IdentityProbeOptions): IdentityProbe {
-  const callNow = (address: string, named: readonly ProbeTarget[], isPatient: boolean): Promise<Outcome> => {
-    const callAll = async (): Promise<Outcome> => {
+  const probeNow = (address: string, named: readonly ProbeTarget[], isPatient: boolean): Promise<IdentityOutcome> => {
+    const pingMembers = async (): Promise<IdentityOutcome> => {
       // Use only TCP, because memberlist piggybacks broadcasts on its response to a UDP ping, and counts them as sent.
       const round = open();
       if (round === undefined) return 'unable';
@@ -77,21 +81,21 @@ export function createIdentityProbe({
       round.close();
       return outcomeOf(results.map(outcomeOfPing)) ?? 'unable';
     };
-    const others = secondaryChecks.map((knows) => async (): Promise<Outcome | undefined> => {
+    const others = secondaryChecks.map((knows) => async (): Promise<IdentityOutcome | undefined> => {
       return (await knows(address)) ? 'answered' : undefined;
     });
     const times = isPatient ? DEFAULT_LOOKUP_TIMES : hurriedTimes;
     if (named.length === 0) return firstAnswer(clock, times, undefined, others);
-    return firstAnswer(clock, times, callAll, others, isPatient);
+    return firstAnswer(clock, times, pingMembers, others, isPatient);
   };
-  const once = shareAnswers<Outcome>();
+  const once = createSingleFlight<IdentityOutcome>();
   return (address, members, isPatient = false) => {
     const named = members.slice(0, NAMES_MAX);
     const key = JSON.stringify([address, named.map(({ name, port }) => [name, port]), isPatient]);
-    if (!isPatient) return once(key, () => callNow(address, named, false));
+    if (!isPatient) return once(key, () => probeNow(address, named, false));
     return once(key, async () => {
-      let own: Promise<Outcome> | undefined;
-      const ask = () => (own ??= callNow(address, named, true));
+      let own: Promise<IdentityOutcome> | undefined;
+      const ask = () => (own ??= probeNow(address, named, true));
       // Only a successful probe by another fence is reused. A failure proves nothing, because that fence's pod may have
       // lost its network.
       return (await share(key, ask, (outcome) => outcome === 'answered')) === 'answered' ? 'answered' : ask();
@@ -107,32 +111,32 @@ export function createIdentityProbe({
 function firstAnswer(
   clock: Clock,
   { nextCheckMs, unableMs }: LookupTimes,
-  askMembers: (() => Promise<Outcome>) | undefined,
-  others: readonly (() => Promise<Outcome | undefined>)[],
+  askMembers: (() => Promise<IdentityOutcome>) | undefined,
+  others: readonly (() => Promise<IdentityOutcome | undefined>)[],
   isPatient = false,
-): Promise<Outcome> {
+): Promise<IdentityOutcome> {
   const steps = askMembers === undefined ? others : [askMembers, ...others];
   return new Promise((resolve) => {
-    const outcomes: (Outcome | undefined)[] = [];
+    const outcomes: (IdentityOutcome | undefined)[] = [];
     let taken = 0;
     let isMemberOpen = askMembers !== undefined;
     let isOverdue = false;
     let isUnableDue = false;
     let cancelStep = () => {};
     /** `heard` is whether this process was responsive enough to have received a response. */
-    const settle = (heard = true) => {
+    const settle = (wasResponsive = true) => {
       cancelStep();
       cancelWait();
       cancelUnable();
-      resolve(outcomeOf(outcomes) ?? (heard ? 'silent' : 'late'));
+      resolve(outcomeOf(outcomes) ?? (wasResponsive ? 'silent' : 'late'));
     };
-    const cancelWait = answerTimeout(clock, ANSWER_WAIT_MS, (heard) => {
+    const cancelWait = responseTimeout(clock, ANSWER_WAIT_MS, (wasResponsive) => {
       isOverdue = true;
-      if (!isMemberOpen) settle(heard);
+      if (!isMemberOpen) settle(wasResponsive);
     });
     // The outcome 'unable' allows a remembered member, so it must be delivered while that member's frames are still
     // buffered.
-    const cancelUnable = answerTimeout(clock, unableMs, () => {
+    const cancelUnable = responseTimeout(clock, unableMs, () => {
       isUnableDue = true;
       if (outcomes.includes('unable')) settle();
     });
@@ -153,7 +157,7 @@ function firstAnswer(
   });
 }
 
-function outcomeOfPing({ outcome, because }: PingResult & { readonly because?: string }): Outcome {
+function outcomeOfPing({ outcome, because }: PingResult & { readonly because?: string }): IdentityOutcome {
   if (because === 'late') return 'late';
   if (because === 'absent') return 'nobody';
   // A peer that encrypts with an unknown key may be a member that received the ring's new key before we did. Any other
@@ -165,6 +169,6 @@ function outcomeOfPing({ outcome, because }: PingResult & { readonly because?: s
  * Combines several outcomes. One response is enough. Without any, a probe that could not be sent makes the others'
  * silence inconclusive.
  */
-function outcomeOf(outcomes: readonly (Outcome | undefined)[]): Outcome | undefined {
+function outcomeOf(outcomes: readonly (IdentityOutcome | undefined)[]): IdentityOutcome | undefined {
   return (['answered', 'unable', 'late', 'nobody', 'silent'] as const).find((outcome) => outcomes.includes(outcome));
 }

@@ -33,7 +33,7 @@ import type { PushPullOptions } from './push-pull.ts';
 
 const SEQ_NO_END = 2 ** 32;
 /** How long the detected transport is cached. Detecting it reads thousands of counters. */
-const SPOKEN_MS = 10_000;
+const TRANSPORT_CACHE_MS = 10_000;
 const NO_BYTES = new Uint8Array(0);
 
 export interface PingerOptions {
@@ -59,8 +59,8 @@ export function createPinger(options: PingerOptions): Pinger {
   let spoken: { readonly transport: MemberTransport | undefined; readonly atMs: number } | undefined;
   const transportNow = (): MemberTransport | undefined => {
     if (streams.transport !== 'auto') return streams.transport;
-    if (spoken?.transport === undefined || clock.now() - spoken.atMs > SPOKEN_MS)
-      spoken = { transport: spokenTransport(options.counterBuffers()), atMs: clock.now() };
+    if (spoken?.transport === undefined || clock.now() - spoken.atMs > TRANSPORT_CACHE_MS)
+      spoken = { transport: detectTransport(options.counterBuffers()), atMs: clock.now() };
     return spoken.transport ?? options.transportBefore;
   };
   return {
@@ -141,7 +141,7 @@ export function sealOf(
 }
 
 /** Returns the transport of most frames that the app sent or received. Undefined while there are none. */
-export function spokenTransport(counterBuffers: readonly ArrayBufferLike[]): RingMemory['transport'] {
+export function detectTransport(counterBuffers: readonly ArrayBufferLike[]): RingMemory['transport'] {
   const seen = { native: 0, dskit: 0 };
   for (const { direction, transport, verdict, value } of readFrames(counterBuffers)) {
     const isOurs = verdict === 'pass' || direction === 'outbound';
@@ -335,7 +335,9 @@ function createPacketPings(options: PacketPingsOptions): PacketPings {
           waiting.delete(key);
           resolve(result);
         };
-        const cancel = answerTimeout(clock, PACKET_WAIT_MS, (heard) => settle(heard ? SILENT : UNABLE));
+        const cancel = responseTimeout(clock, PACKET_WAIT_MS, (wasResponsive) =>
+          settle(wasResponsive ? SILENT : UNABLE),
+        );
         const take = (datagram: Uint8Array) => {
           if (left-- <= 0) return;
           const label = frames.packetAnswer(datagram, seqNo);
@@ -372,7 +374,7 @@ const STREAM_WAIT_MS = 3_000;
 const READ_MAX_BYTES = 4 * 1024;
 
 /** Whether the member responds to a TCP ping that carries `label`. An empty `label` means no label. Never rejects. */
-export async function answersToLabel(
+export async function respondsToLabel(
   options: MemberStreamOptions & { readonly clock: Clock; readonly keyring: Keyring | undefined },
   member: Endpoint,
   label: Uint8Array,
@@ -434,21 +436,22 @@ function pingStream(
       else socket.destroy();
       resolve(result);
     };
-    const giveUp = (heard: boolean) => settle(heard ? (isThere ? SILENT : ABSENT) : LATE);
-    let cancel = answerTimeout(clock, waitMs, (heard) => {
+    const giveUp = (wasResponsive: boolean) => settle(wasResponsive ? (isThere ? SILENT : ABSENT) : LATE);
+    let cancel = responseTimeout(clock, waitMs, (wasResponsive) => {
       // A member that is pinged with another name closes the connection immediately. So a connection that stays open
       // indicates a slow member.
-      if (isThere && slowMs > 0) cancel = answerTimeout(clock, slowMs, giveUp);
-      else if (redial === undefined) giveUp(heard);
+      if (isThere && slowMs > 0) cancel = responseTimeout(clock, slowMs, giveUp);
+      else if (redial === undefined) giveUp(wasResponsive);
       else void redial.then(settle);
     });
     let redial: Promise<PingResult> | undefined;
-    const dialAgain = (heard: boolean): void => {
-      if (isThere || !heard) return;
+    const dialAgain = (wasResponsive: boolean): void => {
+      if (isThere || !wasResponsive) return;
       redial = pingStream(options, target, seqNo, waitMs - REDIAL_MS, slowMs);
       void redial.then((result) => result.outcome === 'answered' && settle(result));
     };
-    const cancelRedial = slowMs > 0 && waitMs >= 2 * REDIAL_MS ? answerTimeout(clock, REDIAL_MS, dialAgain) : undefined;
+    const cancelRedial =
+      slowMs > 0 && waitMs >= 2 * REDIAL_MS ? responseTimeout(clock, REDIAL_MS, dialAgain) : undefined;
     let seen: Uint8Array = NO_BYTES;
     socket.on('data', (chunk: Buffer) => {
       if (settled) return;
@@ -471,7 +474,7 @@ function pingStream(
  * Local errors, which say nothing about the member: this machine's descriptors, memory, permissions and routes. A
  * certificate name mismatch is included, because the app may expect a different name than we do.
  */
-const OWN_FAULTS: ReadonlySet<string> = new Set([
+const LOCAL_ERRORS: ReadonlySet<string> = new Set([
   'EMFILE',
   'ENFILE',
   'ENOMEM',
@@ -498,7 +501,7 @@ const UNABLE: PingResult = Object.freeze({ outcome: 'unable' });
 function resultOfError(error: unknown): PingResult {
   const { code = '' } = error as NodeJS.ErrnoException;
   if (['ECONNREFUSED', 'EHOSTUNREACH', 'ETIMEDOUT'].includes(code)) return ABSENT;
-  return OWN_FAULTS.has(code) ? UNABLE : SILENT;
+  return LOCAL_ERRORS.has(code) ? UNABLE : SILENT;
 }
 
 /** A timer that fires this much too late shows that the process was busy or stopped, or that its clock jumped. */
@@ -512,7 +515,7 @@ const RENEWALS_MAX = 3;
  * mistaken for the peer's silence. `heard` is false if the timer fired late on every attempt, in which case silence
  * means nothing. Returns a function that cancels the wait.
  */
-export function answerTimeout(clock: Clock, waitMs: number, onOver: (heard: boolean) => void): () => void {
+export function responseTimeout(clock: Clock, waitMs: number, onOver: (wasResponsive: boolean) => void): () => void {
   let renewals = 0;
   let cancelled = false;
   let cancelTimer = () => {};

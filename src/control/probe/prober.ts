@@ -6,9 +6,9 @@
 import type { Clock } from '../../base/process/clock.ts';
 import type { LabelMode } from '../../core/policy/stage.ts';
 import type { ProbeLeg, ProbeReport } from '../adoption/readiness/evidence.ts';
+import { type Candidate, ProbeRotation } from './rotation.ts';
 import { createRounds, ROUND_TARGETS_MAX, visitNow } from './rounds.ts';
-import { askAlone, type Share } from './shared-answers.ts';
-import { type Candidate, Turns } from './turns.ts';
+import { noSharing, type Share } from './shared-answers.ts';
 
 const PROBES_IN_FLIGHT_MAX = 32;
 
@@ -16,8 +16,8 @@ const PROBES_IN_FLIGHT_MAX = 32;
  * After this many rounds without a response, a member is pinged only once per SELDOM_ROUNDS. A memberlist version that
  * predates labels logs an error for each ping that it drops, and a ring in mid-rollout has many such members.
  */
-const PATIENT_ROUNDS = 3;
-export const SELDOM_ROUNDS = 6;
+const BACKOFF_AFTER_ROUNDS = 3;
+export const BACKOFF_ROUNDS = 6;
 
 export interface ProbeTarget extends Partial<Pick<Candidate, 'known' | 'isDue'>> {
   /**
@@ -82,9 +82,9 @@ interface ProberOptions {
    */
   intervalMs(): number;
   quota(): number;
-  canWait?(sinceMs: number): boolean;
+  canPostponeRound?(sinceMs: number): boolean;
   /** Called when a result differs from the previous one. */
-  onNews?(): void;
+  onChange?(): void;
   /**
    * Returns the members to ping. It is called at the start of each round, and once a second while there are none. If
    * several members have the same address and port, any of them may respond.
@@ -96,7 +96,7 @@ interface ProberOptions {
   /** Shares results with the ring's other fences in this process. Without it, this fence sends all of its own pings. */
   readonly share?: Share;
   /** Called when the response to a UDP ping carried our label. A single forged datagram cannot cause this. */
-  onOwn(address: string): void;
+  onOwnLabel(address: string): void;
 }
 
 export interface Prober {
@@ -129,10 +129,10 @@ interface Entry {
 }
 
 /** Whether to skip a member in this round, because it dropped the last pings. */
-function rests({ packet, stream, silentRounds }: Entry, nowMs: number, intervalMs: number): boolean {
+function isBackedOff({ packet, stream, silentRounds }: Entry, nowMs: number, intervalMs: number): boolean {
   const askedMs = Math.max(packet?.askedMs ?? 0, stream.askedMs);
   // A round can start slightly early or late, hence the margin of half an interval.
-  return silentRounds >= PATIENT_ROUNDS && nowMs - askedMs < (SELDOM_ROUNDS - 0.5) * intervalMs;
+  return silentRounds >= BACKOFF_AFTER_ROUNDS && nowMs - askedMs < (BACKOFF_ROUNDS - 0.5) * intervalMs;
 }
 
 function answers(leg: ProbeLeg | undefined): boolean {
@@ -148,21 +148,22 @@ export function createProber({
   clock,
   intervalMs,
   quota,
-  canWait,
-  onNews,
+  canPostponeRound,
+  onChange,
   targets,
   isGone,
   pinger,
-  share = askAlone,
-  onOwn,
+  share = noSharing,
+  onOwnLabel,
 }: ProberOptions): Prober {
   let entries = new Map<string, Entry>();
   let round: PingRound | undefined;
-  const turns = new Turns();
+  const turns = new ProbeRotation();
   /** The keys of the members whose turn is in this round. */
   let chosen: ReadonlySet<string> = new Set();
 
-  const mayAsk = (entry: Entry): boolean => entry.target.promising === true || !rests(entry, clock.now(), intervalMs());
+  const mayAsk = (entry: Entry): boolean =>
+    entry.target.promising === true || !isBackedOff(entry, clock.now(), intervalMs());
 
   const endRound = () => {
     round?.close();
@@ -231,8 +232,8 @@ export function createProber({
     if (result.outcome === 'unable') turns.repeat(keyOf(address, port));
     if (entry === undefined || before === undefined || result.outcome === 'unable') return;
     entry[leg] = legAfter(before, askedMs, clock.now(), result);
-    if (answers(before) !== answers(entry[leg])) onNews?.();
-    if (result.outcome === 'answered' && result.label === 'own') onOwn(target.address);
+    if (answers(before) !== answers(entry[leg])) onChange?.();
+    if (result.outcome === 'answered' && result.label === 'own') onOwnLabel(target.address);
   };
 
   const visit = async (target: ProbeTarget, pings: PingRound | undefined): Promise<void> => {
@@ -255,7 +256,7 @@ export function createProber({
   const rounds = createRounds<ProbeTarget>({
     clock,
     intervalMs,
-    canWait,
+    canPostponeRound,
     inFlightMax: PROBES_IN_FLIGHT_MAX,
     begin,
     async visit(target) {

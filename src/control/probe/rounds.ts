@@ -25,7 +25,7 @@ interface RoundsOptions<T> {
   /**
    * Whether the next round can be postponed by another half interval, given that the last one started `sinceMs` ago.
    */
-  readonly canWait?: ((sinceMs: number) => boolean) | undefined;
+  readonly canPostponeRound?: ((sinceMs: number) => boolean) | undefined;
   readonly inFlightMax: number;
   /**
    * Returns the targets of the round that starts now. An empty array skips the round and retries within IDLE_MS.
@@ -49,7 +49,7 @@ interface Rounds {
 export function createRounds<T>({
   clock,
   intervalMs,
-  canWait,
+  canPostponeRound,
   inFlightMax,
   begin,
   visit,
@@ -67,7 +67,7 @@ export function createRounds<T>({
   };
 
   const round = (): void => {
-    const isWaiting = canWait?.(clock.now() - beganMs) === true;
+    const isWaiting = canPostponeRound?.(clock.now() - beganMs) === true;
     if (!isWaiting) beganMs = clock.now();
     const targets = isWaiting ? undefined : begin()?.slice(0, ROUND_TARGETS_MAX);
     if (targets === undefined || targets.length === 0) {

@@ -11,7 +11,7 @@ import type { Clock } from '../../base/process/clock.ts';
 export type Share = <T>(key: string, ask: () => Promise<T>, isReply?: (answer: T) => boolean) => Promise<T>;
 
 /** A `Share` that shares nothing. */
-export const askAlone: Share = (_key, ask) => ask();
+export const noSharing: Share = (_key, ask) => ask();
 
 /** The maximum number of cached results for one ring. Each member is probed in three ways. */
 const KEPT_MAX = 20_000;
@@ -21,7 +21,7 @@ export interface SharedAnswers {
    * For periodic probes. It reuses another fence's result if that is younger than `ageMs`, and that fence probes with
    * the same settings (`manner`).
    */
-  recent(manner: string, ageMs: () => number): Share;
+  recent(settingsKey: string, ageMs: () => number): Share;
   /** For probes that need a fresh result (`createPacedShare`). */
   readonly paced: Share;
   /** Clears the cache of recent results. */
@@ -33,9 +33,9 @@ export function createSharedAnswers(clock: Clock, hasReaders: () => boolean): Sh
   const kept = new Map<string, { readonly atMs: number; readonly answer: Promise<unknown> }>();
   return {
     paced: createPacedShare(clock),
-    recent: (manner, ageMs) => (question, ask) => {
+    recent: (settingsKey, ageMs) => (question, ask) => {
       if (!hasReaders()) return ask();
-      const key = `${question} ${manner}`;
+      const key = `${question} ${settingsKey}`;
       const known = kept.get(key);
       // The key determines the type of the result.
       if (known !== undefined && clock.now() - known.atMs < ageMs()) return known.answer as ReturnType<typeof ask>;
@@ -56,7 +56,7 @@ function keep<Value>(kept: Map<string, Value>, key: string, value: Value): void 
 }
 
 /** Deduplicates concurrent requests: while a request for `key` is in flight, further callers get the same result. */
-export function shareAnswers<Answer>(): (key: string, ask: () => Promise<Answer>) => Promise<Answer> {
+export function createSingleFlight<Answer>(): (key: string, ask: () => Promise<Answer>) => Promise<Answer> {
   const open = new Map<string, Promise<Answer>>();
   return (key, ask) => {
     const known = open.get(key);
@@ -88,7 +88,7 @@ export const PAUSE_MAX_MS = 1_000;
  * the time above its fastest response counts.
  */
 export function createPacedShare(clock: Clock): Share {
-  const once = shareAnswers<unknown>();
+  const once = createSingleFlight<unknown>();
   const pauses = new Map<string, Promise<unknown>>();
   const fastest = new Map<string, number>();
   const pause = (key: string, ms: number): void => {

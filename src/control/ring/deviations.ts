@@ -6,15 +6,15 @@
 import { wallTime } from '../../base/process/clock.ts';
 import { instanceIds, tupleKey } from '../../core/gossip/gossip.ts';
 import type { KvInstance } from '../../core/gossip/instances.ts';
-import { isLiving } from '../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
 import { unusedKeys } from '../../core/gossip/unused-keys.ts';
 import { isHostLocal } from '../../core/gossip/wrong-addresses.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';
-import { standingsOf } from '../adoption/readiness/standing.ts';
+import { ownershipLookup } from '../adoption/readiness/ownership.ts';
 import { MemberAddresses } from '../fence/member-addresses.ts';
 import type { FenceState } from '../fence/state.ts';
-import type { JudgedMember } from './members.ts';
+import type { ClassifiedMember } from './members.ts';
 import { isBehindOtherFence, isPresent } from './members.ts';
 
 /** The two sides of a split ring. Names come from gossip, and are not escaped. */
@@ -29,15 +29,15 @@ export interface Split {
 export function splitOf({ inspection, context, path }: FenceState, { missing }: MemberAddresses): Split | undefined {
   const apart = missing.filter(({ isApart }) => isApart);
   if (apart.length === 0 || path.appUp() === false) return undefined;
-  const living = inspection.gossip?.members(context.now()).filter(isLiving) ?? [];
+  const aliveMembers = inspection.gossip?.members(context.now()).filter(isAliveOrSuspect) ?? [];
   return {
-    here: living.map(({ name, address }) => ({ name, address })),
+    here: aliveMembers.map(({ name, address }) => ({ name, address })),
     apart: apart.map(({ name, address }) => (name === undefined ? { address } : { name, address })),
   };
 }
 
 /** A hash ring instance that does not clearly belong to a member. Its strings are not escaped. */
-export interface OddInstance extends Pick<KvInstance, 'key' | 'id' | 'address' | 'ip'> {
+export interface SuspectInstance extends Pick<KvInstance, 'key' | 'id' | 'address' | 'ip'> {
   /**
    * - `foreign`: it has the name and address of another ring's member.
    * - `wrong_address`: it is running, but the other members cannot reach it at its address.
@@ -50,19 +50,19 @@ export interface OddInstance extends Pick<KvInstance, 'key' | 'id' | 'address' |
   readonly label: Uint8Array | undefined;
 }
 
-export function oddInstancesOf(fence: FenceState, memberAddresses = new MemberAddresses(fence)): OddInstance[] {
+export function suspectInstancesOf(fence: FenceState, memberAddresses = new MemberAddresses(fence)): SuspectInstance[] {
   const { adoption, context, env } = fence;
   const { gossip } = fence.inspection;
   const nowMs = context.now();
   const instances = gossip?.instances(nowMs).instances.filter(({ state }) => state !== 'LEFT') ?? [];
   if (gossip === undefined || instances.length === 0) return [];
-  const standingOf = standingsOf(gossip.signs(nowMs), adoption.evidence.situation().evidence);
-  const living = gossip.members(nowMs).filter(isLiving);
-  const addresses = new Set(living.map(({ address }) => address));
-  const ids = new Set(living.flatMap(({ name }) => instanceIds(name)));
+  const standingOf = ownershipLookup(gossip.signs(nowMs), adoption.evidence.situation().evidence);
+  const aliveMembers = gossip.members(nowMs).filter(isAliveOrSuspect);
+  const addresses = new Set(aliveMembers.map(({ address }) => address));
+  const ids = new Set(aliveMembers.flatMap(({ name }) => instanceIds(name)));
   const unused = unusedKeys(instances, wallTime(env.clock, nowMs));
-  const wrong = memberAddresses.wrongInstances(instances, living);
-  return instances.flatMap((instance): OddInstance[] => {
+  const wrong = memberAddresses.wrongInstances(instances, aliveMembers);
+  return instances.flatMap((instance): SuspectInstance[] => {
     const { key, id, address, ip } = instance;
     const standing = standingOf(id, ip);
     const found = { key, id, address, ip, label: undefined };
@@ -81,12 +81,12 @@ export function oddInstancesOf(fence: FenceState, memberAddresses = new MemberAd
   });
 }
 
-export function foreignAmong(instances: readonly OddInstance[]): OddInstance[] {
+export function foreignAmong(instances: readonly SuspectInstance[]): SuspectInstance[] {
   return instances.filter(({ kind }) => kind === 'foreign');
 }
 
 /** Whether the fence's keys decrypt a peer's gossip, but not that of its app. */
-export function hasOddApp({ inspection }: FenceState): boolean {
+export function hasWrongAppKey({ inspection }: FenceState): boolean {
   return inspection.keysMismatch() === true && inspection.peerWithFittingKey() !== undefined;
 }
 
@@ -98,7 +98,7 @@ export function hasOddApp({ inspection }: FenceState): boolean {
 export function otherKeysOf(fence: FenceState): string[] {
   const { inspection, adoption, context } = fence;
   const apart = inspection.seals?.peers(context.now()).filter(({ state }) => state === 'apart') ?? [];
-  if (apart.length === 0 || hasOddApp(fence)) return [];
+  if (apart.length === 0 || hasWrongAppKey(fence)) return [];
   const rows = new Map(adoption.evidence.situation().evidence.map((row) => [row.address, row]));
   return apart
     .filter(({ address, frames }) => {
@@ -114,10 +114,10 @@ export function otherKeysOf(fence: FenceState): string[] {
  * label.
  */
 export function disputedAmong(
-  members: readonly JudgedMember[],
+  members: readonly ClassifiedMember[],
   claims: ReadonlyMap<string, Uint8Array>,
-): ReadonlyMap<JudgedMember, string> {
-  const disputed = new Map<JudgedMember, string>();
+): ReadonlyMap<ClassifiedMember, string> {
+  const disputed = new Map<ClassifiedMember, string>();
   for (const judged of members) {
     if (judged.belongs !== 'unknown' || !isPresent(judged)) continue;
     const label = claims.get(tupleKey(judged.member));
@@ -127,9 +127,9 @@ export function disputedAmong(
 }
 
 interface Suspicions {
-  readonly members: readonly JudgedMember[];
+  readonly members: readonly ClassifiedMember[];
   readonly warnings: readonly MergeWarning[];
-  readonly disputed: ReadonlyMap<JudgedMember, string>;
+  readonly disputed: ReadonlyMap<ClassifiedMember, string>;
 }
 
 /** Returns how many members and instances the verdict "Foreign members may be in" lists. */

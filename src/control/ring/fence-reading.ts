@@ -12,10 +12,10 @@ import { hasOtherLabel, knowsMembers, whyUnreadable } from '../adoption/readines
 import { mergeAlarmsOf, mergeWarningsOf } from '../fence/merge-findings.ts';
 import { bypassOf, type FenceState, type KernelPathState, nextStage, readyToAdvance } from '../fence/state.ts';
 import type { CutOff } from '../identity/cut-off.ts';
-import type { KnockReading } from '../telemetry/knock-counts.ts';
+import type { ForeignTrafficReading } from '../telemetry/foreign-traffic-counts.ts';
 import { REJECTION_ROWS_MAX, type RejectionRow } from '../telemetry/recent-rejections.ts';
-import { type Ailments, ailmentsOf } from './ailments.ts';
-import { hasOddApp } from './deviations.ts';
+import { hasWrongAppKey } from './deviations.ts';
+import { type HealthProblems, healthProblemsOf } from './health-problems.ts';
 
 export interface FenceReading {
   readonly config: FenceConfig;
@@ -35,7 +35,7 @@ export interface FenceReading {
   /** Whether its stage is not known yet. */
   readonly starting: boolean;
   /** Whether its stage was lowered manually, which includes turning off filtering. */
-  readonly isHeld: boolean;
+  readonly isManuallyLowered: boolean;
   readonly auto: boolean;
   /** How long the next step must stay safe before `auto` takes it. */
   readonly settleMs: number;
@@ -52,7 +52,7 @@ export interface FenceReading {
   /** Whether it has gossip keys, and none of them decrypts the ring's gossip. */
   readonly hasWrongKeys: boolean;
   /** Whether those keys decrypt a peer's gossip, so that the app's own key is the wrong one. */
-  readonly hasOddApp: boolean;
+  readonly hasWrongAppKey: boolean;
   /** Set if its app advertises a port that bypasses the fence. */
   readonly bypass: Bypass | undefined;
   /** Whether it has seen a full member table recently. */
@@ -68,10 +68,10 @@ export interface FenceReading {
   readonly cutOffs: readonly CutOff[];
   /** 0 if no member has ever been cut off. */
   readonly lastCutOffMs: number;
-  readonly ailments: Ailments;
+  readonly healthProblems: HealthProblems;
   readonly alarms: readonly MergeAlarm[];
   readonly warnings: readonly MergeWarning[];
-  readonly knocks: KnockReading;
+  readonly foreignTraffic: ForeignTrafficReading;
   readonly rejections: readonly RejectionRow[];
   /** Undefined if the fence has no kernel fallback. */
   readonly absences: Absences | undefined;
@@ -97,7 +97,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     stage: machine.stage(),
     stageSinceMs: machine.sinceMs(),
     starting: machine.starting(),
-    isHeld: machine.isHeld(),
+    isManuallyLowered: machine.isManuallyLowered(),
     auto: machine.auto(),
     settleMs: autoWaitMs(situation, fence.config.adoption.settleMs),
     waitsFor: machine.waitsFor(),
@@ -107,7 +107,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     admission: fence.context.admission(),
     inspects: gossip !== undefined,
     hasWrongKeys: fence.inspection.keysMismatch() === true,
-    hasOddApp: hasOddApp(fence),
+    hasWrongAppKey: hasWrongAppKey(fence),
     bypass: bypassOf(fence),
     knowsMembers: knowsMembers(situation),
     whyUnreadable:
@@ -117,10 +117,10 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     warmingUp: gossip?.warmingUp(nowMs) ?? true,
     cutOffs: fence.adoption.cutOffs(),
     lastCutOffMs: fence.adoption.lastCutOffMs(),
-    ailments: ailmentsOf(fence, nowMs),
+    healthProblems: healthProblemsOf(fence, nowMs),
     alarms: mergeAlarmsOf(fence, nowMs),
     warnings: mergeWarningsOf(fence, nowMs),
-    knocks: fence.rejections.knocks(nowMs),
+    foreignTraffic: fence.rejections.foreignTraffic(nowMs),
     rejections: fence.rejections.rejections(REJECTION_ROWS_MAX),
     absences: fence.path.absences?.(),
     kernelPath: fence.adoption.kernelPath.state(),

@@ -4,27 +4,27 @@
  */
 
 import { tupleKey } from '../../core/gossip/gossip.ts';
-import { isLiving, type MemberView } from '../../core/gossip/members.ts';
+import { isAliveOrSuspect, type MemberView } from '../../core/gossip/members.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
 import {
   type Belonging,
   belongingOf,
   hasForeignFence,
-  type Standing,
-  standingOf,
-} from '../adoption/readiness/standing.ts';
+  type Ownership,
+  ownershipOf,
+} from '../adoption/readiness/ownership.ts';
 import { MemberAddresses } from '../fence/member-addresses.ts';
 import type { FenceState } from '../fence/state.ts';
 
-export interface JudgedMember extends Belonging {
+export interface ClassifiedMember extends Belonging {
   readonly member: MemberView;
-  readonly standing: Standing;
+  readonly standing: Ownership;
   /** Undefined for the fence's own app, and for a member that gossip has not mentioned recently. */
   readonly shown: Evidence | undefined;
 }
 
 /** Returns every member that one fence knows. Empty while inspection is off. */
-export function judgedMembers(fence: FenceState, addresses = new MemberAddresses(fence)): JudgedMember[] {
+export function classifiedMembers(fence: FenceState, addresses = new MemberAddresses(fence)): ClassifiedMember[] {
   const { adoption, context } = fence;
   const { gossip } = fence.inspection;
   if (gossip === undefined) return [];
@@ -37,9 +37,9 @@ export function judgedMembers(fence: FenceState, addresses = new MemberAddresses
     // The evidence may be a second older than the gossip view, and the member may have moved since.
     const shown = row?.address === member.address ? row : undefined;
     const isFormer = member.isFormer || gossip.member(member.name)?.mayHaveLeft;
-    const standing = reportedStanding(
+    const standing = reportedOwnership(
       member,
-      standingOf(isFormer ? { ...member, isFormer } : member, shown),
+      ownershipOf(isFormer ? { ...member, isFormer } : member, shown),
       addresses,
     );
     const { belongs, evidence } = belongingOf(standing);
@@ -51,7 +51,7 @@ export function judgedMembers(fence: FenceState, addresses = new MemberAddresses
  * `standing` considers only the advertised address, as the allowlist does. For reports, this also considers the
  * member's other addresses.
  */
-function reportedStanding(member: MemberView, standing: Standing, addresses: MemberAddresses): Standing {
+function reportedOwnership(member: MemberView, standing: Ownership, addresses: MemberAddresses): Ownership {
   const { isStripped, isMisnamed } = standing;
   if (isMisnamed || (standing.is !== 'outside' && standing.is !== 'unknown')) return standing;
   if (addresses.behindNatOf(member)?.isConfirmed) return { is: 'own', by: 'fence', isStripped, isMisnamed };
@@ -73,24 +73,28 @@ export function informedFences(fences: readonly FenceState[]): FenceState[] {
   const inspecting = fences.filter(({ inspection }) => inspection.gossip !== undefined);
   const up = inspecting.filter(({ path }) => path.appUp() !== false);
   return (up.length > 0 ? up : inspecting)
-    .map((fence) => ({ fence, foreigners: livingForeigners(fence), size: fence.inspection.gossip?.size() ?? 0 }))
+    .map((fence) => ({
+      fence,
+      foreigners: countAliveForeignMembers(fence),
+      size: fence.inspection.gossip?.size() ?? 0,
+    }))
     .sort((a, b) => b.foreigners - a.foreigners || b.size - a.size)
     .slice(0, INFORMED_FENCES_MAX)
     .map(({ fence }) => fence);
 }
 
-function livingForeigners({ inspection: { gossip }, context }: FenceState): number {
+function countAliveForeignMembers({ inspection: { gossip }, context }: FenceState): number {
   if (gossip === undefined || gossip.alarmsRaised() === 0) return 0;
-  return gossip.alarms(context.now()).filter(({ name }) => isLiving({ state: gossip.stateOf(name) })).length;
+  return gossip.alarms(context.now()).filter(({ name }) => isAliveOrSuspect({ state: gossip.stateOf(name) })).length;
 }
 
 /**
  * Merges the lists, with one entry per member. If fences disagree, evidence against a member takes precedence, then
  * evidence for it.
  */
-export function joinMembers(lists: readonly (readonly JudgedMember[])[]): readonly JudgedMember[] {
+export function mergeMembers(lists: readonly (readonly ClassifiedMember[])[]): readonly ClassifiedMember[] {
   if (lists.length === 1) return lists.flat();
-  const joined = new Map<string, JudgedMember>();
+  const joined = new Map<string, ClassifiedMember>();
   for (const judged of lists.flat()) {
     const key = tupleKey(judged.member);
     const known = joined.get(key);
@@ -99,11 +103,11 @@ export function joinMembers(lists: readonly (readonly JudgedMember[])[]): readon
   return [...joined.values()];
 }
 
-function weightOf({ standing, member }: JudgedMember): number {
+function weightOf({ standing, member }: ClassifiedMember): number {
   switch (standing.is) {
     case 'foreign':
       if (standing.by === 'pod') return 5;
-      return isLiving(member) ? 7 : 6;
+      return isAliveOrSuspect(member) ? 7 : 6;
     case 'outside':
       return 4;
     case 'former':
@@ -117,20 +121,20 @@ function weightOf({ standing, member }: JudgedMember): number {
   }
 }
 
-export function countLiving(members: readonly JudgedMember[]): Record<Belonging['belongs'], number> {
+export function countAlive(members: readonly ClassifiedMember[]): Record<Belonging['belongs'], number> {
   const counts = { own: 0, foreign: 0, unknown: 0 };
-  for (const { member, belongs } of members) if (isLiving(member)) counts[belongs]++;
+  for (const { member, belongs } of members) if (isAliveOrSuspect(member)) counts[belongs]++;
   return counts;
 }
 
 /** Whether the member is in the ring now. Gossip may still list a departed member as alive. */
-export function isPresent({ member, standing }: JudgedMember): boolean {
-  return isLiving(member) && standing.is !== 'former';
+export function isPresent({ member, standing }: ClassifiedMember): boolean {
+  return isAliveOrSuspect(member) && standing.is !== 'former';
 }
 
 /**
  * Whether another ring's fence responds at a current member's address, although the proof for a merge alarm is missing.
  */
-export function isBehindOtherFence(judged: JudgedMember): boolean {
+export function isBehindOtherFence(judged: ClassifiedMember): boolean {
   return isPresent(judged) && judged.belongs !== 'foreign' && hasForeignFence(judged.shown);
 }

@@ -2,7 +2,7 @@
 
 import type { Stage } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
-import { onceEach } from '../adoption/readiness/marks.ts';
+import { uniqueMembers } from '../adoption/readiness/marks.ts';
 import {
   longestWait,
   type Objection,
@@ -47,7 +47,7 @@ export function nextStepOf(behind: readonly FenceReading[]): RingStep | undefine
   const steps = behind.flatMap(({ step, config }) => (step === undefined ? [] : { ...step, fence: config.name }));
   const [first] = steps;
   if (first === undefined) return undefined;
-  const against = joinObjections(steps);
+  const against = mergeObjections(steps);
   const verdicts = new Set(steps.map(({ readiness }) => readiness));
   return {
     to: first.to,
@@ -57,7 +57,7 @@ export function nextStepOf(behind: readonly FenceReading[]): RingStep | undefine
     against,
     againstTotal: Math.max(against.length, ...steps.map(({ againstTotal }) => againstTotal)),
     waitMs: longestWait(steps.filter(({ readiness }) => readiness !== 'safe')),
-    marksNote: unmarkedNote(onceEach(steps.flatMap(({ unmarked = [] }) => unmarked)))[0],
+    marksNote: unmarkedNote(uniqueMembers(steps.flatMap(({ unmarked = [] }) => unmarked)))[0],
     // If a step has a note about DSCP marks, that note comes first. It is dropped here because `marksNote` covers it.
     notes: first.notes.slice(first.unmarked?.length ? 1 : 0),
     auto: behind.every(({ auto }) => auto),
@@ -73,7 +73,7 @@ export function objectionKey({ code, name, address, port }: Objection): string {
   return [code, address, port, name && escapeText(name)].join(' ');
 }
 
-function joinObjections(steps: readonly FenceStep[]): readonly RingObjection[] {
+function mergeObjections(steps: readonly FenceStep[]): readonly RingObjection[] {
   const objections = new Map<string, { objection: Objection; readonly fences: string[] }>();
   for (const { fence, against } of steps) {
     for (const objection of against) {

@@ -6,8 +6,8 @@ import type { KvKey } from '../../core/gossip/instances.ts';
 import { PARTITION_RING_CODEC } from '../../core/protocol/dskit-partitions.ts';
 import { RING_CODEC } from '../../core/protocol/dskit-ring.ts';
 import type { CodecReason } from '../../core/protocol/reason.ts';
-import { knowsMembers, lately } from '../adoption/readiness/situation.ts';
-import { standingsOf } from '../adoption/readiness/standing.ts';
+import { ownershipLookup } from '../adoption/readiness/ownership.ts';
+import { isWithinWindow, knowsMembers } from '../adoption/readiness/situation.ts';
 import type { FenceState } from '../fence/state.ts';
 import type { OwnerInstance, PartitionRing } from './partitions.ts';
 
@@ -29,15 +29,15 @@ export function partitionFactsOf({ inspection: { gossip }, adoption, context }: 
   const situation = adoption.evidence.situation();
   const { keys, instances } = gossip.instances(nowMs);
   const all = gossip.partitionRings();
-  const rings = knowsMembers(situation) ? all.filter(({ wholeMs }) => lately(wholeMs, situation)) : [];
+  const rings = knowsMembers(situation) ? all.filter(({ wholeMs }) => isWithinWindow(wholeMs, situation)) : [];
   const unreadRings = all.flatMap(({ key, unread }) =>
-    unread !== undefined && lately(unread.atMs, situation) ? { key, reason: unread.reason } : [],
+    unread !== undefined && isWithinWindow(unread.atMs, situation) ? { key, reason: unread.reason } : [],
   );
   const otherKeys = keys.filter(
     ({ key, codec, deleted }) => key !== '' && !deleted && codec !== RING_CODEC && codec !== PARTITION_RING_CODEC,
   );
   if (rings.length === 0) return { ...NO_PARTITION_FACTS, unreadRings, otherKeys };
-  const standingOf = standingsOf(gossip.signs(nowMs), situation.evidence);
+  const standingOf = ownershipLookup(gossip.signs(nowMs), situation.evidence);
   return {
     rings,
     instances: instances.map(({ id, ip, state, latestTimestamp }) => ({

@@ -81,7 +81,7 @@ const LOOKBACK_MAX_S = 13 * 3_600;
 /** The key of Tempo's partition ring, without its prefix. Tempo queries every partition, whatever its state. */
 const TEMPO_KEY = 'livestore-partitions';
 
-export function judgePartitions(rings: readonly PartitionRing[], context: PartitionContext): PartitionProblems {
+export function checkPartitions(rings: readonly PartitionRing[], context: PartitionContext): PartitionProblems {
   const ids = indexIds(context);
   return {
     unowned: rings.flatMap((ring) => unownedPartitions(ring, ids, context)),

@@ -9,27 +9,34 @@ import { groups } from '../../base/process/group-by.ts';
 import type { DuplicateId } from '../../core/gossip/duplicate-ids.ts';
 import { tupleKey } from '../../core/gossip/gossip.ts';
 import type { MergeAlarm } from '../../core/gossip/merge/alarms.ts';
-import type { ForeignTuple } from '../../core/gossip/merge/foreigners.ts';
+import type { ForeignTuple } from '../../core/gossip/merge/foreign-members.ts';
 import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
 import type { PeerRecord } from '../../core/gossip/peers.ts';
 import type { GossipView } from '../../core/gossip/view.ts';
 import type { CounterReading } from '../../core/policy/counters.ts';
 import { STAGE_INDEX } from '../../core/policy/stage.ts';
 import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
-import { joinMarks, type Marks, marksOf } from '../adoption/readiness/marks.ts';
+import { type Marks, marksOf, mergeMarks } from '../adoption/readiness/marks.ts';
 import { MemberAddresses, type MemberBehindNat } from '../fence/member-addresses.ts';
 import { type FenceState, foreignAddresses, peerRecords } from '../fence/state.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { LabelCount } from '../telemetry/foreign-labels.ts';
 import { alarmKey, warningKey } from '../telemetry/log/ring-log.ts';
-import { type Orphan, orphansOf } from './ailments.ts';
-import { disputedAmong, type OddInstance, oddInstancesOf, otherKeysOf, type Split, splitOf } from './deviations.ts';
+import {
+  disputedAmong,
+  otherKeysOf,
+  type Split,
+  type SuspectInstance,
+  splitOf,
+  suspectInstancesOf,
+} from './deviations.ts';
 import { type FenceReading, readFence } from './fence-reading.ts';
-import { informedFences, type JudgedMember, joinMembers, judgedMembers } from './members.ts';
+import { type Orphan, orphansOf } from './health-problems.ts';
+import { type ClassifiedMember, classifiedMembers, informedFences, mergeMembers } from './members.ts';
 import { nextStepOf, type RingStep } from './next-step.ts';
 import { NO_PARTITION_FACTS, type PartitionFacts, partitionFactsOf } from './partition-facts.ts';
 
-export interface RingReport extends JoinedFences {
+export interface RingReport extends MergedFences {
   /** The ring's name, escaped. */
   readonly id: string;
   /** The totals of all fences that the ring has had in this process. */
@@ -37,7 +44,7 @@ export interface RingReport extends JoinedFences {
   readonly foreignLabels: readonly LabelCount[];
 }
 
-interface JoinedFences {
+interface MergedFences {
   /** All times in the report come from this clock's `now()`. */
   readonly clock: Clock;
   readonly nowMs: number;
@@ -50,11 +57,11 @@ interface JoinedFences {
   readonly next: RingStep | undefined;
   /** Whether any fence reads gossip. Otherwise members and merges are unknown. */
   readonly inspects: boolean;
-  readonly members: readonly JudgedMember[];
+  readonly members: readonly ClassifiedMember[];
   /** Member counts by state, from the fence that sees the most alive members. */
   readonly memberStates: ReturnType<GossipView['memberCounts']> | undefined;
   /** The alive members of unknown ownership that another ring lists too, each with that ring's escaped label. */
-  readonly disputed: ReadonlyMap<JudgedMember, string>;
+  readonly disputed: ReadonlyMap<ClassifiedMember, string>;
   /**
    * Oldest first. Each alarm comes from the fence that saw the foreign member first, because that fence knows which
    * peer introduced it.
@@ -66,7 +73,7 @@ interface JoinedFences {
   /** As seen by the fence in the largest half. */
   readonly split: Split | undefined;
   readonly behindNat: readonly MemberBehindNat[];
-  readonly oddInstances: readonly OddInstance[];
+  readonly suspectInstances: readonly SuspectInstance[];
   /** From the fence with the most complete view. */
   readonly duplicateIds: readonly DuplicateId[];
   /** From the fence with the most complete view. */
@@ -90,19 +97,19 @@ interface JoinedFences {
  * Combines the state of a ring's fences. It yields after each fence, so that frames and probes are served in between.
  * Undefined if there are no fences.
  */
-export async function joinFences(ring: { readonly fences: readonly FenceState[] }): Promise<JoinedFences | undefined> {
+export async function mergeFences(ring: { readonly fences: readonly FenceState[] }): Promise<MergedFences | undefined> {
   const states = ring.fences;
   const informed = informedFences(states);
   const fences: FenceReading[] = [];
-  const memberLists: JudgedMember[][] = [];
-  const memberStates: NonNullable<JoinedFences['memberStates']>[] = [];
+  const memberLists: ClassifiedMember[][] = [];
+  const memberStates: NonNullable<MergedFences['memberStates']>[] = [];
   const peers = new Map<string, PeerRecord>();
   const foreignPeers = new Set<string>();
   const foreignNames = new Map<string, string | null>();
   const claims = new Map<string, Uint8Array>();
   const missing = new Map<string, MissingMember>();
   const behindNat = new Map<string, MemberBehindNat>();
-  const oddInstances: OddInstance[] = [];
+  const suspectInstances: SuspectInstance[] = [];
   const otherKeys = new Set<string>();
   let orphans: readonly Orphan[] = [];
   let partitions = NO_PARTITION_FACTS;
@@ -117,8 +124,8 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
     const reading = readFence(fence, nowMs);
     const addresses = new MemberAddresses(fence);
     fences.push(reading);
-    if (informed.includes(fence)) memberLists[informed.indexOf(fence)] = judgedMembers(fence, addresses);
-    if (informed.includes(fence)) oddInstances.push(...oddInstancesOf(fence, addresses));
+    if (informed.includes(fence)) memberLists[informed.indexOf(fence)] = classifiedMembers(fence, addresses);
+    if (informed.includes(fence)) suspectInstances.push(...suspectInstancesOf(fence, addresses));
     if (informed[0] === fence) orphans = orphansOf(fence);
     if (informed[0] === fence) partitions = partitionFactsOf(fence);
     if (fence.path.appUp() !== false) for (const one of addresses.missing) missing.set(one.address, one);
@@ -133,7 +140,7 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
     const sighted = gossip?.foreignTuples(nowMs) ?? [];
     addForeignNames(foreignNames, sighted, reading);
     for (const tuple of sighted) if (tuple.own) claims.set(tupleKey(tuple), tuple.label);
-    marks = joinMarks([marks ?? [], marksOf(fence.adoption.evidence.situation()) ?? []].flat());
+    marks = mergeMarks([marks ?? [], marksOf(fence.adoption.evidence.situation()) ?? []].flat());
     await nextTurn();
   }
   fences.sort((a, b) => STAGE_INDEX[a.stage] - STAGE_INDEX[b.stage]);
@@ -144,7 +151,7 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
   const alarms = fences.flatMap((fence) => fence.alarms).sort((a, b) => a.broughtBy.atMs - b.broughtBy.atMs);
   const warnings = fences.flatMap((fence) => fence.warnings);
   const instances = informed[0]?.inspection.gossip?.instances(nowMs).instances ?? [];
-  const members = joinMembers(memberLists);
+  const members = mergeMembers(memberLists);
   return {
     clock,
     nowMs,
@@ -162,7 +169,7 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
     split,
     behindNat: [...behindNat.values()],
     duplicateIds: informed[0]?.inspection.gossip?.duplicateIds(nowMs) ?? [],
-    oddInstances: groups(oddInstances, ({ key, id }) => JSON.stringify([key, id])).map(([first]) => first),
+    suspectInstances: groups(suspectInstances, ({ key, id }) => JSON.stringify([key, id])).map(([first]) => first),
     orphans,
     partitions,
     otherKeys: [...otherKeys].sort(),
@@ -175,14 +182,14 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
 }
 
 /** When a frame last came from the address; 0 if none did. */
-export function heardMs({ lastOwnMs, lastNoneMs, lastForeignMs, unlabelled }: PeerRecord): number {
+export function lastReceivedMs({ lastOwnMs, lastNoneMs, lastForeignMs, unlabelled }: PeerRecord): number {
   return Math.max(lastOwnMs, lastNoneMs, lastForeignMs, unlabelled?.lastMs ?? 0);
 }
 
 function addPeers(peers: Map<string, PeerRecord>, records: readonly PeerRecord[]): void {
   for (const record of records) {
     const known = peers.get(record.address);
-    if (known === undefined || heardMs(record) > heardMs(known)) peers.set(record.address, record);
+    if (known === undefined || lastReceivedMs(record) > lastReceivedMs(known)) peers.set(record.address, record);
   }
 }
 

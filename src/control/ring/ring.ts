@@ -12,7 +12,7 @@ import type { Discovery } from '../../inputs/discovery/discovery.ts';
 import {
   type FleetStep,
   highestOrder,
-  isOvertaken,
+  isSuperseded,
   lastFleetStep,
   type ManualStep,
   orderAfter,
@@ -24,7 +24,7 @@ import type { FenceRing } from '../fence/parts.ts';
 import type { FenceState } from '../fence/state.ts';
 import { createSharedAnswers, type SharedAnswers } from '../probe/shared-answers.ts';
 import { ForeignLabelCounters } from '../telemetry/foreign-labels.ts';
-import { joinFences, type RingReport } from './report.ts';
+import { mergeFences, type RingReport } from './report.ts';
 
 /** How many foreign labels have their own counter at a time. A gateway's metrics have no capacity for more series. */
 export const RING_FOREIGN_LABELS_MAX = 3;
@@ -53,11 +53,11 @@ export class Ring implements FenceRing {
   readonly leader: RingLeader;
   #fences: readonly FenceState[] = [];
   /** The counters of removed fences, so that the ring's totals never decrease. */
-  readonly #formerCounters = new ArrayBuffer(COUNTER_BYTES);
+  readonly #removedFenceCounters = new ArrayBuffer(COUNTER_BYTES);
   readonly #foreignLabels = new ForeignLabelCounters(RING_FOREIGN_LABELS_MAX);
   readonly #clock: Clock;
   /** The manual stage change of the last removed fence, kept for the fences that follow it. */
-  #former: { readonly step: ManualStep; readonly untilMs: number } | undefined;
+  #removedFenceStep: { readonly step: ManualStep; readonly untilMs: number } | undefined;
 
   constructor({ cluster }: Pick<FenceConfig, 'cluster'>, discovery: Discovery, clock: Clock, leader = NO_LEADER) {
     this.name = cluster;
@@ -85,10 +85,10 @@ export class Ring implements FenceRing {
   /** Call it before the fence stops, while its counters can still be read. */
   remove(fence: FenceState): void {
     this.#fences = this.#fences.filter((other) => other !== fence);
-    addCounters(this.#formerCounters, fence.counterBuffers());
+    addCounters(this.#removedFenceCounters, fence.counterBuffers());
     if (this.#fences.length <= 1) this.answers.clear();
     const step = fence.adoption.machine.manualStep();
-    if (step !== undefined) this.#former = { step, untilMs: this.#clock.now() + this.#keptMs(step) };
+    if (step !== undefined) this.#removedFenceStep = { step, untilMs: this.#clock.now() + this.#keptMs(step) };
   }
 
   /**
@@ -104,7 +104,10 @@ export class Ring implements FenceRing {
   /** Returns the last `ringfence stage` command of each of the ring's fences in this process. */
   manualSteps(): readonly ManualStep[] {
     const steps = this.#fences.map(({ adoption }) => adoption.machine.manualStep());
-    const former = this.#former && this.#clock.now() < this.#former.untilMs ? this.#former.step : undefined;
+    const former =
+      this.#removedFenceStep && this.#clock.now() < this.#removedFenceStep.untilMs
+        ? this.#removedFenceStep.step
+        : undefined;
     return [...steps, former].filter((step) => step !== undefined);
   }
 
@@ -139,7 +142,7 @@ export class Ring implements FenceRing {
   async requestStage(request: StageRequest, among = this.#fences): Promise<readonly FenceAnswer[]> {
     await this.#refresh(request, among);
     // There is no await between here and the changes, so every fence decides the same way as in the check.
-    if (request.fleet !== undefined && isOvertaken(request.stage, request.fleet, this.lastFleetStep())) {
+    if (request.fleet !== undefined && isSuperseded(request.stage, request.fleet, this.lastFleetStep())) {
       return this.#requestsOf(request, among).map(({ fence, machine }) => ({
         fence,
         answer: { ok: false, from: machine.stage(), why: OVERTAKEN_WHY, step: undefined, final: true },
@@ -177,10 +180,13 @@ export class Ring implements FenceRing {
 
   /** Undefined while the ring has no fence. */
   async report(): Promise<RingReport | undefined> {
-    const joined = await joinFences(this);
+    const joined = await mergeFences(this);
     if (joined === undefined) return undefined;
     // The totals are read in one synchronous step, because a fence may have been removed during `joinFences`.
-    const counters = readCounters([this.#formerCounters, ...this.#fences.flatMap((fence) => fence.counterBuffers())]);
+    const counters = readCounters([
+      this.#removedFenceCounters,
+      ...this.#fences.flatMap((fence) => fence.counterBuffers()),
+    ]);
     const foreignLabels = this.#foreignLabels.read(this.#fences, joined.nowMs);
     return { ...joined, id: this.id, counters, foreignLabels };
   }

@@ -14,7 +14,7 @@ import { Ring } from './ring.ts';
  * How many rings without a fence are kept for their counters, at 35 kB each. A node has far fewer rings, but ring names
  * come and go for as long as the process runs.
  */
-export const IDLE_RINGS_MAX = 256;
+export const EMPTY_RINGS_MAX = 256;
 
 interface RingsOptions {
   readonly clock: Clock;
@@ -54,7 +54,7 @@ export class Rings<Fence extends FenceState = FenceState> {
       new Ring(config, new Discovery(this.#dns, this.#pods?.of(cluster)), this.#clock, this.#leaderOf?.(cluster));
     this.#rings.delete(cluster);
     const idle = [...this.#rings.values()].filter(({ fences }) => fences.length === 0);
-    for (const { name } of idle.slice(0, -IDLE_RINGS_MAX)) this.#rings.delete(name);
+    for (const { name } of idle.slice(0, -EMPTY_RINGS_MAX)) this.#rings.delete(name);
     this.#rings.set(cluster, ring);
     return ring;
   }

@@ -107,7 +107,7 @@ export interface ClusterRing {
   readonly goal?: string | undefined;
   readonly verdict: WordedAnswer & { readonly code?: string | undefined };
   /** The most severe first, without permanent notes. A leader of an earlier release sends none. */
-  readonly findings?: readonly ToldFinding[] | undefined;
+  readonly findings?: readonly ReportedFinding[] | undefined;
   /** The next step up, with a sentence for each objection. */
   readonly next?: ClusterStep | undefined;
   /** A summary of rejected traffic. Undefined if nothing was rejected. */
@@ -134,7 +134,7 @@ interface ClusterStep {
 }
 
 /** A finding (report/findings/table.ts) in the form that gateways exchange. */
-export interface ToldFinding {
+export interface ReportedFinding {
   readonly code: string;
   readonly level: 'problem' | 'warning' | 'note';
   /** Whole sentences, escaped. */

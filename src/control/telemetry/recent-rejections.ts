@@ -6,7 +6,7 @@
 import type { FrameSource } from '../../core/gossip/gossip.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';
 import type { Endpoint, Rejection } from '../../proxy/contract.ts';
-import { KnockCounts, type KnockReading } from './knock-counts.ts';
+import { ForeignTrafficCounts, type ForeignTrafficReading } from './foreign-traffic-counts.ts';
 
 /** The maximum number of rejection rows. The least recently seen is evicted first. */
 export const REJECTION_ROWS_MAX = 500;
@@ -67,10 +67,10 @@ export interface RecentRejections {
   /** The addresses that sent a foreign label within the window. */
   foreignPeers(nowMs: number): ReadonlySet<string>;
   /** The senders of rejected inbound traffic in the last hour. */
-  knocks(nowMs: number): KnockReading;
+  foreignTraffic(nowMs: number): ForeignTrafficReading;
   evictions(): Evictions;
   /** The number of rejections that arrived too fast to be recorded. The counts here are too low by this number. */
-  leftOut(): number;
+  skippedCount(): number;
 }
 
 /** An LRU table of at most `max` entries. */
@@ -138,7 +138,7 @@ export function createRecentRejections({ windowMs }: { readonly windowMs: number
    * cannot compute the row's key itself.
    */
   const rowOf = new RecentTable<string>(REJECTION_ROWS_MAX);
-  const knocks = new KnockCounts();
+  const foreignTraffic = new ForeignTrafficCounts();
   const rate = new RateGate(REJECTIONS_PER_SECOND_MAX);
   const foreignLabels = (nowMs: number, limit: number): ForeignLabel[] =>
     labels
@@ -169,7 +169,7 @@ export function createRecentRejections({ windowMs }: { readonly windowMs: number
         lastMs: atMs,
         excerpt: old?.excerpt ?? '',
       }));
-      knocks.note(rejection, label);
+      foreignTraffic.note(rejection, label);
       if (labelState !== 'foreign') return;
       labels.touch(label, (old) => ({ label, count: (old?.count ?? 0) + 1, lastMs: atMs }));
       if (direction === 'inbound') peers.touch(peer.address, () => atMs);
@@ -195,9 +195,9 @@ export function createRecentRejections({ windowMs }: { readonly windowMs: number
           .filter(([, lastMs]) => nowMs - lastMs <= windowMs)
           .map(([address]) => address),
       ),
-    knocks: (nowMs) => knocks.read(nowMs),
+    foreignTraffic: (nowMs) => foreignTraffic.read(nowMs),
     evictions: () => ({ rejections: rows.evicted, foreignLabels: labels.evicted, foreignPeers: peers.evicted }),
-    leftOut: () => rate.refused,
+    skippedCount: () => rate.refused,
   };
 }
 

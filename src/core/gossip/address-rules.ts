@@ -59,7 +59,7 @@ export function trackAddressRules(
 
 function misnamed(members: Members, outsideName: (name: string) => boolean): string[] {
   const named = new Map<string, boolean>();
-  for (const { name, address } of members.living()) {
+  for (const { name, address } of members.aliveOrSuspect()) {
     named.set(address, named.get(address) === true || !outsideName(name));
   }
   return [...named].flatMap(([address, right]) => (right ? [] : [address])).sort();
@@ -75,7 +75,7 @@ function shared(members: Members, foreign: ForeignTable, isForeign: (key: string
   for (const [key, sighting] of foreign.entries()) {
     if (sighting.spokeMs > 0 && isForeign(key)) add(foreigners, sighting);
   }
-  for (const member of members.living()) {
+  for (const member of members.aliveOrSuspect()) {
     if (foreign.size === 0 || !isForeign(tupleKey(member))) add(own, member);
   }
   const isShared = ([address, ports]: [string, ReadonlySet<number>]): boolean => {

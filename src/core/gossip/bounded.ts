@@ -37,7 +37,7 @@ export class BoundedTable<V> {
   put(key: string, value: V, isProtected: boolean): boolean {
     const tier = isProtected || this.#protected.has(key) ? this.#protected : this.#others;
     const known = tier.has(key) || this.#others.delete(key);
-    if (!known && !this.#makeRoom(isProtected)) return false;
+    if (!known && !this.#evictIfFull(isProtected)) return false;
     tier.set(key, value);
     return true;
   }
@@ -60,7 +60,7 @@ export class BoundedTable<V> {
     return this.#protected.values().concat(this.#others.values());
   }
 
-  #makeRoom(isProtected: boolean): boolean {
+  #evictIfFull(isProtected: boolean): boolean {
     if (this.size < this.#limit) return true;
     this.#evictions++;
     if (this.#others.size === 0 && !isProtected) return false;

@@ -8,7 +8,7 @@
 import { createIdentity, type IdentityRules } from '../policy/admission.ts';
 import { instanceIds } from './gossip.ts';
 import { HEARTBEAT_MS, type KvInstance } from './instances.ts';
-import { hasVanished, isLiving, type Member } from './members.ts';
+import { hasVanished, isAliveOrSuspect, type Member } from './members.ts';
 
 interface RingHistory {
   readonly nowMs: number;
@@ -48,7 +48,7 @@ export function formerAmong({
   const isBeating = ({ outsideBeatMs }: KvInstance) => outsideBeatMs > 0 && nowMs - outsideBeatMs <= HEARTBEAT_MS;
   const inDoubt = new Set(instances.filter(isBeating).map(({ ip }) => ip));
   const hasDied = ({ state, address, admitted, stateSinceMs, lastSeenMs }: Member) =>
-    !isLiving({ state }) ||
+    !isAliveOrSuspect({ state }) ||
     hasVanished({ lastSeenMs, lastHeardMs: heardMs(address) }, tableMs) ||
     (state === 'suspect' && heardMs(address) <= (admitted ? stateSinceMs : 0));
   for (const member of members.filter(isUnlisted)) {

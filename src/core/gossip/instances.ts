@@ -14,7 +14,7 @@ import {
 import { BoundedTable } from './bounded.ts';
 import { DuplicateIds } from './duplicate-ids.ts';
 import { hostOf, NAME_MAX_CHARS } from './gossip.ts';
-import { isLiving, type Member } from './members.ts';
+import { isAliveOrSuspect, type Member } from './members.ts';
 import { PartitionRings, type ValueKind } from './partition-rings.ts';
 
 /**
@@ -166,7 +166,7 @@ export class Instances {
   /** Records which instances are at the addresses of alive members. `listed` is the value of IdentityRules.dns. */
   match(members: readonly Member[], listed: readonly string[] | undefined, nowMs: number): void {
     if (this.#instances.size === 0) return;
-    const living = new Set(members.filter(isLiving).map(({ address }) => address));
+    const living = new Set(members.filter(isAliveOrSuspect).map(({ address }) => address));
     const [certain, seen] = [new Set(listed), new Set<string>()];
     for (const { address } of members) {
       // An address that was reused may still be listed for its previous owner.

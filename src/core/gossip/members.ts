@@ -152,8 +152,8 @@ export class Members {
     return this.#table.values();
   }
 
-  living(): Member[] {
-    return this.#table.values().filter(isLiving);
+  aliveOrSuspect(): Member[] {
+    return this.#table.values().filter(isAliveOrSuspect);
   }
 
   alive(said: Said, message: Alive): void {
@@ -213,7 +213,7 @@ export class Members {
    * dead and forgotten them. Members that gossip has only just mentioned are kept.
    */
   keepOnly(names: ReadonlySet<string>, atMs: number): void {
-    for (const member of this.living())
+    for (const member of this.aliveOrSuspect())
       if (!names.has(member.name) && atMs - member.lastSeenMs > REAPED_MS) this.#change(member, 'dead', atMs);
   }
 
@@ -362,8 +362,8 @@ export class AppName {
 }
 
 /**
- * What gossip and the identity rules show about a member or a dskit instance. adoption/readiness/standing.ts classifies
- * it from these fields.
+ * What gossip and the identity rules show about a member or a dskit instance. adoption/readiness/ownership.ts
+ * classifies it from these fields.
  */
 export interface GossipSigns {
   /** Whether it is our own app. */
@@ -398,7 +398,7 @@ export interface MemberView extends Member, Omit<GossipSigns, 'outside'> {
   readonly fenced: true | undefined;
 }
 
-export function isLiving({ state }: { readonly state: MemberState | undefined }): boolean {
+export function isAliveOrSuspect({ state }: { readonly state: MemberState | undefined }): boolean {
   return state === 'alive' || state === 'suspect';
 }
 

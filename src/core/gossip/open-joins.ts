@@ -1,7 +1,7 @@
 /**
  * Tracks joins that have not succeeded. A fence rejects a join from a pod that has no fence yet, and such a pod rejects
  * a join that carries the label. Many apps join only once, so the fence remembers these peers and retries the join
- * later (identity/late-joins.ts).
+ * later (identity/join-retries.ts).
  */
 import { hexOf } from '../protocol/codec/text.ts';
 import { BoundedTable } from './bounded.ts';

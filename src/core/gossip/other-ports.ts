@@ -39,7 +39,7 @@ export class OtherPorts {
   /** Returns the alive members on ports that bypass the fence, sorted by port. */
   all(nowMs: number): Tuple[] {
     this.#pinged.prune(({ name, atMs }) => nowMs - atMs > PINGED_MS || this.#members.get(name) !== undefined);
-    return [...this.#members.living(), ...this.#pinged.values()]
+    return [...this.#members.aliveOrSuspect(), ...this.#pinged.values()]
       .filter(({ name, address, port }) => this.#isUnfenced(address, port) && !this.#members.isApp(name))
       .map(({ name, address, port }) => ({ name, address, port }))
       .sort((a, b) => a.port - b.port);

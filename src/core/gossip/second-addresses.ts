@@ -5,7 +5,7 @@
 import type { MessageOf } from '../protocol/messages.ts';
 import { BoundedTable } from './bounded.ts';
 import { addressText, type FrameSource, isFromPeer, type Tuple } from './gossip.ts';
-import { isLiving, type Members } from './members.ts';
+import { isAliveOrSuspect, type Members } from './members.ts';
 
 export interface SecondAddress {
   /** Undefined if a member table came from the address, but no frame showed which of its members wrote it. */
@@ -60,7 +60,7 @@ export class SecondAddresses {
   /** Returns the alive member with this name, unless it is our own app. */
   #other(name: string): Tuple | undefined {
     const member = this.#members.get(name);
-    if (member === undefined || !isLiving(member) || this.#members.isApp(name)) return undefined;
+    if (member === undefined || !isAliveOrSuspect(member) || this.#members.isApp(name)) return undefined;
     return { name, address: member.address, port: member.port };
   }
 

@@ -3,7 +3,7 @@
  * suspicion with a higher number is a new one, and shows that the member is still running.
  */
 import { BoundedTable } from './bounded.ts';
-import { isLiving, type Members, REAPED_MS } from './members.ts';
+import { isAliveOrSuspect, type Members, REAPED_MS } from './members.ts';
 
 /**
  * A member is reported once it has refuted `count` suspicions that span at least `spanMs`. A restart or one slow moment
@@ -92,7 +92,7 @@ export class Suspicions {
     const mayReturn = member.state === 'dead' && nowMs - member.stateSinceMs <= REAPED_MS;
     const count = member.incarnation > series.incarnation ? series.count : series.count - 1;
     const isRepeated = count >= REPEATED_SUSPICIONS.count && lastMs - sinceMs >= REPEATED_SUSPICIONS.spanMs;
-    if (!isRepeated || !(isLiving(member) || mayReturn)) return undefined;
+    if (!isRepeated || !(isAliveOrSuspect(member) || mayReturn)) return undefined;
     return { name, address, count, sinceMs, lastMs, accusers: [...series.accusers].sort() };
   }
 }

@@ -30,7 +30,7 @@ import { LostDatagrams } from './lost-datagrams.ts';
 import {
   type GossipSigns,
   type IsLocal,
-  isLiving,
+  isAliveOrSuspect,
   type Member,
   type MemberState,
   Members,
@@ -39,10 +39,10 @@ import {
   SILENT_MS,
 } from './members.ts';
 import { type MergeAlarm, MergeWatch, WARM_UP_MS } from './merge/alarms.ts';
+import { ForeignMembers, type ForeignTuple } from './merge/foreign-members.ts';
 import { ForeignTable } from './merge/foreign-table.ts';
-import { Foreigners, type ForeignTuple } from './merge/foreigners.ts';
 import { NO_OTHER_PODS, type OtherPods } from './merge/other-pods.ts';
-import { foreignersIn } from './merge/other-rings-table.ts';
+import { foreignMembersInTable } from './merge/other-rings-table.ts';
 import {
   createQuarantine,
   fateOfMessage,
@@ -186,7 +186,7 @@ export class GossipView {
   /** The most recent member or instance of another ring's pod that was found in the app's state. */
   lastMet: { readonly name: string; readonly address: string; readonly atMs: number } | undefined;
   /** The members in our own gossip that may belong, or are proven to belong, to another cluster. */
-  readonly foreigners: Foreigners;
+  readonly foreignMembers: ForeignMembers;
   /** Detects that the app advertises a port that bypasses the fence. Undefined if no bypass is possible. */
   readonly advertisedPort: AdvertisedPort | undefined;
   /** The peers with which a join has not succeeded. */
@@ -276,7 +276,7 @@ export class GossipView {
     };
     this.#quarantineRules = trackQuarantineRules(() => this.#identity, scope, tables, proven);
     this.#quarantine = { rules: NO_QUARANTINE_RULES, set: createQuarantine(NO_QUARANTINE_RULES) };
-    this.foreigners = new Foreigners({ ...tables, senders, addressRules: this.#addressRules });
+    this.foreignMembers = new ForeignMembers({ ...tables, senders, addressRules: this.#addressRules });
   }
 
   /**
@@ -285,7 +285,7 @@ export class GossipView {
    */
   frame(source: FrameSource, form: SealForm | undefined): void {
     this.#senders.frame(source, form);
-    this.foreigners.frame(source);
+    this.foreignMembers.frame(source);
     this.openJoins.frame(source);
     this.advertisedPort?.frame(source);
     this.lostDatagrams.frame(source);
@@ -302,7 +302,7 @@ export class GossipView {
     if (message.type === 'ping' || message.type === 'indirectPing') this.#secondAddresses.ping(source, message);
     const isOwn = isOwnGossip(source);
     if (!isOwn && !isForeignGossip(source)) return;
-    if (message.type === 'alive') this.foreigners.alive(source, tupleOf(message.Node, message), 'alive');
+    if (message.type === 'alive') this.foreignMembers.alive(source, tupleOf(message.Node, message), 'alive');
     if (!isOwn) return;
     const byApp = !isFromPeer(source);
     if (message.type === 'ping' && byApp) {
@@ -340,12 +340,12 @@ export class GossipView {
     if (node.State === NODE_STATE.alive && !isFromPeer(source)) this.#noteOtherPod(source, tupleOf(node.Name, node));
     const isOwn = isOwnGossip(source);
     if (!isOwn && !isForeignGossip(source)) return;
-    if (node.State === NODE_STATE.alive) this.foreigners.alive(source, tupleOf(node.Name, node), 'pushPull');
+    if (node.State === NODE_STATE.alive) this.foreignMembers.alive(source, tupleOf(node.Name, node), 'pushPull');
     if (!isOwn) return;
     const set = this.quarantineSet(source.atMs);
     const byApp = !isFromPeer(source);
     if (node.State === NODE_STATE.alive) this.#unconfirmed.note(tupleOf(node.Name, node), source.atMs, byApp);
-    if (set !== undefined && fateOfRow(node, set, byApp || this.#tellsOfLeave(node)) !== 'pass') return;
+    if (set !== undefined && fateOfRow(node, set, byApp || this.#reportsLeave(node)) !== 'pass') return;
     if (node.State === NODE_STATE.suspect || node.State === NODE_STATE.dead)
       this.suspicions.record({ name: node.Name, incarnation: node.Incarnation, accuser: undefined, atMs: source.atMs });
     this.#members.row({ atMs: source.atMs, byApp }, node);
@@ -362,8 +362,8 @@ export class GossipView {
     this.#tableMs = source.atMs;
     if (!isFromPeer(source) || !source.answer) return;
     const { peer, atMs } = source;
-    const foreigners = foreignersIn({ peer, atMs, names }, this.#members.others());
-    for (const { name } of foreigners) this.#members.noteBringer(name, peer);
+    const foreignMembers = foreignMembersInTable({ peer, atMs, names }, this.#members.others());
+    for (const { name } of foreignMembers) this.#members.noteBringer(name, peer);
   }
 
   /**
@@ -415,7 +415,7 @@ export class GossipView {
     const pods = this.#otherPods();
     const { outsideName } = createIdentity({ cidrs: [], names: this.#identity.names });
     return memberViews(this.#members, this.#senders, (member) => ({
-      foreignLabel: this.foreigners.labelOf(member, nowMs),
+      foreignLabel: this.foreignMembers.labelOf(member, nowMs),
       isOtherPod: pods.scope !== undefined && isOtherPod(pods, member.name, member.address),
       isFormer: former.has(member),
       isMisnamed: member.outside !== undefined && outsideName(member.name),
@@ -431,7 +431,7 @@ export class GossipView {
     const former = new Set(
       this.#former(nowMs).map((one) => ('id' in one ? `${one.ip} ${one.id}` : `${one.address} ${one.name}`)),
     );
-    const labels = this.foreigners.labelsByPlace(nowMs);
+    const labels = this.foreignMembers.labelsByPlace(nowMs);
     const pods = this.#otherPods();
     const { outside, outsideName } = createIdentity(this.#identity);
     const [appIds, appAddress] = [instanceIds(this.app() ?? ''), this.appAddress()];
@@ -458,8 +458,8 @@ export class GossipView {
     return this.#members
       .all()
       .filter((member) => member.address === address && !this.#members.isApp(member.name))
-      .filter((member) => this.foreigners.labelOf(member, nowMs) === undefined)
-      .sort((a, b) => Number(isLiving(b)) - Number(isLiving(a)) || b.lastSeenMs - a.lastSeenMs)
+      .filter((member) => this.foreignMembers.labelOf(member, nowMs) === undefined)
+      .sort((a, b) => Number(isAliveOrSuspect(b)) - Number(isAliveOrSuspect(a)) || b.lastSeenMs - a.lastSeenMs)
       .map(({ name, port }) => ({ name, address, port }));
   }
 
@@ -477,7 +477,7 @@ export class GossipView {
 
   foreignTuples(nowMs: number): ForeignTuple[] {
     this.#prune(nowMs);
-    return this.foreigners.tuples(nowMs);
+    return this.foreignMembers.tuples(nowMs);
   }
 
   instances(nowMs: number): { readonly keys: KvKey[]; readonly instances: KvInstance[] } {
@@ -588,7 +588,7 @@ export class GossipView {
    * are applied only when the app repeats them. A leave is applied immediately, because the member announced it itself,
    * and an app that has restarted since would not repeat it.
    */
-  #tellsOfLeave({ Name, Addr, State }: PushPullNode): boolean {
+  #reportsLeave({ Name, Addr, State }: PushPullNode): boolean {
     return State === NODE_STATE.left && this.#members.get(Name)?.address === addressText(Addr);
   }
 
@@ -611,7 +611,7 @@ export class GossipView {
       heardMs: (address) => this.#senders.of(address, ANY_PORT)?.ownMs ?? 0,
     });
     if (found.length === 0) return found;
-    const [labels, pods] = [this.foreigners.labelsByPlace(nowMs), this.#otherPods()];
+    const [labels, pods] = [this.foreignMembers.labelsByPlace(nowMs), this.#otherPods()];
     return found.filter((one) => {
       const [name, address = ''] = 'id' in one ? [one.id, one.ip] : [one.name, one.address];
       return !labels.has(`${address} ${name}`) && !isOtherPod(pods, name, address);
@@ -620,7 +620,7 @@ export class GossipView {
 
   #inApp(): NamedAddress[] {
     const instances = this.#instances.all().filter(({ state }) => state !== 'LEFT');
-    return [...this.#members.living(), ...instances.map(({ id, ip }) => ({ name: id, address: ip }))];
+    return [...this.#members.aliveOrSuspect(), ...instances.map(({ id, ip }) => ({ name: id, address: ip }))];
   }
 
   #noteOtherPod(source: FrameSource, member: Tuple): void {
@@ -645,6 +645,6 @@ export class GossipView {
     this.#instances.match(this.#members.all(), this.#identity.dns, nowMs);
     this.#senders.prune(nowMs - SILENT_MS);
     this.#secondAddresses.prune(nowMs - SILENT_MS);
-    this.foreigners.prune(nowMs - SILENT_MS);
+    this.foreignMembers.prune(nowMs - SILENT_MS);
   }
 }

@@ -5,7 +5,7 @@
 import type { MessageOf } from '../protocol/messages.ts';
 import { BoundedTable } from './bounded.ts';
 import { addressText, type FrameSource, isFromPeer } from './gossip.ts';
-import { type IsLocal, isLiving, type Members, SILENT_MS } from './members.ts';
+import { type IsLocal, isAliveOrSuspect, type Members, SILENT_MS } from './members.ts';
 
 /**
  * Time limits for detecting a wrong address:
@@ -82,7 +82,7 @@ export class WrongAddresses {
       const { name, address } = member;
       // An app can also join itself, directly or through a load balancer.
       const isFromHere = peer.address === address || this.#isLocal(peer.address, member.port);
-      if (isFromHere || name === this.appName() || !isLiving(member)) continue;
+      if (isFromHere || name === this.appName() || !isAliveOrSuspect(member)) continue;
       const senders = new Set([peer.address, ...(this.#atOwnAddress.get(name)?.sendsFrom ?? [])]);
       const sendsFrom = [...senders].slice(0, SENDERS_MAX);
       this.#atOwnAddress.put(name, { name, advertised: address, sendsFrom, atMs }, false);
@@ -134,7 +134,7 @@ export class WrongAddresses {
   #sharingOwnAddress(nowMs: number): readonly WrongAddress[] {
     if (this.#atOwnAddress.size === 0) return [];
     // A member that was fixed may come back under another name.
-    const reached = new Set(this.#members.living().map(({ address }) => address));
+    const reached = new Set(this.#members.aliveOrSuspect().map(({ address }) => address));
     this.#atOwnAddress.prune(({ name, advertised, sendsFrom, atMs }) => {
       const hasMoved = (this.#members.get(name)?.address ?? advertised) !== advertised;
       const isFixed = hasMoved || sendsFrom.some((address) => reached.has(address));

@@ -1,6 +1,6 @@
 /** Finds the instances in hash rings that have registered an address at which the other members cannot reach them. */
 import type { KvInstance } from './instances.ts';
-import { isLiving, type Member } from './members.ts';
+import { isAliveOrSuspect, type Member } from './members.ts';
 import { isHostLocal } from './wrong-addresses.ts';
 
 /** An instance counts as running for this long after a new heartbeat. This is dskit's default heartbeat timeout. */
@@ -27,7 +27,9 @@ export function withWrongAddress<One extends Instance>(
   const running = instances.filter(
     ({ state, heartbeatMs }) => state !== 'LEFT' && heartbeatMs > 0 && nowMs - heartbeatMs <= RUNNING_MS,
   );
-  const hosts = new Set(members.filter(isLiving).flatMap(({ address }) => (isHostLocal(address) ? [] : address)));
+  const hosts = new Set(
+    members.filter(isAliveOrSuspect).flatMap(({ address }) => (isHostLocal(address) ? [] : address)),
+  );
   const hostLocal = hosts.size > 1 ? running.filter(({ ip = '' }) => isHostLocal(ip)) : [];
   const byAddress = new Map<string, One[]>();
   for (const instance of running) {

@@ -58,7 +58,8 @@ export interface FenceConfig {
    */
   readonly installation?: string | undefined;
   /**
-   * Whether this sidecar's ring has no explicit name, and so may adopt the label of its apps (modes/run/ring-label.ts).
+   * Whether this sidecar's ring has no explicit name, and so may adopt the label of its apps
+   * (modes/run/sidecar-labels.ts).
    */
   readonly takesAppLabel?: boolean | undefined;
   /**

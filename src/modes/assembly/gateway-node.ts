@@ -6,7 +6,7 @@ import type { WritableApi } from '../../inputs/kubernetes/api.ts';
 import type { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
 import type { AdminOptions, AdminServer } from '../../report/admin/server.ts';
 import type { ProcessState } from '../../report/admin/state.ts';
-import type { NamespaceListener, Namespaces } from '../gateway/node/namespaces.ts';
+import type { NetnsListener, NetworkNamespaces } from '../gateway/node/network-namespaces.ts';
 import type { PodKernel } from '../gateway/node/pod-kernel.ts';
 import type { ConfigWatch } from '../run/reload.ts';
 
@@ -20,7 +20,7 @@ export interface GatewayNode {
   readonly scheduler: InspectionScheduler;
   /** Creates a watch of the configuration file. Once started, it calls `onChange` with each new valid configuration. */
   watchSettings(onChange: (settings: GatewayFile) => void): Promise<ConfigWatch>;
-  watchNamespaces(listener: NamespaceListener): Namespaces;
+  watchNamespaces(listener: NetnsListener): NetworkNamespaces;
   /**
    * Whether the watched directory contains the gateway's own network namespace. If it does not, the container runtime
    * keeps namespaces in another directory.

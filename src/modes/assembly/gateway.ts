@@ -16,22 +16,22 @@ import type { Config, FenceConfig } from '../../inputs/config/resolve.ts';
 import { createPodLists, type PodLists } from '../../inputs/discovery/pod-lists.ts';
 import { GatewayToken } from '../../report/admin/gateway-token.ts';
 import { logFindings } from '../../report/findings/log.ts';
-import { type Cluster, createCluster, sayProblem } from '../gateway/cluster.ts';
+import { AppNamings } from '../gateway/app-namings.ts';
+import { type ClusterWatch, createClusterWatch, createProblemLogger } from '../gateway/cluster-watch.ts';
 import { createGateway } from '../gateway/gateway.ts';
 import { type GuardEnv, guardPod, removeGatewayRules } from '../gateway/guard.ts';
-import { KeptApps } from '../gateway/kept-apps.ts';
 import { createNodeAddresses } from '../gateway/node/node-addresses.ts';
 import { isPlacedHere } from '../gateway/placement.ts';
 import { createPodIndex, type PodIndex } from '../gateway/pod-index.ts';
-import { askPredecessors } from '../gateway/predecessors.ts';
-import { createTakeover } from '../gateway/takeover.ts';
-import { createUnselectedPods } from '../gateway/unselected-pods.ts';
+import { queryPredecessors } from '../gateway/predecessors.ts';
+import { createReadinessProbe } from '../gateway/readiness.ts';
+import { createUnselectedPodLookup } from '../gateway/unselected-pods.ts';
 import { createGatewayView } from '../gateway/view.ts';
+import { createGatewayClient } from '../leader/collect-reports.ts';
 import { Coordination, type Installation } from '../leader/coordination.ts';
 import type { FollowerOptions } from '../leader/follower.ts';
-import { createGatewayAsker } from '../leader/gather.ts';
-import { createPodWitness } from '../leader/pod-witness.ts';
-import { logSink, openState, processState } from '../run/process.ts';
+import { createPodAddressCheck } from '../leader/pod-address-check.ts';
+import { logSink, openConfiguredStateFile, processState } from '../run/process.ts';
 import { createReadyChecks } from '../run/ready-checks.ts';
 import type { GatewayNode } from './gateway-node.ts';
 
@@ -42,9 +42,9 @@ import type { GatewayNode } from './gateway-node.ts';
 const READY_INTERVAL_MS = 10_000;
 
 const NOT_INSTALLED = 'this gateway was not installed by the Helm chart';
-const NAMESPACES_ELSEWHERE =
+const WRONG_NETNS_DIR =
   "no pod on this node can be fenced, because the container runtime keeps network namespaces in another directory: set the chart's netnsDir to that directory (docs/install/platforms.md)";
-const RULES_STAY =
+const RULES_REMAIN_NOTICE =
   'leaving the nftables rules in the pods for the next gateway. If no gateway starts, the rules block new members of rings at accept or higher, until you run `ringfence gateway --remove` on this node (docs/operate/remove.md#rules-that-are-left-behind)';
 
 export interface AssemblyOptions {
@@ -103,12 +103,12 @@ export class GatewayAssembly {
     const adminPort = config.admin.address.port;
     const installation = installationOf(node.environment);
     const token = new GatewayToken(config.admin.writeToken, { env: node.environment, api, clock, log });
-    const questions: Pick<FollowerOptions, 'node' | 'ask' | 'isPlacedHere'> = {
+    const peerOptions: Pick<FollowerOptions, 'node' | 'queryGateway' | 'isPlacedHere'> = {
       node: nodeName,
-      ask: createGatewayAsker(adminPort, token, clock),
+      queryGateway: createGatewayClient(adminPort, token, clock),
       isPlacedHere: (pod) => isPlacedHere(pod, addresses, namespaces),
     };
-    const stateFile = await openState(config, log, clock);
+    const stateFile = await openConfiguredStateFile(config, log, clock);
     const refresh = () => gateway.refresh();
     const reload = await node.watchSettings((next) => {
       this.#settings = next;
@@ -117,7 +117,7 @@ export class GatewayAssembly {
     const coordination =
       installation &&
       new Coordination({
-        ...questions,
+        ...peerOptions,
         api,
         clock,
         log,
@@ -127,40 +127,43 @@ export class GatewayAssembly {
         settingsProblem: () => reload.last().problem,
         rings: () => rings.list(),
         gateway: () => view,
-        notReady: (fence) => readiness.of(fence),
+        notReady: (fence) => readiness.notReady(fence),
         notForwarding: (fence) => readiness.notForwarding(fence),
         localPods: () => gateway.pods(),
-        members: () => (cluster.isCurrent() && podIndex.isKnown() ? gateway.members() : undefined),
-        onSettings: () => cluster.changed(),
+        members: () => (cluster.isCurrent() && podIndex.hasSynced() ? gateway.members() : undefined),
+        onSettings: () => cluster.notifyChanged(),
       });
     this.#coordination = coordination;
-    const kept = new KeptApps(() => cluster.changed());
-    const cluster: Cluster = await createCluster({
+    const appNamings = new AppNamings(() => cluster.notifyChanged());
+    const cluster: ClusterWatch = await createClusterWatch({
       api,
       settings,
       clock,
       log,
-      kept,
+      appNamings,
       installation,
-      ringObjects: coordination,
+      gossipRings: coordination,
       history: podIndex.history,
       file: config.stateFile === undefined ? undefined : `${config.stateFile}.pods`,
       onChange: refresh,
       onProblem: this.#podLists.setProblem,
     });
-    const namespaces = node.watchNamespaces({ onChange: refresh, onProblem: sayProblem(log, 'network namespaces') });
-    const namespacesFault = installation === undefined || node.hasOwnNamespace() ? undefined : NAMESPACES_ELSEWHERE;
-    if (namespacesFault !== undefined) log.warn({}, namespacesFault);
+    const namespaces = node.watchNamespaces({
+      onChange: refresh,
+      onProblem: createProblemLogger(log, 'network namespaces'),
+    });
+    const namespacesProblem = installation === undefined || node.hasOwnNamespace() ? undefined : WRONG_NETNS_DIR;
+    if (namespacesProblem !== undefined) log.warn({}, namespacesProblem);
     const addresses = createNodeAddresses({
       clock,
       read: () => node.readCniResults(),
       onChange: refresh,
-      onProblem: sayProblem(
+      onProblem: createProblemLogger(
         log,
         'the CNI results (without them, the addresses of new pods come only from the API server)',
       ),
     });
-    const podHasAddress = createPodWitness({ ...questions, api, clock, installation });
+    const podHasAddress = createPodAddressCheck({ ...peerOptions, api, clock, installation });
     const guardEnv: GuardEnv = { ...this.#guardEnv(node, token, stateFile), podHasAddress };
     const gateway = createGateway({
       node: nodeName,
@@ -169,47 +172,48 @@ export class GatewayAssembly {
       rings,
       podLists: this.#podLists,
       podIndex,
-      kept,
+      appNamings,
       clock,
       log,
       settings: () => this.#settings,
       isCoordinated: installation !== undefined,
-      cluster: cluster.known,
+      cluster: cluster.snapshot,
       listens: (file, port) => node.listens(file, port),
-      former: {
-        pods: cluster.former.filter((pod) => pod.node === nodeName),
+      previousPods: {
+        pods: cluster.previousPods.filter((pod) => pod.node === nodeName),
         removeRules: async (file) => removeGatewayRules(node.openPod(file)),
       },
-      guard: async (file, fences, past) => guardPod(node.openPod(file), fences, { ...guardEnv, ...past }),
+      guard: async (file, fences, startContext) =>
+        guardPod(node.openPod(file), fences, { ...guardEnv, ...startContext }),
     });
     const readiness = createReadyChecks(rings.fences, log, READY_INTERVAL_MS);
     const view = createGatewayView({
       node: nodeName,
       gateway,
       podIndex,
-      unselectedAt: createUnselectedPods(api, settings, clock),
+      unselectedAt: createUnselectedPodLookup(api, settings, clock),
       watches: cluster.watches,
       cluster: () => coordination?.cluster() ?? { why: NOT_INSTALLED, isStandalone: true },
     });
     const state = processState(rings, readiness, { config: reload.last, stateFile: stateFile?.problem }, view);
     const retire = async () => {
-      const [left] = await Promise.all([gateway.retire(), coordination?.stop()]);
+      const [removalErrors] = await Promise.all([gateway.retire(), coordination?.stop()]);
       // From now on the rings gossip without fences. Delete the stored stages, so that a later installation does not
       // resume them.
       await Promise.all([stateFile?.discard(), cluster.discardFile()]);
-      return left;
+      return removalErrors;
     };
-    const gatewayNotReady = createTakeover({
+    const gatewayNotReady = createReadinessProbe({
       clock,
       log,
       settings,
-      namespacesFault,
+      namespacesProblem,
       apiServer: view.apiServer,
       pods: gateway.pods,
-      predecessors: () => askPredecessors(api, installation, nodeName, adminPort, clock),
+      predecessors: () => queryPredecessors(api, installation, nodeName, adminPort, clock),
     });
     const admin = await node.startAdmin(
-      { ...state, gatewayNotReady, retire, report: coordination?.answer },
+      { ...state, gatewayNotReady, retire, report: coordination?.handleReportRequest },
       { ...config.admin, writeToken: token },
     );
     for (const part of [token, reload, namespaces, cluster, coordination, gateway]) part?.start();
@@ -220,12 +224,12 @@ export class GatewayAssembly {
       async stop() {
         for (const part of [token, reload, namespaces, addresses]) part.stop();
         stopLog();
-        readiness.end('stopping');
-        const resigned = coordination?.stop();
+        readiness.stop('stopping');
+        const leaseReleased = coordination?.stop();
         await cluster.stop();
-        if (view.pods().some(({ state }) => state === 'fenced')) log.info({}, RULES_STAY);
+        if (view.pods().some(({ state }) => state === 'fenced')) log.info({}, RULES_REMAIN_NOTICE);
         await gateway.stop();
-        await resigned;
+        await leaseReleased;
         await admin.stop();
         await stateFile?.stop();
       },
@@ -251,8 +255,8 @@ export class GatewayAssembly {
       podAt: this.#podIndex.podAt,
       pods: this.#podIndex.directory,
       adminPort: config.admin.address.port,
-      report: follower?.answerInPod,
-      onStarted: (fence) => follower?.takeStep(rings.of(fence.config), [fence]),
+      report: follower?.handlePodRequest,
+      onStarted: (fence) => follower?.applyStep(rings.of(fence.config), [fence]),
     };
   }
 

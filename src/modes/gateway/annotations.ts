@@ -89,64 +89,64 @@ export const ANNOTATIONS = {
   ...SIDECAR_ANNOTATIONS,
 } as const satisfies Readonly<Record<string, z.ZodType>>;
 
-type Name = keyof typeof ANNOTATIONS;
+type AnnotationName = keyof typeof ANNOTATIONS;
 
 /**
  * The annotations that describe the pod's app. If one of them is invalid the pod is skipped, because guessing its value
  * could cut the pod off. All other annotations have a safe default.
  */
-const ESSENTIAL: ReadonlySet<string> = new Set<Name>([
+const ESSENTIAL_ANNOTATIONS: ReadonlySet<string> = new Set<AnnotationName>([
   ...(['fence', 'cluster', 'port'] as const),
   ...(['sends', 'takes', 'transport', 'wire'] as const),
 ]);
 
-export type AnnotationValues = { readonly [Key in Name]?: z.output<(typeof ANNOTATIONS)[Key]> };
+export type AnnotationValues = { readonly [Key in AnnotationName]?: z.output<(typeof ANNOTATIONS)[Key]> };
 
 /** The merged annotations of a pod and its namespace. */
 export interface PodAnnotations {
   readonly values: AnnotationValues;
   /** An error message for each invalid annotation, phrased to follow the pod's name. */
-  readonly faults: ReadonlyMap<string, string>;
+  readonly errors: ReadonlyMap<string, string>;
 }
 
 /**
  * Parses and merges annotations whose keys have no prefix, as in `Pod.annotations`. A pod's annotation overrides the
  * namespace's, even if the namespace's is invalid.
  */
-export function readAnnotated(
-  ofPod: Readonly<Record<string, string>>,
-  ofNamespace: Readonly<Record<string, string>>,
+export function parseAnnotations(
+  podAnnotations: Readonly<Record<string, string>>,
+  namespaceAnnotations: Readonly<Record<string, string>>,
 ): PodAnnotations {
   const values: Record<string, unknown> = {};
-  const faults = new Map<string, string>();
-  for (const [name, text] of Object.entries({ ...ofNamespace, ...ofPod })) {
+  const errors = new Map<string, string>();
+  for (const [name, text] of Object.entries({ ...namespaceAnnotations, ...podAnnotations })) {
     const read = parseAnnotation(name, text);
     if ('value' in read) values[name] = read.value;
     else {
-      const where = Object.hasOwn(ofPod, name) ? '' : ' on its namespace';
-      faults.set(name, `has an invalid annotation${where}: ${ANNOTATION_PREFIX}${name} ${read.fault}`);
+      const where = Object.hasOwn(podAnnotations, name) ? '' : ' on its namespace';
+      errors.set(name, `has an invalid annotation${where}: ${ANNOTATION_PREFIX}${name} ${read.fault}`);
     }
   }
-  return { values, faults };
+  return { values, errors };
 }
 
 export function parseAnnotation(name: string, text: string): { readonly value: unknown } | { readonly fault: string } {
   if (!Object.hasOwn(ANNOTATIONS, name)) {
     return { fault: `is unknown; valid annotations: ${Object.keys(ANNOTATIONS).join(', ')}` };
   }
-  const read = ANNOTATIONS[name as Name].safeParse(text, { reportInput: true });
+  const read = ANNOTATIONS[name as AnnotationName].safeParse(text, { reportInput: true });
   if (read.success) return { value: read.data };
   const problems = read.error.issues.flatMap(describeIssue);
   return { fault: problems.map(({ message }) => message).join('; ') };
 }
 
 /** Returns the error of the first invalid essential annotation. A pod with such an error must be skipped. */
-export function essentialFault({ faults }: PodAnnotations): string | undefined {
-  return [...faults].find(([name]) => ESSENTIAL.has(name))?.[1];
+export function essentialError({ errors }: PodAnnotations): string | undefined {
+  return [...errors].find(([name]) => ESSENTIAL_ANNOTATIONS.has(name))?.[1];
 }
 
 /** Converts the annotations into settings for the pod's fence. */
-export function settingsOf({ values }: PodAnnotations): RingSettings {
+export function ringSettingsOf({ values }: PodAnnotations): RingSettings {
   const { stage, wire, shield, quarantine, sends, takes, transport } = values;
   const transparent = {
     whenDown: values['when-down'],

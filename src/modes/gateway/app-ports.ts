@@ -5,26 +5,26 @@
 
 import type { FenceState } from '../../control/fence/state.ts';
 import { START_WITHIN_MS } from '../../control/fence/unused-port.ts';
-import { otherProtocolOf } from '../../control/ring/ailments.ts';
+import { otherProtocolOf } from '../../control/ring/health-problems.ts';
 import { HTTP2_TEXT } from '../../core/protocol/not-gossip.ts';
 import type { FenceConfig, TransparentMode } from '../../inputs/config/resolve.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { knownAppOf } from './known-apps.ts';
-import type { KnownPod, PodPlan } from './plan.ts';
+import type { PodFacts, PodPlan } from './plan.ts';
 
 /** Apps open their ports at startup, so a new pod's ports are checked more often for this long. */
-const NEW_FOR_MS = 120_000;
+const NEW_POD_PERIOD_MS = 120_000;
 /** The interval between checks once the pod is no longer new. Each check takes about 4 ms of kernel time. */
-export const CHECK_EVERY_MS = 5_000;
+export const CHECK_INTERVAL_MS = 5_000;
 /** The minimum interval between checks of a new pod. */
-const CHECK_GAP_MS = 500;
+const NEW_POD_CHECK_INTERVAL_MS = 500;
 
 /**
  * Whether a process listens on a TCP port in the network namespace at the path `file`. Undefined if that is unknown.
  */
-export type Listens = (file: string, port: number) => boolean | undefined;
+export type ListenerCheck = (file: string, port: number) => boolean | undefined;
 
-type Planned = KnownPod & { readonly plan: PodPlan };
+type PlannedPod = PodFacts & { readonly plan: PodPlan };
 
 /**
  * Tracks the gossip ports of one pod in one network namespace. A port that was once open counts as open from then on,
@@ -32,10 +32,10 @@ type Planned = KnownPod & { readonly plan: PodPlan };
  */
 export class AppPorts {
   readonly file: string | undefined;
-  readonly #listens: Listens;
+  readonly #listens: ListenerCheck;
   readonly #isOpen = new Map<number, boolean>();
   readonly #http2 = new Set<number>();
-  readonly #foundMs: number;
+  readonly #discoveredMs: number;
   #runningSinceMs: number | undefined;
   #notReadyAtMs = Number.NEGATIVE_INFINITY;
   /**
@@ -43,49 +43,50 @@ export class AppPorts {
    * ready before its app listens.
    */
   #isStarting = false;
-  #dueMs = 0;
+  #nextCheckMs = 0;
 
-  constructor(file: string | undefined, listens: Listens, nowMs: number) {
+  constructor(file: string | undefined, listens: ListenerCheck, nowMs: number) {
     this.file = file;
     this.#listens = listens;
-    this.#foundMs = nowMs;
+    this.#discoveredMs = nowMs;
   }
 
   /** Queries the kernel and the pod's running `fences` if a check is due. Returns whether anything has changed. */
-  check(planned: Planned, fences: readonly FenceState[], nowMs: number): boolean {
+  check(planned: PlannedPod, fences: readonly FenceState[], nowMs: number): boolean {
     const wasStarting = this.#isStarting;
     if (planned.pod.ready !== true) this.#notReadyAtMs = nowMs;
     this.#isStarting = planned.origin?.siblingOf !== undefined && nowMs - this.#notReadyAtMs < START_WITHIN_MS;
     return this.#checkPorts(planned, fences, nowMs) || this.#isStarting !== wasStarting;
   }
 
-  #checkPorts({ pod, origin, plan }: Planned, fences: readonly FenceState[], nowMs: number): boolean {
+  #checkPorts({ pod, origin, plan }: PlannedPod, fences: readonly FenceState[], nowMs: number): boolean {
     if (pod.running) this.#runningSinceMs ??= nowMs;
     const hasStarted = nowMs - (this.#runningSinceMs ?? nowMs) >= START_WITHIN_MS;
-    if (this.file === undefined || nowMs < this.#dueMs || !(hasStarted || origin?.siblingOf)) return false;
-    this.#dueMs = nowMs + (nowMs - this.#foundMs < NEW_FOR_MS ? CHECK_GAP_MS : CHECK_EVERY_MS);
-    let hasLearnt = false;
+    if (this.file === undefined || nowMs < this.#nextCheckMs || !(hasStarted || origin?.siblingOf)) return false;
+    this.#nextCheckMs =
+      nowMs + (nowMs - this.#discoveredMs < NEW_POD_PERIOD_MS ? NEW_POD_CHECK_INTERVAL_MS : CHECK_INTERVAL_MS);
+    let hasChanged = false;
     for (const { port } of plan.rings ?? []) {
       const before = this.#isOpen.get(port);
       const isOpen = before || this.#listens(this.file, port);
       if (isOpen === undefined || isOpen === before) continue;
       this.#isOpen.set(port, isOpen);
-      hasLearnt = true;
+      hasChanged = true;
     }
     for (const fence of fences) {
       const port = portOf(fence.config);
       if (this.#isOpen.get(port) !== true || this.#http2.has(port) || !carriesOnlyHttp2(fence)) continue;
       this.#http2.add(port);
-      hasLearnt = true;
+      hasChanged = true;
     }
-    return hasLearnt;
+    return hasChanged;
   }
 
   /**
    * Whether the pod is a sibling that has not been seen listening on any of its rings' ports. Such a pod is not a
    * member.
    */
-  isBystander({ origin }: KnownPod): boolean {
+  isNonMemberSibling({ origin }: PodFacts): boolean {
     return origin?.siblingOf?.every(({ port }) => this.#isOpen.get(port) !== true) ?? false;
   }
 
@@ -107,7 +108,7 @@ export class AppPorts {
    *
    * `isAdvanced` is true if the pod's ring is above `observe`.
    */
-  narrow({ pod, origin, plan }: Planned, isAdvanced = false): PodPlan {
+  dropUnneededFences({ pod, origin, plan }: PlannedPod, isAdvanced = false): PodPlan {
     // After a reboot, the pod file and the API server still report a pod as ready although its app has not started yet.
     // Above `observe`, such a pod keeps its fence.
     const mayOpen = pod.ready !== true || isAdvanced;
@@ -118,10 +119,10 @@ export class AppPorts {
       this.#http2.size > 0
         ? `uses HTTP/2 on port ${[...this.#http2].join(' and ')}: gossip inside HTTP/2, such as Alloy's, cannot be fenced`
         : (this.whyUnused(plan) ?? 'does not listen on a gossip port');
-    return { ...plan, fences, fixedSettings: '', alone: { why, isMistake: false } };
+    return { ...plan, fences, fixedSettings: '', skipped: { why, isMisconfigured: false } };
   }
 
-  #needsFence(pod: Pod, origin: KnownPod['origin'], port: number, mayOpen: boolean): boolean {
+  #needsFence(pod: Pod, origin: PodFacts['origin'], port: number, mayOpen: boolean): boolean {
     if (this.#http2.has(port)) return false;
     const isOpen = this.#isOpen.get(port);
     // The webhook treats a sibling that matches a row of KNOWN_APPS as a known app, and makes it wait for its fence.

@@ -10,11 +10,11 @@ import { isAbout } from '../../inputs/config/gateway.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { FenceConfig, TransparentMode } from '../../inputs/config/resolve.ts';
 import { ANNOTATION_PREFIX, type Pod } from '../../inputs/kubernetes/pod.ts';
-import { type AnnotationValues, readAnnotated } from './annotations.ts';
+import { type AnnotationValues, parseAnnotations } from './annotations.ts';
 import { likelyGossipPorts } from './gossip-ports.ts';
 import { COMPONENT_LABEL } from './known-apps.ts';
 import type { Membership } from './membership.ts';
-import { PORTS_PER_POD_MAX } from './ring-bounds.ts';
+import { PORTS_PER_POD_MAX } from './ring-limits.ts';
 
 const ALERTMANAGER_PORT = 9094;
 const CONSUL_WAN_PORT_NAME = /^serf-?wan/;
@@ -79,12 +79,12 @@ function namePrefix(port: number): string {
  * Explains an uncovered port and how to fence it, in sentences without the final full stop. `annotated` is the list of
  * ports that the annotation already has, and `how` returns the instruction for setting the annotation.
  */
-export function adviceOn(
+export function uncoveredPortAdvice(
   { port, isWan }: UncoveredPort,
   annotated: readonly number[] | undefined,
-  how: (name: string, value: string) => string,
+  instructionFor: (name: string, value: string) => string,
 ): string {
-  const step = how(`${ANNOTATION_PREFIX}extra-ports`, [...new Set([...(annotated ?? []), port])].join());
+  const step = instructionFor(`${ANNOTATION_PREFIX}extra-ports`, [...new Set([...(annotated ?? []), port])].join());
   return isWan
     ? `That is Consul's WAN gossip, whose members may be in other clusters. If, and only if, all of them have fences in this cluster, ${step}`
     : `Until it has a fence, another cluster can join on that port. To fence it as a separate ring, ${step}`;
@@ -95,17 +95,17 @@ export function adviceOn(
  * pods at once and restarts none.
  */
 export function adviceForGateway(
-  { pod, ofNamespace }: { readonly pod: Pod; readonly ofNamespace: Pod['annotations'] },
+  { pod, namespaceAnnotations }: { readonly pod: Pod; readonly namespaceAnnotations: Pod['annotations'] },
   uncovered: UncoveredPort,
 ): string {
-  const annotated = readAnnotated(pod.annotations, ofNamespace).values['extra-ports'];
-  return adviceOn(uncovered, annotated, (name, value) =>
+  const annotated = parseAnnotations(pod.annotations, namespaceAnnotations).values['extra-ports'];
+  return uncoveredPortAdvice(uncovered, annotated, (name, value) =>
     'extra-ports' in pod.annotations
-      ? onPodTemplate(name, value)
+      ? podTemplateInstruction(name, value)
       : `run "kubectl annotate --overwrite namespace ${escapeText(pod.namespace)} ${name}=${value}"`,
   );
 }
 
-export function onPodTemplate(name: string, value: string): string {
+export function podTemplateInstruction(name: string, value: string): string {
   return `annotate the pod template with ${name}: "${value}"`;
 }

@@ -10,9 +10,9 @@ import { sameBytes } from '../../core/protocol/label.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { isExtraFence } from './extra-ports.ts';
 
-export interface PodFacts extends Omit<PodStart, 'isExtraPort' | 'isRingNew' | 'annotatedStage'> {
+export interface PodStartFacts extends Omit<PodStart, 'isExtraPort' | 'isRingNew' | 'annotatedStage'> {
   /** The pod's previous fences. */
-  readonly former: readonly Fence[];
+  readonly previousFences: readonly Fence[];
   readonly isStageAnnotated: boolean;
   isRingNew(ring: string): boolean;
 }
@@ -30,18 +30,18 @@ export interface FenceStarts {
  * ring's running fences may have refused that stage, and a new fence that started at it would be cut off. A fence also
  * inherits what the fence that it replaces has learned about the app's cluster label.
  */
-export function fenceStarts(planned: readonly FenceConfig[], facts: PodFacts): FenceStarts {
-  const { former, isStageAnnotated, isRingNew, ...pod } = facts;
+export function fenceStarts(planned: readonly FenceConfig[], facts: PodStartFacts): FenceStarts {
+  const { previousFences, isStageAnnotated, isRingNew, ...pod } = facts;
   const starts = new Map<string, FenceStart>();
   const configs = planned.map((plan) => {
-    const replaced = former.find(({ config }) => config.cluster === plan.cluster);
+    const replaced = previousFences.find(({ config }) => config.cluster === plan.cluster);
     const annotatedStage = isStageAnnotated && plan.stage !== plan.floor ? plan.stage : undefined;
     starts.set(plan.cluster, {
       predecessor: replaced && predecessorOf(replaced.adoption.machine, replaced.config),
       openJoins: replaced?.inspection.gossip?.openJoins.all(replaced.context.now()),
       pod: { ...pod, isExtraPort: isExtraFence(plan), isRingNew: isRingNew(plan.cluster), annotatedStage },
     });
-    const learned = pod.ranWithoutRules ? undefined : replaced && learnedBy(replaced, plan);
+    const learned = pod.ranWithoutRules ? undefined : replaced && inheritedLabel(replaced, plan);
     const config = learned === undefined ? plan : { ...plan, learned };
     return annotatedStage === undefined ? config : { ...config, stage: undefined };
   });
@@ -55,7 +55,7 @@ export function fenceStarts(planned: readonly FenceConfig[], facts: PodFacts): F
  * state is reset if the ring's label has changed. A ring adopts its apps' label only if it has no unfenced members, and
  * its fences at `observe` need frames in the mode that the apps use now.
  */
-function learnedBy({ app: { learned }, config }: Fence, plan: FenceConfig): LearnedLabel | undefined {
+function inheritedLabel({ app: { learned }, config }: Fence, plan: FenceConfig): LearnedLabel | undefined {
   if (learned === undefined || sameBytes(config.label, plan.label)) return learned;
   return { ...learned, ...learnedAt('observe', learned.label, undefined) };
 }

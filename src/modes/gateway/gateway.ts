@@ -13,20 +13,26 @@ import { readRingSpec } from '../../inputs/config/ring-spec.ts';
 import type { PodLists } from '../../inputs/discovery/pod-lists.ts';
 import { objectNameOf } from '../../inputs/kubernetes/gossip-ring.ts';
 import { fieldsOf, type Pod } from '../../inputs/kubernetes/pod.ts';
-import { appOfMember } from './kept-apps.ts';
-import { type FormerPods, removeLeftovers } from './node/leftovers.ts';
+import { appOfMember } from './app-namings.ts';
+import { isFencedFromStart } from './configured-stage.ts';
+import { type PreviousPods, removeLeftovers } from './node/leftovers.ts';
 import { OpenPorts } from './open-ports.ts';
-import { type KnownPod, type Origin, type PodPlan, planPod, type SpecOf } from './plan.ts';
-import type { KnownCluster } from './pod-file.ts';
+import { type PodFacts, type PodOrigin, type PodPlan, planPod, type SpecOf } from './plan.ts';
+import type { ClusterSnapshot } from './pod-file.ts';
 import type { PodIndex } from './pod-index.ts';
-import { type KeepersNode, type LocalPod, PodKeeper, type PodKeeperOptions, TICK_MS } from './pod-keeper.ts';
-import { RingBounds } from './ring-bounds.ts';
+import {
+  type LocalPod,
+  PodReconciler,
+  type PodReconcilerOptions,
+  type SharedNodeState,
+  TICK_MS,
+} from './pod-reconciler.ts';
 import { readRingLabels, withoutLabels } from './ring-labels.ts';
+import { RingLimits } from './ring-limits.ts';
 import { selectPods } from './selection.ts';
 import { findRingServices } from './services.ts';
-import { isBornFenced } from './written-stage.ts';
 
-export interface GatewayOptions extends PodKeeperOptions {
+export interface GatewayOptions extends PodReconcilerOptions {
   /** The current settings. Each reload produces a new object, so the results can be compared by identity. */
   settings(): GatewayFile;
   /** Whether a leader coordinates stage changes, which is the case if the chart installed the gateway. */
@@ -34,11 +40,11 @@ export interface GatewayOptions extends PodKeeperOptions {
   /** The name of this node. */
   readonly node: string;
   /** Every pod in the cluster that may be a member. Undefined until the list is complete. */
-  cluster(): KnownCluster | undefined;
-  readonly former?: FormerPods;
+  cluster(): ClusterSnapshot | undefined;
+  readonly previousPods?: PreviousPods;
   /** Receives the pods of all rings, from all nodes. */
   readonly podLists: Pick<PodLists, 'take'>;
-  readonly podIndex?: Pick<PodIndex, 'take'>;
+  readonly podIndex?: Pick<PodIndex, 'update'>;
 }
 
 export interface Gateway {
@@ -46,7 +52,7 @@ export interface Gateway {
   /** The additional gossip ports on which fenced pods of this node listen without a fence. */
   unfencedPorts(): readonly UnfencedPort[];
   /** The selected pods of all nodes. */
-  members(): readonly KnownMember[];
+  members(): readonly PlannedMember[];
   /** Schedules a new planning pass. Call it when any input from the options has changed. */
   refresh(): void;
   start(): void;
@@ -63,17 +69,17 @@ export interface Gateway {
  * A selected pod on any node. If the API server temporarily omits its addresses, or a misconfiguration hides its rings,
  * the last known values are kept.
  */
-export interface KnownMember extends KnownPod {
+export interface PlannedMember extends PodFacts {
   readonly plan: PodPlan;
   readonly rings: PodPlan['rings'];
 }
 
-interface Known extends KnownMember {
+interface CachedMember extends PlannedMember {
   /**
    * The pod as the API server reported it, which is a new object after each change. `pod` is a copy with the known
    * addresses filled in.
    */
-  readonly from: Pod;
+  readonly apiPod: Pod;
   /** The GossipRing specs that the plan is based on, serialised for comparison. */
   readonly specs: string;
   /** The gateway settings that the plan is based on. */
@@ -81,121 +87,131 @@ interface Known extends KnownMember {
 }
 
 export function createGateway(options: GatewayOptions): Gateway {
-  const { clock, log, kept } = options;
-  const keepers = new Map<string, PodKeeper>();
-  const known = new Map<string, Known>();
-  const differences = new Differences<Known>();
-  const byApp = new LiveGroups<Known>(appOfMember);
-  const byRing = new LiveGroups<Known>(({ rings = [] }) => rings.map(({ cluster }) => cluster));
+  const { clock, log, appNamings } = options;
+  const reconcilers = new Map<string, PodReconciler>();
+  const membersByUid = new Map<string, CachedMember>();
+  const differences = new Differences<CachedMember>();
+  const byApp = new LiveGroups<CachedMember>(appOfMember);
+  const byRing = new LiveGroups<CachedMember>(({ rings = [] }) => rings.map(({ cluster }) => cluster));
   /**
    * The pods to which a join through a ClusterIP may be forwarded, by namespace. Siblings are excluded, because they
    * may not listen on the gossip port.
    */
-  const joinTargets = new LiveGroups<Known>(({ pod, origin }) => (origin?.siblingOf ? [] : pod.namespace));
-  let selected: readonly Known[] = [];
+  const joinTargets = new LiveGroups<CachedMember>(({ pod, origin }) => (origin?.siblingOf ? [] : pod.namespace));
+  let selected: readonly CachedMember[] = [];
   let leftovers: ReturnType<typeof removeLeftovers> | undefined;
   /** The most recent result of `advancedRings`. */
   let advanced: ReadonlyMap<string, boolean> = new Map();
-  const births = new Map<string, boolean>();
+  const isFencedFromStartByRing = new Map<string, boolean>();
   const openPorts = new OpenPorts(options.listens);
-  let isPlanned = false;
+  let isReconcileQueued = false;
   let cancel = () => {};
 
-  const all = () => [...keepers.values()];
-  const node: KeepersNode = {
+  const all = () => [...reconcilers.values()];
+  const node: SharedNodeState = {
     opening: 0,
     isStopped: false,
     isRetired: false,
-    listedPod: (uid) => keepers.get(uid)?.wanted?.pod,
-    isInUse: (file) => leftovers?.has(file) || all().some((keeper) => keeper.holds(file)),
-    isRingNew: (ring) => births.get(ring) === true,
-    workAll() {
-      if (!node.isStopped) for (const keeper of keepers.values()) void keeper.work();
+    listedPod: (uid) => reconcilers.get(uid)?.desired?.pod,
+    isInUse: (file) => leftovers?.has(file) || all().some((reconciler) => reconciler.usesNetns(file)),
+    isRingNew: (ring) => isFencedFromStartByRing.get(ring) === true,
+    reconcileAll() {
+      if (!node.isStopped) for (const reconciler of reconcilers.values()) void reconciler.reconcile();
     },
   };
 
   /** Plans the pods of all nodes, and passes the members of each ring on to the pod lists and the pod index. */
-  const plan = (cluster: KnownCluster) => {
+  const plan = (cluster: ClusterSnapshot) => {
     const { pods, annotations, otherGateways, ringNames } = cluster;
-    const specOf = specsIn(cluster);
+    const specOf = createSpecLookup(cluster);
     const specsOf = memoize(({ rings = [] }: PodPlan) => JSON.stringify(rings.map(({ cluster }) => specOf(cluster))));
-    const specs = { specOf, specsOf, bounds: new RingBounds(byRing.all, ringNames) };
+    const specs = { specOf, specsOf, ringLimits: new RingLimits(byRing.all, ringNames) };
     // A ring's stage may have changed since the last planning pass.
     const before = advanced;
     advanced = advancedRings(all());
-    if (!isDeepStrictEqual(before, advanced)) kept.take(byApp.all, advanced, options.settings());
+    if (!isDeepStrictEqual(before, advanced)) appNamings.update(byApp.all, advanced, options.settings());
     selected = selectPods(
       pods,
       options.settings(),
       (pod, origin) => {
-        const ofNamespace = annotations.get(pod.namespace) ?? NONE;
+        const namespaceAnnotations = annotations.get(pod.namespace) ?? NO_ANNOTATIONS;
         const olderGateway = otherGateways?.ofEarlierRevision;
-        return know({ pod, origin, ofNamespace, olderGateway }, specs, options, known.get(pod.uid));
+        return planMember(
+          { pod, origin, namespaceAnnotations, olderGateway },
+          specs,
+          options,
+          membersByUid.get(pod.uid),
+        );
       },
-      { kept, otherGateways, ringNames },
+      { kept: appNamings, otherGateways, ringNames },
     );
     const changes = differences.take(selected);
-    for (const { pod } of changes.removed) known.delete(pod.uid);
-    for (const one of changes.added) known.set(one.pod.uid, one);
+    for (const { pod } of changes.removed) membersByUid.delete(pod.uid);
+    for (const one of changes.added) membersByUid.set(one.pod.uid, one);
     byApp.apply(changes);
-    kept.take(byApp.all, advanced, options.settings());
+    appNamings.update(byApp.all, advanced, options.settings());
     for (const ring of byRing.apply(changes)) {
       const members = byRing.all.get(ring);
       if (members === undefined) {
-        births.delete(ring);
+        isFencedFromStartByRing.delete(ring);
         // A ring that was refused because of the namespace's limit may fit now.
         refresh();
-      } else births.set(ring, isBornFenced(members, births.get(ring) === true));
+      } else isFencedFromStartByRing.set(ring, isFencedFromStart(members, isFencedFromStartByRing.get(ring) === true));
     }
     joinTargets.apply(changes);
     options.podLists.take(byRing.all, findRingServices(cluster.services ?? [], joinTargets.all));
-    options.podIndex?.take(changes, cluster.slices);
+    options.podIndex?.update(changes, cluster.slices);
   };
 
   /** Reads the current inputs, updates the plans, and starts applying them to the local pods. */
-  const look = () => {
-    isPlanned = false;
+  const reconcile = () => {
+    isReconcileQueued = false;
     const cluster = options.cluster();
     // Wait for the complete list of pods. A fence that knew only part of its ring would cut off the rest.
     if (node.isStopped || cluster === undefined) return;
     plan(cluster);
-    const here = new Map(selected.filter(({ pod }) => pod.node === options.node).map((one) => [one.pod.uid, one]));
-    options.addresses.find([...here.values()].flatMap(({ pod }) => (isMissingAddress(pod) ? pod.uid : [])));
-    for (const [uid, keeper] of keepers) if (!here.has(uid)) keeper.release();
-    for (const [uid, one] of here) {
-      const keeper = keepers.get(uid) ?? new PodKeeper(options, node, () => keepers.delete(uid));
-      keepers.set(uid, keeper);
-      keeper.want(one);
+    const localMembers = new Map(
+      selected.filter(({ pod }) => pod.node === options.node).map((one) => [one.pod.uid, one]),
+    );
+    options.addresses.pollFor([...localMembers.values()].flatMap(({ pod }) => (isMissingAddress(pod) ? pod.uid : [])));
+    for (const [uid, reconciler] of reconcilers) if (!localMembers.has(uid)) reconciler.clearPlan();
+    for (const [uid, one] of localMembers) {
+      const reconciler = reconcilers.get(uid) ?? new PodReconciler(options, node, () => reconcilers.delete(uid));
+      reconcilers.set(uid, reconciler);
+      reconciler.setPlan(one);
     }
-    if (options.former !== undefined) leftovers ??= removeLeftovers(options.former, all().map(fileToGuard), options);
-    node.workAll();
+    if (options.previousPods !== undefined)
+      leftovers ??= removeLeftovers(options.previousPods, all().map(netnsToGuard), options);
+    node.reconcileAll();
   };
 
   const refresh = () => {
-    if (isPlanned || node.isStopped) return;
-    isPlanned = true;
+    if (isReconcileQueued || node.isStopped) return;
+    isReconcileQueued = true;
     // Changes arrive in bursts, so they are handled together.
-    queueMicrotask(look);
+    queueMicrotask(reconcile);
   };
 
   const tick = () => {
     cancel = clock.after(TICK_MS, tick);
     if (!isDeepStrictEqual(advancedRings(all()), advanced)) refresh();
-    for (const [uid, keeper] of keepers) {
-      const one = known.get(uid);
-      if (one !== undefined && keeper.checkPorts(one)) refresh();
-      keeper.renewRules();
+    for (const [uid, reconciler] of reconcilers) {
+      const one = membersByUid.get(uid);
+      if (one !== undefined && reconciler.checkPorts(one)) refresh();
+      reconciler.reinstallRules();
     }
-    const fenced = [...keepers].flatMap(([uid, { wanted, fences }]) => {
-      const one = known.get(uid);
-      return one !== undefined && wanted?.file !== undefined && fences.length > 0 ? { ...one, file: wanted.file } : [];
+    const fenced = [...reconcilers].flatMap(([uid, { desired, fences }]) => {
+      const one = membersByUid.get(uid);
+      return one !== undefined && desired?.file !== undefined && fences.length > 0
+        ? { ...one, file: desired.file }
+        : [];
     });
     openPorts.check(fenced, clock.now());
-    node.workAll();
+    node.reconcileAll();
   };
 
   return {
-    pods: () => all().flatMap((keeper) => keeper.status() ?? []),
+    pods: () => all().flatMap((reconciler) => reconciler.status() ?? []),
     unfencedPorts: () => openPorts.unfenced(),
     members: () => selected,
     refresh,
@@ -203,64 +219,68 @@ export function createGateway(options: GatewayOptions): Gateway {
     async stop() {
       node.isStopped = true;
       cancel();
-      await Promise.all(all().map((keeper) => keeper.close(true)));
+      await Promise.all(all().map((reconciler) => reconciler.close(true)));
     },
     async retire() {
       node.isStopped = true;
       node.isRetired = true;
       // Forget how the rings were named, so that a later installation discovers them from scratch.
-      kept.take(new Map(), advanced, options.settings());
+      appNamings.update(new Map(), advanced, options.settings());
       cancel();
       log.warn({}, 'the gateway is retiring: it is removing its nftables rules and stopping its fences');
-      return (await Promise.all(all().map((keeper) => keeper.retire()))).flat();
+      return (await Promise.all(all().map((reconciler) => reconciler.retire()))).flat();
     },
   };
 }
 
 /** The annotations of a namespace that has none. */
-const NONE = {};
+const NO_ANNOTATIONS = {};
 
 /** Returns whether each ring is above `observe`, based on the local fences that already know their stage. */
-function advancedRings(keepers: readonly PodKeeper[]): ReadonlyMap<string, boolean> {
+function advancedRings(reconcilers: readonly PodReconciler[]): ReadonlyMap<string, boolean> {
   const advanced = new Map<string, boolean>();
-  for (const { config, adoption } of keepers.flatMap(({ fences }) => fences)) {
+  for (const { config, adoption } of reconcilers.flatMap(({ fences }) => fences)) {
     if (adoption.machine.starting() || advanced.get(config.cluster)) continue;
     advanced.set(config.cluster, adoption.machine.stage() !== 'observe');
   }
   return advanced;
 }
 
-function fileToGuard({ wanted }: PodKeeper): string | undefined {
-  return wanted?.plan.fences.length === 0 ? undefined : wanted?.file;
+function netnsToGuard({ desired }: PodReconciler): string | undefined {
+  return desired?.plan.fences.length === 0 ? undefined : desired?.file;
 }
 
 /**
  * Plans one pod, or returns `before` if none of its inputs has changed. Without this cache, a change to one pod would
  * require planning all pods again.
  */
-function know(
-  { pod: from, origin, ofNamespace, olderGateway }: KnownPod & { readonly origin: Origin },
-  { specOf, specsOf, bounds }: { readonly specOf: SpecOf; readonly bounds: RingBounds; specsOf(plan: PodPlan): string },
+function planMember(
+  { pod: apiPod, origin, namespaceAnnotations, olderGateway }: PodFacts & { readonly origin: PodOrigin },
+  {
+    specOf,
+    specsOf,
+    ringLimits,
+  }: { readonly specOf: SpecOf; readonly ringLimits: RingLimits; specsOf(plan: PodPlan): string },
   options: GatewayOptions,
-  before?: Known,
-): Known {
-  const late = before?.pod.addresses.length ? before.pod.addresses : options.addresses.of(from.uid);
-  const addresses = isMissingAddress(from) ? late : from.addresses;
+  before?: CachedMember,
+): CachedMember {
+  const cniAddresses = before?.pod.addresses.length ? before.pod.addresses : options.addresses.addressesOf(apiPod.uid);
+  const addresses = isMissingAddress(apiPod) ? cniAddresses : apiPod.addresses;
   const settings = options.settings();
   const isSame =
-    before?.from === from &&
+    before?.apiPod === apiPod &&
     before.settings === settings &&
-    before.ofNamespace === ofNamespace &&
+    before.namespaceAnnotations === namespaceAnnotations &&
     before.olderGateway === olderGateway &&
-    (before.plan.waitingRing === undefined || !bounds.hasRoomFor(from, before.plan.waitingRing)) &&
+    (before.plan.ringOverLimit === undefined || !ringLimits.hasCapacityFor(apiPod, before.plan.ringOverLimit)) &&
     before.specs === specsOf(before.plan);
   if (isSame && isDeepStrictEqual(before.pod.addresses, addresses) && isDeepStrictEqual(before.origin, origin))
     return before;
-  const pod = { ...from, addresses };
-  const facts = { pod, ofNamespace, origin, olderGateway };
-  const own = planPod(facts, settings, specOf, options.isCoordinated === true, bounds);
+  const pod = { ...apiPod, addresses };
+  const facts = { pod, namespaceAnnotations, origin, olderGateway };
+  const own = planPod(facts, settings, specOf, options.isCoordinated === true, ringLimits);
   const plan = pod.node === options.node ? own : sharedPlan(own);
-  return { ...facts, from, plan, settings, specs: specsOf(plan), rings: plan.rings ?? before?.rings };
+  return { ...facts, apiPod, plan, settings, specs: specsOf(plan), rings: plan.rings ?? before?.rings };
 }
 
 /** The size of the cache of shared plans. Each workload has one or two plans. */
@@ -282,7 +302,7 @@ function sharedPlan(plan: PodPlan): PodPlan {
 /**
  * Returns a lookup that parses each ring's spec only once. A spec that this release cannot parse is treated as empty.
  */
-function specsIn({ specs = {} }: KnownCluster): SpecOf {
+function createSpecLookup({ specs = {} }: ClusterSnapshot): SpecOf {
   const read = new Map<string, ReturnType<SpecOf>>();
   return (ring) => {
     if (!read.has(ring)) {

@@ -19,8 +19,8 @@ import type { WriteToken } from '../../report/admin/auth.ts';
 import type { AdminServer } from '../../report/admin/server.ts';
 import type { ProcessState } from '../../report/admin/state.ts';
 import { startFence } from '../run/process.ts';
-import type { PodKernel, TakenPorts } from './node/pod-kernel.ts';
-import { hasRingReached, isObserving, proveFences, type RulesWatch, watchRules } from './rules-watch.ts';
+import type { PodKernel, PortInterceptionWatch } from './node/pod-kernel.ts';
+import { hasRingReached, isObserving, type RulesWatch, testFenceRules, watchRules } from './rules-watch.ts';
 import { deferStartLog } from './start-log.ts';
 
 /**
@@ -33,8 +33,8 @@ const OWNER = { fence: 'ringfence-gateway' };
  * The minimum interval between two installations of a pod's rules. It doubles for as long as the kernel fallback stays
  * unavailable, for example because the kernel lacks the required modules.
  */
-const RENEW_GAP_MS = 30_000;
-const RENEW_GAP_MAX_MS = 3_600_000;
+const REINSTALL_INTERVAL_MS = 30_000;
+const REINSTALL_INTERVAL_MAX_MS = 3_600_000;
 
 export interface GuardEnv extends Omit<FenceEnv, 'network'> {
   readonly rings: Rings<Fence>;
@@ -52,7 +52,7 @@ export interface GuardEnv extends Omit<FenceEnv, 'network'> {
    * Set if the pod's rules were removed because they blocked its gossip. At `observe`, they are tested before they are
    * installed again.
    */
-  readonly needsTrial?: boolean;
+  readonly needsRuleTest?: boolean;
   /**
    * Set if the kernel rejected the pod's rules on the last attempt. The fences' startup is then logged only if the
    * kernel accepts the rules this time.
@@ -68,7 +68,7 @@ export interface Guard {
    * The pod's gossip ports, if another program intercepts one of them. The guard then has no fences, and only watches
    * for the interception to end.
    */
-  readonly takenPorts?: readonly number[] | undefined;
+  readonly interceptedPorts?: readonly number[] | undefined;
   /**
    * Whether another program has started or stopped intercepting a gossip port since the guard was created. If so, the
    * pod needs a new guard.
@@ -79,13 +79,13 @@ export interface Guard {
    * gateway of an earlier release replaces them with its own. Does nothing while a previous call is running. Rejects
    * with a StartError.
    */
-  renewRules(): Promise<void>;
+  reinstallRules(): Promise<void>;
   /** Returns an error if the rules block gossip at `observe`, in which case they must be removed. */
-  blockage(): StartError | undefined;
+  blockingError(): StartError | undefined;
   /** Stops the fences and releases the namespace, but leaves the rules in place. */
-  leave(): Promise<void>;
+  stop(): Promise<void>;
   /** Like `leave`, but removes the rules first, so that the app keeps gossiping without a fence. */
-  remove(): Promise<void>;
+  removeRulesAndStop(): Promise<void>;
 }
 
 /**
@@ -98,48 +98,48 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
   const ports = configs.map((config) => portsOf(config).port);
   const portWatch = kernel.watchPorts(ports);
   // Rules left by the pod's previous guard may already have detected that another program intercepts the port.
-  const isTaken = portWatch.isTaken() === true;
+  const isIntercepted = portWatch.isTaken() === true;
   let probeAtMs = 0;
-  let answers: AdminServer | undefined;
+  let peerApi: AdminServer | undefined;
   let watch: RulesWatch | undefined;
   /**
    * The rule change in progress. It must finish before the rules are removed or the namespace's descriptor is closed.
    */
-  let changing: Promise<void> | undefined;
-  let isLeft = false;
-  const endChanges = async () => {
-    isLeft = true;
-    await changing?.catch(() => {});
+  let pendingRuleChange: Promise<void> | undefined;
+  let isStopped = false;
+  const awaitRuleChanges = async () => {
+    isStopped = true;
+    await pendingRuleChange?.catch(() => {});
   };
-  const leave = async () => {
+  const stop = async () => {
     watch?.stop();
-    await endChanges();
-    await answers?.stop();
+    await awaitRuleChanges();
+    await peerApi?.stop();
     await Promise.all(fences.map((fence) => fence.stop()));
     portWatch.close();
     kernel.close();
   };
-  let renewAtMs = 0;
-  const renewGap = new Backoff(RENEW_GAP_MS, RENEW_GAP_MAX_MS);
+  let reinstallAtMs = 0;
+  const reinstallBackoff = new Backoff(REINSTALL_INTERVAL_MS, REINSTALL_INTERVAL_MAX_MS);
   const install = async () => {
-    renewAtMs = env.clock.now() + renewGap.next();
+    reinstallAtMs = env.clock.now() + reinstallBackoff.next();
     const { limit } = await kernel.installRules(rulesFor(fences));
     if (limit !== undefined) warnOnce(env.log, `in some pods ${oneLine(limit)}`);
   };
-  const renewRules = async () => {
-    const hasHold = fences.every(({ path }) => path.hasHold?.());
-    if (hasHold) renewGap.reset();
-    if (hasHold || isLeft || changing !== undefined || env.clock.now() < renewAtMs) return;
+  const reinstallRules = async () => {
+    const hasKernelFallback = fences.every(({ path }) => path.hasHold?.());
+    if (hasKernelFallback) reinstallBackoff.reset();
+    if (hasKernelFallback || isStopped || pendingRuleChange !== undefined || env.clock.now() < reinstallAtMs) return;
     // Leave the rules alone while a second gateway fences this pod, because in a rollback that gateway is the one that
     // stays.
-    changing = hasSecondGateway(fences).then((isShared) => (isShared ? undefined : install()));
-    await changing.finally(() => {
-      changing = undefined;
+    pendingRuleChange = hasSecondGateway(fences).then((isShared) => (isShared ? undefined : install()));
+    await pendingRuleChange.finally(() => {
+      pendingRuleChange = undefined;
     });
   };
   const openFences = async () => {
     const startLog = deferStartLog(env.sink, env.log);
-    if (!env.wasRefusedByKernel) startLog.release();
+    if (!env.wasRefusedByKernel) startLog.flush();
     const fenceEnv = { ...env, sink: startLog.sink, network: kernel.network };
     for (const config of configs) {
       const fence = await Fence.create(config, env.rings.of(config), fenceEnv);
@@ -147,39 +147,39 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
       await startFence(fence, startLog.log);
       env.onStarted?.(fence);
     }
-    if (env.needsTrial && isObserving(fences)) await tryRules(kernel, fences, families, portWatch);
+    if (env.needsRuleTest && isObserving(fences)) await testRules(kernel, fences, families, portWatch);
     // The rules are installed last, so that the sockets are already open when gossip is redirected to them.
     await install();
-    startLog.release();
-    answers = await answerFences(kernel, fences, env);
+    startLog.flush();
+    peerApi = await startPeerApi(kernel, fences, env);
     watch = watchRules(fences, families, env.clock, env.log);
   };
   try {
-    await (isTaken ? kernel.leaveOnlyWatch(configs.map(portsOf)) : openFences());
+    await (isIntercepted ? kernel.installWatchRulesOnly(configs.map(portsOf)) : openFences());
   } catch (error) {
-    await leave();
+    await stop();
     throw error;
   }
   return {
     fences,
-    takenPorts: isTaken ? ports : undefined,
+    interceptedPorts: isIntercepted ? ports : undefined,
     isOutdated() {
       // An intercepted port can also cause the self-test of the rules to fail, so probe immediately after such a
       // failure.
       if (env.clock.now() < probeAtMs && watch?.whyBroken() === undefined) return false;
       probeAtMs = env.clock.now() + PROBE_EVERY_MS;
-      return (portWatch.isTaken() === true) !== isTaken;
+      return (portWatch.isTaken() === true) !== isIntercepted;
     },
-    renewRules,
-    blockage() {
+    reinstallRules,
+    blockingError() {
       const why = watch?.whyBroken();
       return why === undefined ? undefined : blockedError(why);
     },
-    leave,
-    async remove() {
-      await endChanges();
+    stop,
+    async removeRulesAndStop() {
+      await awaitRuleChanges();
       // The caller discards this guard, so the namespace must be released even if the removal fails.
-      await kernel.removeRules(OWNER).finally(leave);
+      await kernel.removeRules(OWNER).finally(stop);
     },
   };
 }
@@ -188,11 +188,11 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
  * Tests the rules without redirecting any real gossip. Resolves if the full rules should be installed. Otherwise it
  * leaves none of its own rules in the pod, and rejects with a StartError.
  */
-async function tryRules(
+async function testRules(
   kernel: PodKernel,
   fences: readonly Fence[],
   families: readonly Family[],
-  portWatch: TakenPorts,
+  portWatch: PortInterceptionWatch,
 ): Promise<void> {
   // At `label` or higher, a pod without a fence is cut off anyway, so the rules cannot make things worse.
   if (await hasRingReached('label', fences)) return;
@@ -200,7 +200,7 @@ async function tryRules(
   if (await hasSecondGateway(fences))
     throw new StartError('other_fence', 'is handled by another gateway, which has the same ports open');
   await kernel.installRules({ ...rulesFor(fences), isTrial: true });
-  const why = await proveFences(fences, families).catch(
+  const why = await testFenceRules(fences, families).catch(
     (error: Error) => `the rules cannot be retested now: ${error.message}`,
   );
   // If another program intercepts the port, the full rules leave its traffic alone, and the guard reports the
@@ -225,12 +225,12 @@ function blockedError(why: string): StartError {
 }
 
 /** The warnings that each log has already received. Many pods trigger the same warning, so it is logged only once. */
-const warnings = new WeakMap<Log, Set<string>>();
+const loggedWarnings = new WeakMap<Log, Set<string>>();
 
 function warnOnce(log: Log, text: string): void {
-  const given = warnings.get(log) ?? new Set();
-  if (!given.has(text)) log.warn({}, text);
-  warnings.set(log, given.add(text));
+  const logged = loggedWarnings.get(log) ?? new Set();
+  if (!logged.has(text)) log.warn({}, text);
+  loggedWarnings.set(log, logged.add(text));
 }
 
 /**
@@ -256,7 +256,7 @@ export async function removeGatewayRules(kernel: PodKernel): Promise<boolean> {
  * Serves the admin API for other fences at the pod's address, as a sidecar would. Returns undefined if the port cannot
  * be opened. Other fences then have to rely on gossip alone.
  */
-async function answerFences(
+async function startPeerApi(
   kernel: PodKernel,
   fences: readonly Fence[],
   { adminPort: port, writeToken, log, rings, report }: GuardEnv,

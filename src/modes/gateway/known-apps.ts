@@ -7,9 +7,9 @@ import { memoize } from '../../base/process/memoize.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { matchesSelector } from '../../inputs/kubernetes/selector.ts';
-import { fillIn, gossipPorts } from './membership.ts';
+import { expandTemplate, gossipPorts } from './membership.ts';
 
-export const APP_LABEL = 'app.kubernetes.io/name';
+export const APP_NAME_LABEL = 'app.kubernetes.io/name';
 export const RELEASE_LABEL = 'app.kubernetes.io/instance';
 export const COMPONENT_LABEL = 'app.kubernetes.io/component';
 
@@ -41,7 +41,7 @@ export interface KnownApp extends Pick<GatewayFile, 'ports' | 'cluster'> {
  * The template for a known app's ring name. It includes the app's name, so that two apps in one Helm release get
  * separate rings, and neither collides with the ring of the pods with MEMBER_LABEL.
  */
-export const OF_RELEASE = `{${APP_LABEL}}.{${RELEASE_LABEL}}.{namespace}`;
+export const APP_RING_TEMPLATE = `{${APP_NAME_LABEL}}.{${RELEASE_LABEL}}.{namespace}`;
 
 /**
  * The first row that matches a pod applies. If a row's `ports` contains only names, the row matches only pods that list
@@ -53,27 +53,33 @@ export const KNOWN_APPS: readonly KnownApp[] = [
     name: 'tempo',
     selector: `${RELEASE_LABEL},tempo-gossip-member`,
     ports: ['http-memberlist'],
-    cluster: OF_RELEASE,
+    cluster: APP_RING_TEMPLATE,
     hasIdlePods: true,
   },
   // Single-binary Tempo, which lists no gossip port. The pods of tempo-distributed do not match, because they all have
   // a component label.
-  { name: 'tempo', selector: `${RELEASE_LABEL},!${COMPONENT_LABEL}`, ports: [7946], cluster: OF_RELEASE },
+  { name: 'tempo', selector: `${RELEASE_LABEL},!${COMPONENT_LABEL}`, ports: [7946], cluster: APP_RING_TEMPLATE },
   // Loki's operator.
   {
     name: 'lokistack',
     selector: `${RELEASE_LABEL},loki.grafana.com/gossip`,
     ports: ['gossip-ring'],
-    cluster: OF_RELEASE,
+    cluster: APP_RING_TEMPLATE,
     hasIdlePods: true,
   },
-  { name: 'pyroscope', selector: RELEASE_LABEL, ports: ['*memberlist*'], cluster: OF_RELEASE, hasIdlePods: true },
+  {
+    name: 'pyroscope',
+    selector: RELEASE_LABEL,
+    ports: ['*memberlist*'],
+    cluster: APP_RING_TEMPLATE,
+    hasIdlePods: true,
+  },
   {
     selector: 'alertmanager,app.kubernetes.io/managed-by=prometheus-operator',
     ports: ['mesh-*'],
     cluster: 'alertmanager.{alertmanager}.{namespace}',
   },
-  { name: 'alertmanager', selector: RELEASE_LABEL, ports: ['clusterpeer-*'], cluster: OF_RELEASE },
+  { name: 'alertmanager', selector: RELEASE_LABEL, ports: ['clusterpeer-*'], cluster: APP_RING_TEMPLATE },
   // Bitnami's Prometheus chart.
   {
     name: 'prometheus',
@@ -82,7 +88,7 @@ export const KNOWN_APPS: readonly KnownApp[] = [
     cluster: `alertmanager.{${RELEASE_LABEL}}.{namespace}`,
   },
   // Grafana's alerting. The chart always lists the port, but Grafana opens it only if ha_peers is set.
-  { name: 'grafana', selector: RELEASE_LABEL, ports: ['gossip-*'], cluster: OF_RELEASE, mayNotGossip: true },
+  { name: 'grafana', selector: RELEASE_LABEL, ports: ['gossip-*'], cluster: APP_RING_TEMPLATE, mayNotGossip: true },
   // Weaviate's chart lists no gossip port, sets no release label, and allows only one release per namespace.
   { name: 'weaviate', selector: 'app=weaviate', ports: [7000], cluster: 'weaviate.{namespace}' },
   // Only Consul's LAN ring. Its WAN ring, between datacenters, has members in other clusters.
@@ -116,16 +122,16 @@ export const KNOWN_APPS: readonly KnownApp[] = [
       name,
       selector: RELEASE_LABEL,
       ports: ['http-memberlist'],
-      cluster: OF_RELEASE,
+      cluster: APP_RING_TEMPLATE,
       hasIdlePods: true,
       since: 2,
     }),
   ),
   // VictoriaMetrics' operator.
-  { name: 'vmalertmanager', selector: RELEASE_LABEL, ports: ['mesh-*'], cluster: OF_RELEASE, since: 2 },
+  { name: 'vmalertmanager', selector: RELEASE_LABEL, ports: ['mesh-*'], cluster: APP_RING_TEMPLATE, since: 2 },
   // With a single replica, Alertmanager's chart lists no gossip port, but Alertmanager still listens on its default
   // port.
-  { name: 'alertmanager', selector: RELEASE_LABEL, ports: [9094], cluster: OF_RELEASE, since: 2 },
+  { name: 'alertmanager', selector: RELEASE_LABEL, ports: [9094], cluster: APP_RING_TEMPLATE, since: 2 },
 ];
 
 /**
@@ -135,11 +141,11 @@ export const KNOWN_APPS: readonly KnownApp[] = [
 export const TABLE_REVISION = Math.max(...KNOWN_APPS.map(({ since = 1 }) => since));
 
 /** Returns the values of APP_LABEL that `rows` use, plus those of the charts that set MEMBER_LABEL. */
-export function namesOf(rows: readonly KnownApp[]): readonly string[] {
+export function appNamesOf(rows: readonly KnownApp[]): readonly string[] {
   return [...new Set(['cortex', 'loki', 'mimir', ...rows.flatMap(({ name }) => name ?? [])])].sort();
 }
 
-export const KNOWN_NAMES = namesOf(KNOWN_APPS);
+export const KNOWN_NAMES = appNamesOf(KNOWN_APPS);
 
 export function hasMemberLabel({ labels }: Pick<Pod, 'labels'>): boolean {
   return labels[MEMBER_LABEL.key] === MEMBER_LABEL.value;
@@ -150,20 +156,20 @@ export function hasMemberLabel({ labels }: Pick<Pod, 'labels'>): boolean {
  * any pod changes.
  */
 export const knownAppOf = memoize((pod: Pod): KnownApp | undefined => {
-  const fits = ({ name, selector, ports }: KnownApp) =>
-    (name === undefined || pod.labels[APP_LABEL] === name) &&
+  const matches = ({ name, selector, ports }: KnownApp) =>
+    (name === undefined || pod.labels[APP_NAME_LABEL] === name) &&
     matchesSelector(selector, pod.labels) &&
     gossipPorts(pod, ports).length > 0;
-  return KNOWN_APPS.find(fits);
+  return KNOWN_APPS.find(matches);
 });
 
 /**
  * Returns a key that is the same for all pods of one app, Helm release and namespace. Undefined for a pod without a
  * release label.
  */
-export function installationOf({ namespace, labels }: Pick<Pod, 'namespace' | 'labels'>): string | undefined {
+export function releaseAppKeyOf({ namespace, labels }: Pick<Pod, 'namespace' | 'labels'>): string | undefined {
   const release = labels[RELEASE_LABEL];
-  return release ? `${namespace}/${release}/${labels[APP_LABEL] ?? ''}` : undefined;
+  return release ? `${namespace}/${release}/${labels[APP_NAME_LABEL] ?? ''}` : undefined;
 }
 
 /**
@@ -171,8 +177,8 @@ export function installationOf({ namespace, labels }: Pick<Pod, 'namespace' | 'l
  * without that label.
  */
 export const appIdOf = memoize((pod: Pod): string | undefined => {
-  const installation = installationOf(pod);
+  const installation = releaseAppKeyOf(pod);
   const app = installation === undefined ? knownAppOf(pod) : undefined;
-  const ring = app && fillIn(app.cluster, pod, 0);
+  const ring = app && expandTemplate(app.cluster, pod, 0);
   return typeof ring === 'string' ? ring : installation;
 });

@@ -14,7 +14,7 @@ import type { FenceConfig } from '../../inputs/config/resolve.ts';
  * Applies `planned`, which has one entry per fence. Returns the reason if the settings cannot be applied yet, and
  * undefined on success.
  */
-export async function takeLiveSettings(
+export async function applyLiveSettings(
   fences: readonly Fence[],
   planned: readonly FenceConfig[],
 ): Promise<string | undefined> {
@@ -40,7 +40,7 @@ export async function takeLiveSettings(
 }
 
 /** Whether the fences' settings match `planned` in everything except the stage. */
-export function lacksOnlyStage(fences: readonly Fence[], planned: readonly FenceConfig[]): boolean {
+export function differsOnlyInStage(fences: readonly Fence[], planned: readonly FenceConfig[]): boolean {
   const withoutStage = ({ stage, ownStage, goal, birthStage, auto, learned, ...rest }: FenceConfig) => rest;
   // The JSON round trip drops keys whose value is undefined.
   const plain = (configs: readonly FenceConfig[]): unknown => JSON.parse(JSON.stringify(configs.map(withoutStage)));

@@ -12,7 +12,7 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { createPodWatch, listPods, type PodWatch } from '../../inputs/kubernetes/pod-watch.ts';
 import type { WatchOptions } from '../../inputs/kubernetes/watch.ts';
 import {
-  APP_LABEL,
+  APP_NAME_LABEL,
   COMPONENT_LABEL,
   hasMemberLabel,
   KNOWN_APPS,
@@ -24,15 +24,17 @@ import {
 
 type Scope = Pick<GatewayFile, 'selector' | 'namespaces'>;
 
-const LABELLED = [`${MEMBER_LABEL.key}=${MEMBER_LABEL.value}`];
-const UNLABELLED = `${MEMBER_LABEL.key}!=${MEMBER_LABEL.value}`;
+const MEMBER_SELECTORS = [`${MEMBER_LABEL.key}=${MEMBER_LABEL.value}`];
+const WITHOUT_MEMBER_LABEL = `${MEMBER_LABEL.key}!=${MEMBER_LABEL.value}`;
 
 /** Excludes Loki's canary, which has a pod on every node and never gossips. */
-const byNames = (names: readonly string[]) => `${APP_LABEL} in (${names}),${COMPONENT_LABEL}!=canary,${UNLABELLED}`;
-const byReleases = (releases: readonly string[]) => `${RELEASE_LABEL} in (${releases}),!${APP_LABEL},${UNLABELLED}`;
+const byNames = (names: readonly string[]) =>
+  `${APP_NAME_LABEL} in (${names}),${COMPONENT_LABEL}!=canary,${WITHOUT_MEMBER_LABEL}`;
+const byReleases = (releases: readonly string[]) =>
+  `${RELEASE_LABEL} in (${releases}),!${APP_NAME_LABEL},${WITHOUT_MEMBER_LABEL}`;
 
 /** The selectors for the pods of known apps and their siblings. */
-const KNOWN = [
+const KNOWN_APP_SELECTORS = [
   byNames(KNOWN_NAMES),
   ...KNOWN_APPS.flatMap(({ name, selector }) => (name === undefined ? selector : [])),
 ];
@@ -61,14 +63,14 @@ const NO_VALUES: SiblingValues = { names: [], releases: [] };
 function siblingValues(pods: readonly Pod[], watched = NO_VALUES): SiblingValues {
   const [names, releases] = [new Set<string>(), new Set<string>()];
   for (const pod of pods) {
-    const { [APP_LABEL]: name, [RELEASE_LABEL]: release } = pod.labels;
+    const { [APP_NAME_LABEL]: name, [RELEASE_LABEL]: release } = pod.labels;
     if (!release || !(hasMemberLabel(pod) || knownAppOf(pod))) continue;
     if (name === undefined) releases.add(release);
     else if (name !== '' && !KNOWN_NAMES.includes(name)) names.add(name);
   }
-  const bounded = (all: ReadonlySet<string>, first: readonly string[]) =>
+  const limited = (all: ReadonlySet<string>, first: readonly string[]) =>
     [...new Set([...first.filter((one) => all.has(one)), ...[...all].sort()])].slice(0, SIBLING_VALUES_MAX);
-  return { names: bounded(names, watched.names), releases: bounded(releases, watched.releases) };
+  return { names: limited(names, watched.names), releases: limited(releases, watched.releases) };
 }
 
 function selectorsOf({ names, releases }: SiblingValues): readonly string[] {
@@ -76,7 +78,7 @@ function selectorsOf({ names, releases }: SiblingValues): readonly string[] {
 }
 
 /** Merges the results of the watches. A pod whose Kubernetes labels change briefly appears in two of them. */
-function joined(labelled: readonly Pod[], others: readonly Pod[]): readonly Pod[] {
+function mergePods(labelled: readonly Pod[], others: readonly Pod[]): readonly Pod[] {
   const rest = new Map(others.filter((pod) => !hasMemberLabel(pod)).map((pod) => [pod.uid, pod]));
   if (rest.size > 0) for (const { uid } of labelled) rest.delete(uid);
   return [...rest.values()].concat(labelled);
@@ -85,10 +87,10 @@ function joined(labelled: readonly Pod[], others: readonly Pod[]): readonly Pod[
 /** Lists the pods once. Rejects with an ApiError. */
 export async function listMembers(api: KubernetesApi, { selector, namespaces }: Scope): Promise<readonly Pod[]> {
   if (selector !== undefined) return listPods(api, selector, namespaces);
-  const labelled = await listPods(api, LABELLED, namespaces);
-  const known = await listPods(api, KNOWN, namespaces);
+  const labelled = await listPods(api, MEMBER_SELECTORS, namespaces);
+  const known = await listPods(api, KNOWN_APP_SELECTORS, namespaces);
   const siblings = await listPods(api, selectorsOf(siblingValues([...labelled, ...known])), namespaces);
-  return joined(labelled, [...siblings, ...known]);
+  return mergePods(labelled, [...siblings, ...known]);
 }
 
 export function createMemberWatch({ selector, namespaces }: Scope, options: WatchOptions): PodWatch {
@@ -96,7 +98,7 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
   let problem: string | undefined;
   let isSynced = false;
   let isRunning = false;
-  let isDue = false;
+  let isUpdateQueued = false;
   let values = NO_VALUES;
   /**
    * The last watch is the one for the current `values`. The previous watch keeps running until the last has listed its
@@ -114,22 +116,22 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
   };
   const onChange = () => {
     // Changes arrive in bursts, so they are handled together.
-    if (!isDue) queueMicrotask(followSiblings);
-    isDue = true;
+    if (!isUpdateQueued) queueMicrotask(updateSiblingWatches);
+    isUpdateQueued = true;
     options.onChange();
   };
   const open = (selectors: readonly string[]) =>
     createPodWatch({ ...options, selector: selectors, namespaces, onChange, onProblem });
-  const [labelled, known] = [open(LABELLED), open(KNOWN)];
+  const [labelled, known] = [open(MEMBER_SELECTORS), open(KNOWN_APP_SELECTORS)];
   const all = () => [labelled, known, ...siblings];
-  const keepSiblings = (kept: readonly PodWatch[]) => {
+  const setSiblingWatches = (kept: readonly PodWatch[]) => {
     for (const watch of siblings) if (!kept.includes(watch)) watch.stop();
     siblings = kept;
     onProblem();
   };
 
-  const followSiblings = () => {
-    isDue = false;
+  const updateSiblingWatches = () => {
+    isUpdateQueued = false;
     // Run only one list request at a time, however quickly apps are added.
     if (!isRunning || !all().every((watch) => watch.synced())) return;
     const wanted = siblingValues(labelled.pods().concat(known.pods()), values);
@@ -138,10 +140,10 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
     if (isNew('names') || isNew('releases')) {
       values = wanted;
       const next = open(selectorsOf(values));
-      keepSiblings([...siblings.slice(-1), next]);
+      setSiblingWatches([...siblings.slice(-1), next]);
       next.start();
     } else if (siblings.length > 1 || !isSynced) {
-      keepSiblings(siblings.slice(-1));
+      setSiblingWatches(siblings.slice(-1));
       // Report the watch as synced only now. A gateway that started without knowing the siblings would remove their
       // fences.
       isSynced = true;
@@ -159,7 +161,7 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
       for (const watch of all()) watch.stop();
     },
     pods: () =>
-      joined(
+      mergePods(
         labelled.pods(),
         [...siblings, known].flatMap((watch) => watch.pods()),
       ),

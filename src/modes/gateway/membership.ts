@@ -23,7 +23,7 @@ export interface Membership {
 }
 
 /** The reason why a fact about a pod cannot be determined, phrased to follow the pod's name. */
-export interface Unknown {
+export interface Failure {
   readonly why: string;
 }
 
@@ -33,19 +33,19 @@ export interface Unknown {
  */
 export function findMemberships(
   pod: Pod,
-  { values: annotated, faults }: PodAnnotations,
+  { values: annotated, errors }: PodAnnotations,
   gateway: Pick<GatewayFile, 'ports' | 'cluster' | 'rings'> & { readonly isKnownApp?: boolean },
   settings = { cluster: 'gateway.cluster', ports: 'gateway.ports' },
-): readonly Membership[] | Unknown {
-  const fault = faults.get('cluster') ?? faults.get('port');
-  if (fault !== undefined) return { why: fault };
-  const named = annotated.port ?? gossipPorts(pod, gateway.ports);
+): readonly Membership[] | Failure {
+  const error = errors.get('cluster') ?? errors.get('port');
+  if (error !== undefined) return { why: error };
+  const candidatePorts = annotated.port ?? gossipPorts(pod, gateway.ports);
   // Skip ports that have HTTP or gRPC probes. At `accept` or higher a fence would reject the probes, and the kubelet
   // would take the pod out of service.
-  const ports = named.filter((port) => !pod.httpPorts?.includes(port));
-  if (ports.length === 0 && named.length > 0) {
+  const ports = candidatePorts.filter((port) => !pod.httpPorts?.includes(port));
+  if (ports.length === 0 && candidatePorts.length > 0) {
     return {
-      why: `serves HTTP on port ${named.join(' and ')}, according to its probes: gossip inside HTTP/2, such as Alloy's, cannot be fenced`,
+      why: `serves HTTP on port ${candidatePorts.join(' and ')}, according to its probes: gossip inside HTTP/2, such as Alloy's, cannot be fenced`,
     };
   }
   if (ports.length === 0) {
@@ -55,11 +55,11 @@ export function findMemberships(
   }
   const found = new Map<string, Membership>();
   for (const port of ports) {
-    const name = fillIn(annotated.cluster ?? gateway.cluster, pod, port);
+    const name = expandTemplate(annotated.cluster ?? gateway.cluster, pod, port);
     if (typeof name !== 'string') return name;
     const entries = gateway.rings.filter((entry) => isAbout(entry, name));
     const renamed = entries.findLast((entry) => entry.cluster !== undefined)?.cluster;
-    const cluster = renamed === undefined ? name : fillIn(renamed, pod, port);
+    const cluster = renamed === undefined ? name : expandTemplate(renamed, pod, port);
     if (typeof cluster !== 'string') return cluster;
     const problem = fenceSchema.shape.cluster.safeParse(cluster).error?.issues[0];
     if (problem !== undefined) return { why: `has a ring name that is not a valid cluster label: ${problem.message}` };
@@ -81,26 +81,26 @@ export function findMemberships(
  * Returns the pod's gossip ports. A pod does not have to list its ports, so if no listed port matches, the numeric
  * entries of `wanted` are used anyway.
  */
-export function gossipPorts(pod: Pod, wanted: GatewayFile['ports']): readonly number[] {
-  const listed = listedPorts(pod, wanted);
-  return listed.length > 0 ? listed : [...new Set(wanted.filter((one) => typeof one === 'number'))];
+export function gossipPorts(pod: Pod, portPatterns: GatewayFile['ports']): readonly number[] {
+  const listed = listedPorts(pod, portPatterns);
+  return listed.length > 0 ? listed : [...new Set(portPatterns.filter((one) => typeof one === 'number'))];
 }
 
 /** Returns the container ports that match `wanted`. */
-export function listedPorts(pod: Pod, wanted: GatewayFile['ports']): readonly number[] {
+export function listedPorts(pod: Pod, portPatterns: GatewayFile['ports']): readonly number[] {
   const listed = pod.containers.flatMap(({ ports }) =>
-    ports.filter((one) => isGossipPort(one, wanted)).map(({ port }) => port),
+    ports.filter((one) => isGossipPort(one, portPatterns)).map(({ port }) => port),
   );
   return [...new Set(listed)];
 }
 
 /** Whether a port of a container or Service matches `wanted`, by number or by name. */
-export function isGossipPort({ name, port }: ContainerPort, wanted: GatewayFile['ports']): boolean {
-  return wanted.some((one) => (typeof one === 'number' ? one === port : matchesName(one, name)));
+export function isGossipPort({ name, port }: ContainerPort, portPatterns: GatewayFile['ports']): boolean {
+  return portPatterns.some((one) => (typeof one === 'number' ? one === port : matchesName(one, name)));
 }
 
 /** Replaces the placeholders in `template` with the pod's namespace, the port, and the pod's Kubernetes labels. */
-export function fillIn(template: string, pod: Pod, port: number): string | Unknown {
+export function expandTemplate(template: string, pod: Pod, port: number): string | Failure {
   const missing: string[] = [];
   const text = template.replace(/\{([^}]+)\}/g, (_, key: string) => {
     if (key === 'namespace') return pod.namespace;

@@ -5,8 +5,8 @@
  */
 
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
-import { APP_LABEL } from './known-apps.ts';
-import type { Member, RingSurvey } from './survey.ts';
+import { APP_NAME_LABEL } from './known-apps.ts';
+import type { RingSurvey, SurveyedMember } from './survey.ts';
 
 export interface RingPolicies {
   readonly cluster: string;
@@ -16,21 +16,21 @@ export interface RingPolicies {
   readonly why: string | undefined;
 }
 
-const PORT_LAST = 65_535;
+const PORT_MAX = 65_535;
 
 export function policiesFor(rings: readonly RingSurvey[], gateway: GatewayFile): readonly RingPolicies[] {
   return rings.map((ring) => {
     const { cluster, members } = ring;
-    const keys = keysOf(ring, rings, gateway);
-    const leave = (why: string) => ({ cluster, policies: [], why });
+    const keys = selectorKeysOf(ring, rings, gateway);
+    const noPolicies = (why: string) => ({ cluster, policies: [], why });
     if (members.some(({ pod }) => pod.hostNetwork)) {
-      return leave('has members with hostNetwork, which a NetworkPolicy cannot select');
+      return noPolicies('has members with hostNetwork, which a NetworkPolicy cannot select');
     }
-    const labels = labelsOf(members, keys);
+    const labels = commonLabels(members, keys);
     if (labels === undefined)
-      return leave(`cannot be selected by the labels of its pods (${keys.join(', ') || 'none'})`);
+      return noPolicies(`cannot be selected by the labels of its pods (${keys.join(', ') || 'none'})`);
     const overlapping = rings.find((other) => other !== ring && sharesPods(other, members, labels));
-    if (overlapping !== undefined) return leave(`has the same labels as ${overlapping.cluster}`);
+    if (overlapping !== undefined) return noPolicies(`has the same labels as ${overlapping.cluster}`);
     const namespaces = [...new Set(members.map(({ pod }) => pod.namespace))].sort();
     const ports = [...new Set(members.map(({ port }) => port))].sort((a, b) => a - b);
     return {
@@ -45,24 +45,27 @@ export function policiesFor(rings: readonly RingSurvey[], gateway: GatewayFile):
  * Returns the keys of the Kubernetes labels that the ring's name is derived from, plus those that distinguish its app
  * from other apps.
  */
-function keysOf(ring: RingSurvey, rings: readonly RingSurvey[], gateway: GatewayFile): readonly string[] {
+function selectorKeysOf(ring: RingSurvey, rings: readonly RingSurvey[], gateway: GatewayFile): readonly string[] {
   const app = ring.members[0]?.origin.app;
   const keys = [...(app ?? gateway).cluster.matchAll(/\{([^}]+)\}/g)].flatMap(([, key = '']) =>
     key === 'namespace' || key === 'port' ? [] : key,
   );
   if (app !== undefined) return [...keys, ...[...app.selector.matchAll(/([^,]+)=/g)].map(([, key = '']) => key)];
-  const labels = labelsOf(ring.members, keys) ?? {};
+  const labels = commonLabels(ring.members, keys) ?? {};
   const hasAppName = ({ members: [first] }: RingSurvey) =>
     first?.origin.app !== undefined || (first?.origin.hasAppName && !first.plan.rings?.[0]?.isWritten);
   const sharesRelease = (other: RingSurvey) => hasAppName(other) && sharesPods(other, ring.members, labels);
-  return keys.length > 0 && rings.some(sharesRelease) ? [...keys, APP_LABEL] : keys;
+  return keys.length > 0 && rings.some(sharesRelease) ? [...keys, APP_NAME_LABEL] : keys;
 }
 
 /**
  * Returns the Kubernetes labels `keys` with the values that all members share. Undefined if a value differs or is
  * missing, or if `keys` is empty.
  */
-function labelsOf(members: readonly Member[], keys: readonly string[]): Readonly<Record<string, string>> | undefined {
+function commonLabels(
+  members: readonly SurveyedMember[],
+  keys: readonly string[],
+): Readonly<Record<string, string>> | undefined {
   const values = keys.map((key) => [key, members[0]?.pod.labels[key]] as const);
   const isCommon = values.every(([key, value]) => value && members.every(({ pod }) => pod.labels[key] === value));
   return keys.length > 0 && isCommon ? (Object.fromEntries(values) as Record<string, string>) : undefined;
@@ -72,7 +75,11 @@ function labelsOf(members: readonly Member[], keys: readonly string[]): Readonly
  * Whether a policy that selects `labels` in the namespaces of `members` would also select pods of `other`. Policies are
  * additive, so it would allow traffic between the two rings.
  */
-function sharesPods(other: RingSurvey, members: readonly Member[], labels: Readonly<Record<string, string>>): boolean {
+function sharesPods(
+  other: RingSurvey,
+  members: readonly SurveyedMember[],
+  labels: Readonly<Record<string, string>>,
+): boolean {
   const namespaces = new Set(members.map(({ pod }) => pod.namespace));
   return other.members.some(
     ({ pod }) =>
@@ -113,15 +120,15 @@ function policy(
         },
         // Once a policy selects a pod, all traffic that no policy allows is denied. This rule keeps the other ports
         // open.
-        { ports: gapsOf(ports).flatMap(([first, last]) => both(first, last)) },
+        { ports: otherPortRanges(ports).flatMap(([first, last]) => both(first, last)) },
       ],
     },
   };
 }
 
 /** Returns the port ranges that `ports` does not cover. `ports` must be sorted. */
-function gapsOf(ports: readonly number[]): readonly (readonly [number, number])[] {
-  const ends = [0, ...ports, PORT_LAST + 1];
+function otherPortRanges(ports: readonly number[]): readonly (readonly [number, number])[] {
+  const ends = [0, ...ports, PORT_MAX + 1];
   return ends.slice(1).flatMap((end, i) => {
     const first = (ends[i] ?? 0) + 1;
     return first < end ? [[first, end - 1] as const] : [];

@@ -4,21 +4,21 @@
  */
 
 import type { UnfencedPort } from '../../control/telemetry/gateway-state.ts';
-import type { Listens } from './app-ports.ts';
+import type { ListenerCheck } from './app-ports.ts';
 import { adviceForGateway, uncoveredPorts } from './extra-ports.ts';
-import type { KnownPod, PodPlan } from './plan.ts';
-import { nameOf } from './survey.ts';
+import type { PodFacts, PodPlan } from './plan.ts';
+import { qualifiedName } from './survey.ts';
 
 /** The interval between checks of a pod whose plan has not changed. */
 export const OPEN_PORTS_CHECK_MS = 10_000;
 
-export interface FencedPod extends KnownPod {
+export interface FencedPod extends PodFacts {
   readonly plan: PodPlan;
   /** The path of the pod's network namespace. */
   readonly file: string;
 }
 
-interface Checked {
+interface PortCheck {
   readonly atMs: number;
   readonly plan: PodPlan;
   /**
@@ -29,11 +29,11 @@ interface Checked {
 }
 
 export class OpenPorts {
-  readonly #listens: Listens;
+  readonly #listens: ListenerCheck;
   /** Keyed by pod UID. */
-  #pods: ReadonlyMap<string, Checked> = new Map();
+  #pods: ReadonlyMap<string, PortCheck> = new Map();
 
-  constructor(listens: Listens) {
+  constructor(listens: ListenerCheck) {
     this.#listens = listens;
   }
 
@@ -47,7 +47,7 @@ export class OpenPorts {
     this.#pods = new Map(pods.map((one) => [one.pod.uid, this.#checkPod(one, nowMs)]));
   }
 
-  #checkPod({ pod, ofNamespace, plan, file }: FencedPod, nowMs: number): Checked {
+  #checkPod({ pod, namespaceAnnotations, plan, file }: FencedPod, nowMs: number): PortCheck {
     const last = this.#pods.get(pod.uid);
     if (last?.plan === plan && nowMs - last.atMs < OPEN_PORTS_CHECK_MS) return last;
     const { rings = [], suspendedRings = [] } = plan;
@@ -56,10 +56,10 @@ export class OpenPorts {
     );
     const unfenced = open.map((uncovered) => ({
       ring: rings[0]?.cluster ?? '',
-      pod: nameOf(pod),
+      pod: qualifiedName(pod),
       port: uncovered.port,
       isWan: uncovered.isWan,
-      advice: adviceForGateway({ pod, ofNamespace }, uncovered),
+      advice: adviceForGateway({ pod, namespaceAnnotations }, uncovered),
     }));
     return { atMs: nowMs, plan, open: new Set(open.map(({ port }) => port)), unfenced };
   }

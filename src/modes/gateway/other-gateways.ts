@@ -5,7 +5,7 @@
 import { type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
 import { createPodWatch, type PodWatch } from '../../inputs/kubernetes/pod-watch.ts';
 import { listAll, type WatchOptions } from '../../inputs/kubernetes/watch.ts';
-import { APP_LABEL, RELEASE_LABEL, TABLE_REVISION } from './known-apps.ts';
+import { APP_NAME_LABEL, RELEASE_LABEL, TABLE_REVISION } from './known-apps.ts';
 
 /** The Kubernetes label that the chart puts on the pods of gateways that have the table of known apps. */
 const FINDS_MEMBERS_LABEL = 'ringfence.dev/finds-members';
@@ -14,7 +14,7 @@ const FINDS_MEMBERS_LABEL = 'ringfence.dev/finds-members';
 export const REVISION_LABEL = 'ringfence.dev/known-apps';
 
 /** Selects the gateways of every installation and release. Only DaemonSet pods have the second label. */
-export const GATEWAY_PODS = `${APP_LABEL}=ringfence,pod-template-generation`;
+export const GATEWAY_PODS = `${APP_NAME_LABEL}=ringfence,pod-template-generation`;
 
 /** Lists the gateway pods of one installation on one node. Rejects with an ApiError. */
 export function listGatewaysOn(
@@ -60,7 +60,7 @@ export function watchOtherGateways(
   /**
    * The watches that were denied access. A denial still counts as an answer if later requests fail for another reason.
    */
-  const refused = new Set<PodWatch>();
+  const forbidden = new Set<PodWatch>();
   const open = (selector: string, namespaces: readonly string[]) => {
     const watch: PodWatch = createPodWatch({
       ...options,
@@ -69,7 +69,7 @@ export function watchOtherGateways(
       onProblem(why) {
         options.onProblem(why);
         if (!watch.isForbidden()) return;
-        refused.add(watch);
+        forbidden.add(watch);
         options.onChange();
       },
     });
@@ -82,12 +82,16 @@ export function watchOtherGateways(
   const watches = [others, earlier];
   return {
     known: () =>
-      watches.every((watch) => watch.synced() || refused.has(watch))
+      watches.every((watch) => watch.synced() || forbidden.has(watch))
         ? {
             // Anyone can give a pod the Kubernetes labels of a gateway, so the pod must also be running and privileged.
-            ofOtherInstallation: firstOf(others.pods().filter(({ running, isPrivileged }) => running && isPrivileged)),
-            ofEarlierRelease: firstOf(earlier.pods().filter(({ labels }) => !(FINDS_MEMBERS_LABEL in labels))),
-            ofEarlierRevision: firstOf(earlier.pods().filter(hasEarlierRevision)),
+            ofOtherInstallation: firstActivePodName(
+              others.pods().filter(({ running, isPrivileged }) => running && isPrivileged),
+            ),
+            ofEarlierRelease: firstActivePodName(
+              earlier.pods().filter(({ labels }) => !(FINDS_MEMBERS_LABEL in labels)),
+            ),
+            ofEarlierRevision: firstActivePodName(earlier.pods().filter(hasEarlierRevision)),
           }
         : undefined,
     start() {
@@ -110,7 +114,7 @@ function hasEarlierRevision({ labels }: Pod): boolean {
  * Returns the first pod that is neither finished nor terminating. A deleted pod stays listed for as long as its node is
  * down.
  */
-function firstOf(pods: readonly Pod[]): string | undefined {
+function firstActivePodName(pods: readonly Pod[]): string | undefined {
   return pods.flatMap(({ namespace, name, finished, leaving }) =>
     finished || leaving ? [] : `${namespace}/${name}`,
   )[0];

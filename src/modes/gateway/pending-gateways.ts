@@ -18,19 +18,19 @@ export interface PendingGateway {
  * Matches the part of the scheduler's message that describes a full node. The rest of the message counts the other
  * nodes, so it changes whenever the cluster grows.
  */
-const SHORTAGE = /Insufficient [\w./-]*\w|Too many pods/g;
+const INSUFFICIENT_RESOURCES = /Insufficient [\w./-]*\w|Too many pods/g;
 
 /** Returns one entry for each node whose gateway cannot be scheduled, sorted by node name. */
 export function pendingGateways(gateways: readonly Pod[]): readonly PendingGateway[] {
-  const living = gateways.filter(({ leaving, finished }) => !leaving && !finished);
-  const placeOf = ({ namespace, labels }: Pod, node: string | undefined) =>
+  const active = gateways.filter(({ leaving, finished }) => !leaving && !finished);
+  const nodeKeyOf = ({ namespace, labels }: Pod, node: string | undefined) =>
     `${namespace}/${labels[RELEASE_LABEL]}/${node}`;
-  const guarded = new Set(living.filter(({ ready }) => ready).map((pod) => placeOf(pod, pod.node)));
+  const guarded = new Set(active.filter(({ ready }) => ready).map((pod) => nodeKeyOf(pod, pod.node)));
   const pending = new Map<string, PendingGateway>();
-  for (const pod of living) {
+  for (const pod of active) {
     if (pod.unschedulable === undefined) continue;
     const { node, why } = pod.unschedulable;
-    pending.set(node, { node, text: describe(node, why, guarded.has(placeOf(pod, node))) });
+    pending.set(node, { node, text: describe(node, why, guarded.has(nodeKeyOf(pod, node))) });
   }
   return [...pending.values()].sort((a, b) => (a.node < b.node ? -1 : 1));
 }
@@ -38,7 +38,7 @@ export function pendingGateways(gateways: readonly Pod[]): readonly PendingGatew
 function describe(node: string, why: string, isGuarded: boolean): string {
   const gateway = `The gateway for node ${escapeText(node)}`;
   const meanwhile = isGuarded ? 'An older gateway still protects that node.' : 'No gateway is ready on that node.';
-  const shortages = [...new Set(why.match(SHORTAGE))].join(', ');
+  const shortages = [...new Set(why.match(INSUFFICIENT_RESOURCES))].join(', ');
   if (shortages === '') return `${gateway} cannot be scheduled (${escapeText(why)}). ${meanwhile}`;
   return `${gateway} is Pending, because the node lacks capacity (${escapeText(shortages)}). ${meanwhile} Free up capacity on that node, or lower the chart's resources.requests.`;
 }

@@ -1,6 +1,6 @@
 /** Matches this node's pods to network namespaces by their addresses, allowing for addresses that are out of date. */
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import type { Namespaces } from './node/namespaces.ts';
+import type { NetworkNamespaces } from './node/network-namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
 
 /** The network namespace in which a pod's guard was opened. */
@@ -15,16 +15,16 @@ export interface Placement {
  * Returns the path of a pod's network namespace. The pod keeps its `present` namespace until that disappears, or until
  * the pod gets new addresses that are found in another namespace.
  */
-export function fileOf(
+export function netnsPathOf(
   { addresses, finished, leaving }: Pod,
-  present: Placement | undefined,
-  namespaces: Pick<Namespaces, 'find' | 'has'>,
+  current: Placement | undefined,
+  namespaces: Pick<NetworkNamespaces, 'find' | 'has'>,
 ): string | undefined {
   if (finished) return undefined;
-  const kept = present !== undefined && namespaces.has(present.file) ? present.file : undefined;
+  const kept = current !== undefined && namespaces.has(current.file) ? current.file : undefined;
   // The address of a terminating pod may already belong to a newer pod.
-  const isSettled = kept !== undefined && (leaving || addresses.join() === present?.addresses);
-  return isSettled ? kept : (namespaces.find(addresses) ?? kept);
+  const isUnchanged = kept !== undefined && (leaving || addresses.join() === current?.addresses);
+  return isUnchanged ? kept : (namespaces.find(addresses) ?? kept);
 }
 
 /**
@@ -32,7 +32,7 @@ export function fileOf(
  * pod's old addresses for a while, and the namespace with such an address may now belong to another ring. `listedPod`
  * looks up a local pod by its UID.
  */
-export async function isMisplaced(
+export async function hasStaleAddress(
   pod: Pod,
   nodeAddresses: Pick<NodeAddresses, 'ownersOf'>,
   listedPod: (uid: string) => Pod | undefined,
@@ -52,7 +52,7 @@ export async function isMisplaced(
 export async function isPlacedHere(
   { namespace, name, address }: Readonly<Record<'namespace' | 'name' | 'address', string>>,
   nodeAddresses: Pick<NodeAddresses, 'ownersOf'>,
-  namespaces: Pick<Namespaces, 'find'>,
+  namespaces: Pick<NetworkNamespaces, 'find'>,
 ): Promise<boolean> {
   if (namespaces.find([address]) === undefined) return false;
   // Some pods are known only from an EndpointSlice, so the CNI results are matched by name instead of UID.

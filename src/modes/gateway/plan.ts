@@ -12,17 +12,17 @@ import { findFenceProblems, findNamespaceProblems } from '../../inputs/config/ru
 import type { FenceFile } from '../../inputs/config/schema.ts';
 import { type MeshSettings, meshOf, whyMeshTakes } from '../../inputs/kubernetes/mesh.ts';
 import { ANNOTATION_PREFIX, type Pod } from '../../inputs/kubernetes/pod.ts';
-import { essentialFault, type PodAnnotations, readAnnotated, settingsOf } from './annotations.ts';
+import { essentialError, type PodAnnotations, parseAnnotations, ringSettingsOf } from './annotations.ts';
+import { type ConfiguredStage, configuredStageOf, stageSettings } from './configured-stage.ts';
+import { settingsForDiscoveredRing } from './discovered-rings.ts';
 import { extraRings } from './extra-ports.ts';
-import { type KnownApp, OF_RELEASE } from './known-apps.ts';
-import { findMemberships, type Membership, type Unknown } from './membership.ts';
-import { RingBounds } from './ring-bounds.ts';
+import { APP_RING_TEMPLATE, type KnownApp } from './known-apps.ts';
+import { type Failure, findMemberships, type Membership } from './membership.ts';
 import { fenceLabelsOf, type RingLabels, withoutLabels } from './ring-labels.ts';
-import { generalSettings } from './unasked-rings.ts';
-import { stageSettings, type WrittenStage, writtenStageOf } from './written-stage.ts';
+import { RingLimits } from './ring-limits.ts';
 
 /** How a pod was discovered (selection.ts). Empty for a pod that matches the selector or has MEMBER_LABEL. */
-export interface Origin {
+export interface PodOrigin {
   /** The row of KNOWN_APPS that determines the name of the pod's ring. */
   readonly app?: KnownApp;
   /**
@@ -47,12 +47,12 @@ export interface Origin {
 }
 
 /** The known facts about a pod that is or may be a member. */
-export interface KnownPod {
+export interface PodFacts {
   /** The pod. Its addresses may come from the node's CNI results if the API server does not have them yet. */
   readonly pod: Pod;
   /** The Ringfence annotations of the pod's namespace, without their prefix. */
-  readonly ofNamespace: Readonly<Record<string, string>>;
-  readonly origin?: Origin;
+  readonly namespaceAnnotations: Readonly<Record<string, string>>;
+  readonly origin?: PodOrigin;
   /** A running gateway with an earlier revision of the table of known apps, as `namespace/name`. */
   readonly olderGateway?: string | undefined;
   /** The service mesh settings of the pod's namespace. Only `forecastPod` uses them. */
@@ -82,7 +82,7 @@ export interface PodPlan {
    * The stage that the gateway's settings or the annotations specify for each of `fences`, regardless of the
    * GossipRing's spec.
    */
-  readonly written?: readonly (WrittenStage | undefined)[];
+  readonly written?: readonly (ConfiguredStage | undefined)[];
   /** Whether an annotation sets the fences' `ownStage`. */
   readonly isStageAnnotated?: boolean;
   /**
@@ -91,9 +91,9 @@ export interface PodPlan {
    */
   readonly specConflict?: string;
   /** A new ring of this pod that was refused because its namespace has reached the limit on rings. */
-  readonly waitingRing?: string;
+  readonly ringOverLimit?: string;
   /** Why the pod is skipped. Undefined if it has fences. */
-  readonly alone: Skipped | undefined;
+  readonly skipped: Skipped | undefined;
   /** Problems that do not prevent fencing, each phrased to follow the pod's name. */
   readonly warnings: readonly string[];
 }
@@ -105,7 +105,7 @@ export interface Skipped {
    * Whether the cause is a misconfiguration that a user must fix. Until then, the pod's running fences stay as they
    * are, because removing them could cut the pod off from its ring.
    */
-  readonly isMistake: boolean;
+  readonly isMisconfigured: boolean;
 }
 
 /** The name of the container in which a sidecar's fence runs (docs/install/sidecars.md). */
@@ -119,37 +119,37 @@ export type SpecOf = (ring: string) => (RingSpec & RingLabels) | undefined;
  * leader.
  */
 export function planPod(
-  known: KnownPod,
+  known: PodFacts,
   gateway: GatewayFile,
   specOf: SpecOf = () => undefined,
   isCoordinated = false,
-  bounds: RingBounds = new RingBounds(),
+  ringLimits: RingLimits = new RingLimits(),
 ): PodPlan {
-  const { pod, ofNamespace, origin = {} } = known;
-  const leave = (why: string, isMistake: boolean, rings?: readonly Membership[]): PodPlan => {
-    return { rings, fences: [], fixedSettings: '', alone: { why, isMistake }, warnings: [] };
+  const { pod, namespaceAnnotations, origin = {} } = known;
+  const skip = (why: string, isMisconfigured: boolean, rings?: readonly Membership[]): PodPlan => {
+    return { rings, fences: [], fixedSettings: '', skipped: { why, isMisconfigured }, warnings: [] };
   };
-  if (pod.finished) return leave('has finished', false, []);
-  const annotations = readAnnotated(pod.annotations, ofNamespace);
+  if (pod.finished) return skip('has finished', false, []);
+  const annotations = parseAnnotations(pod.annotations, namespaceAnnotations);
   const { wanted, suspendedRings } = wantedRings(known, annotations, gateway);
   const suspended = suspendedRings.length > 0 && { suspendedRings };
-  if (origin.whySkipped !== undefined) return { ...leave(origin.whySkipped, false, []), ...suspended };
-  const { rings: admitted, refusal, ...waiting } = bounds.admit(pod, 'why' in wanted ? [] : wanted);
-  if (refusal !== undefined && admitted.length === 0) return { ...leave(refusal, false, []), ...waiting };
-  const found = 'why' in wanted ? wanted : admitted;
+  if (origin.whySkipped !== undefined) return { ...skip(origin.whySkipped, false, []), ...suspended };
+  const { rings: allowed, refusal, ...waiting } = ringLimits.allocate(pod, 'why' in wanted ? [] : wanted);
+  if (refusal !== undefined && allowed.length === 0) return { ...skip(refusal, false, []), ...waiting };
+  const found = 'why' in wanted ? wanted : allowed;
   const rings = 'why' in found ? undefined : found;
-  const unfit = whyUnfit(known, annotations);
-  if (unfit !== undefined) return leave(unfit, false, rings);
-  const fault = essentialFault(annotations);
-  if (fault !== undefined) return leave(fault, true, rings);
-  if ('why' in found) return leave(found.why, true);
-  if (pod.addresses.length === 0) return leave('has no address yet', false, rings);
+  const notFenceable = whyNotFenceable(known, annotations);
+  if (notFenceable !== undefined) return skip(notFenceable, false, rings);
+  const fault = essentialError(annotations);
+  if (fault !== undefined) return skip(fault, true, rings);
+  if ('why' in found) return skip(found.why, true);
+  if (pod.addresses.length === 0) return skip('has no address yet', false, rings);
 
-  const isAppUnasked =
+  const isAppDiscovered =
     origin.app !== undefined || (origin.hasAppName === true && !found.some(({ isWritten }) => isWritten));
-  const isUnasked = found.map(({ isExtra }) => isAppUnasked || isExtra === true);
-  const written = found.map((ring) => writtenStageOf(pod, annotations, ring, gateway));
-  const fencesBy = (spec: SpecOf) => fencesOf(pod, found, annotations, gateway, spec, written, isUnasked);
+  const isDiscovered = found.map(({ isExtra }) => isAppDiscovered || isExtra === true);
+  const written = found.map((ring) => configuredStageOf(pod, annotations, ring, gateway));
+  const fencesBy = (spec: SpecOf) => fenceFilesOf(pod, found, annotations, gateway, spec, written, isDiscovered);
   const specified = fencesBy(specOf);
   const specConflict = conflictIn(specified);
   // If the GossipRing's spec conflicts with the pod's settings, apply only its stage. That is better than leaving the
@@ -157,10 +157,10 @@ export function planPod(
   const stageOnly: SpecOf = (ring) => ({ stage: specOf(ring)?.stage });
   const fences = specConflict === undefined ? specified : fencesBy(stageOnly);
   const conflict = specConflict && conflictIn(fences);
-  if (conflict !== undefined) return leave(`has conflicting settings: ${conflict}`, true, rings);
+  if (conflict !== undefined) return skip(`has conflicting settings: ${conflict}`, true, rings);
   const warnings = [
     ...found.flatMap(labelWarnings),
-    ...annotations.faults.values(),
+    ...annotations.errors.values(),
     ...suspendedRings.map(
       ({ port }) =>
         `has no fence on port ${port} while the gateway ${known.olderGateway} of an earlier release is running`,
@@ -174,7 +174,7 @@ export function planPod(
   const fixedSettings = [...fences.map(fixedSettingsOf), JSON.stringify(labels)].join();
   // Earlier releases did not fence pods in a service mesh, and the mesh may prevent other members from getting a fence.
   // So a pod in a mesh starts at its ring's current stage, or at `observe`.
-  const startOf = (i: number) => ({ isCoordinated, isUnasked: isUnasked[i] || meshOf(pod.mesh) !== undefined });
+  const startOf = (i: number) => ({ isCoordinated, isDiscovered: isDiscovered[i] || meshOf(pod.mesh) !== undefined });
   const configs = fences.map(
     (fence, i): FenceConfig => ({
       ...resolveFence(fence),
@@ -191,7 +191,7 @@ export function planPod(
     ...(specConflict && { specConflict }),
     ...waiting,
     ...suspended,
-    alone: undefined,
+    skipped: undefined,
     warnings,
   };
 }
@@ -200,13 +200,13 @@ export function planPod(
  * Predicts what a gateway will do with the pod. The forecast infers from the manifest whether a service mesh intercepts
  * the gossip port, whereas a running gateway detects that with nftables rules in the pod.
  */
-export function forecastPod(known: KnownPod, gateway: GatewayFile): PodPlan {
+export function forecastPod(known: PodFacts, gateway: GatewayFile): PodPlan {
   const plan = planPod(known, gateway);
   const ports = (plan.rings ?? []).map(({ port }) => port);
   const why = whyMeshTakes(ports, known.pod.mesh, known.namespaceMesh);
-  return why === undefined || plan.alone !== undefined
+  return why === undefined || plan.skipped !== undefined
     ? plan
-    : { ...plan, fences: [], alone: { why, isMistake: false } };
+    : { ...plan, fences: [], skipped: { why, isMisconfigured: false } };
 }
 
 /**
@@ -215,11 +215,11 @@ export function forecastPod(known: KnownPod, gateway: GatewayFile): PodPlan {
  * nodes suspend those rings together.
  */
 function wantedRings(
-  known: KnownPod,
+  known: PodFacts,
   annotations: PodAnnotations,
   gateway: GatewayFile,
-): { readonly wanted: readonly Membership[] | Unknown; readonly suspendedRings: readonly Membership[] } {
-  const own = ringsOf(known, annotations, gateway);
+): { readonly wanted: readonly Membership[] | Failure; readonly suspendedRings: readonly Membership[] } {
+  const own = ownRingsOf(known, annotations, gateway);
   if ('why' in own) return { wanted: own, suspendedRings: [] };
   const extra = extraRings(known.pod, annotations.values, own, gateway.rings);
   if (known.origin?.isSuspended) return { wanted: [], suspendedRings: [...own, ...extra] };
@@ -227,21 +227,21 @@ function wantedRings(
   return { wanted: [...own, ...extra], suspendedRings: [] };
 }
 
-function ringsOf(
-  { pod, origin: { app, hasAppName, siblingOf } = {} }: KnownPod,
+function ownRingsOf(
+  { pod, origin: { app, hasAppName, siblingOf } = {} }: PodFacts,
   annotations: PodAnnotations,
   gateway: GatewayFile,
-): readonly Membership[] | Unknown {
+): readonly Membership[] | Failure {
   if (siblingOf !== undefined) return siblingOf;
   if (app === undefined) {
     const found = findMemberships(pod, annotations, gateway);
     if (!hasAppName || 'why' in found || found.some(({ isWritten }) => isWritten)) return found;
-    return findMemberships(pod, annotations, { ...gateway, cluster: OF_RELEASE, isKnownApp: true });
+    return findMemberships(pod, annotations, { ...gateway, cluster: APP_RING_TEMPLATE, isKnownApp: true });
   }
   // Ignore ring names and ports that are configured for many rings at once, because they would put this pod into an
   // unrelated ring.
   const rings = gateway.rings.map((entry) => (isPattern(entry) ? { ...entry, cluster: undefined } : entry));
-  return findMemberships(pod, readAnnotated(pod.annotations, {}), { ...app, rings, isKnownApp: true });
+  return findMemberships(pod, parseAnnotations(pod.annotations, {}), { ...app, rings, isKnownApp: true });
 }
 
 function conflictIn(fences: readonly FenceFile[]): string | undefined {
@@ -266,7 +266,7 @@ function labelWarnings({ cluster }: Membership): string[] {
 }
 
 /** Returns why a gateway skips the pod regardless of its settings: the pod cannot be fenced, or has opted out. */
-function whyUnfit({ pod }: KnownPod, { values }: PodAnnotations): string | undefined {
+function whyNotFenceable({ pod }: PodFacts, { values }: PodAnnotations): string | undefined {
   if (pod.hostNetwork) {
     return 'uses hostNetwork, which gateways do not support: run a fence on that node (docs/install/hosts.md)';
   }
@@ -276,8 +276,8 @@ function whyUnfit({ pod }: KnownPod, { values }: PodAnnotations): string | undef
 }
 
 /** Whether the pod has opted out of a gateway's fence, by an annotation or by having a sidecar. */
-export function hasOptedOut({ pod, ofNamespace }: KnownPod): boolean {
-  return readAnnotated(pod.annotations, ofNamespace).values.fence === false || hasSidecar(pod);
+export function hasOptedOut({ pod, namespaceAnnotations }: PodFacts): boolean {
+  return parseAnnotations(pod.annotations, namespaceAnnotations).values.fence === false || hasSidecar(pod);
 }
 
 export function hasSidecar({ containers }: Pod): boolean {
@@ -285,31 +285,31 @@ export function hasSidecar({ containers }: Pod): boolean {
 }
 
 /**
- * Returns one fence per ring, in the format of the configuration file. `isUnasked` specifies, for each ring, whether
+ * Returns one fence per ring, in the format of the configuration file. `isDiscovered` specifies, for each ring, whether
  * the rules in unasked-rings.ts apply.
  */
-function fencesOf(
+function fenceFilesOf(
   pod: Pod,
   rings: readonly Membership[],
   annotations: PodAnnotations,
   gateway: GatewayFile,
   specOf: SpecOf,
-  stages: readonly (WrittenStage | undefined)[],
-  isUnasked: readonly boolean[],
+  stages: readonly (ConfiguredStage | undefined)[],
+  isDiscovered: readonly boolean[],
 ): readonly FenceFile[] {
   // The GossipRing's spec overrides the namespace's annotations, and the pod's annotations override both.
-  const ofPod = settingsOf(readAnnotated(pod.annotations, {}));
+  const podSettings = ringSettingsOf(parseAnnotations(pod.annotations, {}));
   const hasSeveral = rings.filter(({ isExtra }) => !isExtra).length > 1;
   const fences = rings.map(({ port, cluster, entries, isExtra }, i) => {
     // The state file and the metrics are keyed by fence name, so adding an extra ring must not rename the other fences.
     const name = `${pod.namespace}/${pod.name}${hasSeveral || isExtra ? `:${port}` : ''}`;
     // Annotations that describe the app's transport and label mode do not apply to an extra ring.
-    const fitted = (settings: RingSettings) => (isExtra ? { ...settings, app: undefined, wire: undefined } : settings);
+    const forRing = (settings: RingSettings) => (isExtra ? { ...settings, app: undefined, wire: undefined } : settings);
     const spec = withoutLabels(specOf(cluster) ?? {});
-    const written = { gateway, entries, annotated: fitted(settingsOf(annotations)) };
-    const general = isUnasked[i] ? generalSettings(written) : written;
-    const closer = [general.annotated, spec, fitted(ofPod)];
-    const fence = fenceFileOf(general.gateway, general.entries, closer, { name, cluster, port });
+    const written = { gateway, entries, annotated: forRing(ringSettingsOf(annotations)) };
+    const general = isDiscovered[i] ? settingsForDiscoveredRing(written) : written;
+    const overrides = [general.annotated, spec, forRing(podSettings)];
+    const fence = fenceFileOf(general.gateway, general.entries, overrides, { name, cluster, port });
     // The leader moves the whole ring to the spec's stage, so no fence may start at a different configured stage or
     // advance on its own.
     if (spec.stage !== undefined) return { ...fence, stage: undefined };

@@ -10,20 +10,20 @@ import { readSmallFile } from '../../inputs/config/secrets/watched-files.ts';
 import type { EndpointSlice, PodAddresses } from '../../inputs/kubernetes/endpoint-watch.ts';
 import { fieldsOf, type Pod, textsOf } from '../../inputs/kubernetes/pod.ts';
 import type { Service } from '../../inputs/kubernetes/service-watch.ts';
-import { type KeptApp, NAMINGS } from './kept-apps.ts';
+import { type AppRecord, NAMINGS } from './app-namings.ts';
 import type { OtherGateways } from './other-gateways.ts';
 
 const VERSION = 1;
 /** How long changes are batched before they are written. A rollout changes hundreds of pods within minutes. */
-const WRITE_AFTER_MS = 10_000;
+const WRITE_DELAY_MS = 10_000;
 /** How often the file is rewritten even if nothing has changed. In a quiet cluster it would otherwise expire. */
-const RENEW_MS = 60 * 60 * 1_000;
+const REWRITE_INTERVAL_MS = 60 * 60 * 1_000;
 /** The maximum age of a usable file. After that, too many of its addresses have been reused by other pods. */
 const AGE_MAX_MS = 24 * 60 * 60 * 1_000;
 /** For comparison, 20,000 pods take about 12 MB. */
 const FILE_MAX_BYTES = 64 * 1024 * 1024;
 
-export interface KnownCluster {
+export interface ClusterSnapshot {
   readonly pods: readonly Pod[];
   /** The Ringfence annotations of each namespace, without their prefix, keyed by namespace name. */
   readonly annotations: ReadonlyMap<string, Readonly<Record<string, string>>>;
@@ -44,16 +44,16 @@ export interface KnownCluster {
    */
   readonly previous?: readonly PodAddresses[];
   /** How each app's ring was named (kept-apps.ts). Set only in the file. Earlier releases do not write it. */
-  readonly kept?: readonly KeptApp[];
+  readonly kept?: readonly AppRecord[];
   /** Undefined if the gateway was not installed by the Helm chart. */
   readonly otherGateways?: OtherGateways;
 }
 
 export interface PodFile {
   /** The contents of the file at startup. Undefined if there was no usable file. */
-  readonly atStart: KnownCluster | undefined;
+  readonly atStart: ClusterSnapshot | undefined;
   /** Schedules a write. Call it when the pods have changed. */
-  changed(): void;
+  scheduleWrite(): void;
   stop(): Promise<void>;
   /** Deletes the file and stops writing it. Never rejects. */
   discard(): Promise<void>;
@@ -63,7 +63,7 @@ interface PodFileOptions {
   readonly file: string;
   readonly clock: Clock;
   /** Returns the state to store, or undefined if it is not known yet. */
-  known(): KnownCluster | undefined;
+  snapshot(): ClusterSnapshot | undefined;
   /** Whether a gateway of an earlier release would also watch the pod. */
   isSelected(pod: Pod): boolean;
   /**
@@ -74,15 +74,15 @@ interface PodFileOptions {
 
 /** Reads the file once. Never rejects. */
 export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
-  const { file, clock, known, onProblem } = options;
+  const { file, clock, snapshot, onProblem } = options;
   let cancel: (() => void) | undefined;
   let writing: Promise<void> | undefined;
   let isDiscarded = false;
   const write = async () => {
-    const cluster = known();
+    const cluster = snapshot();
     if (cluster === undefined || isDiscarded) return;
     const annotations = Object.fromEntries(cluster.annotations);
-    const pods = cluster.pods.map((pod) => (options.isSelected(pod) ? pod : optedOut(pod)));
+    const pods = cluster.pods.map((pod) => (options.isSelected(pod) ? pod : markOptedOut(pod)));
     // These two keys are not stored. An earlier release rejects a spec that has them, and they only apply while the API
     // server is reachable.
     const stored = (spec: unknown) => ({ ...fieldsOf(spec), needsListing: undefined, installation: undefined });
@@ -96,19 +96,19 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
       onProblem(`${file} cannot be written: ${(error as Error).message}`);
     }
   };
-  const begin = () => {
+  const startWrite = () => {
     cancel = undefined;
     writing = (writing ?? Promise.resolve()).then(write);
   };
-  const renew = () => {
-    cancelRenewal = clock.after(RENEW_MS, renew);
-    if (cancel === undefined) begin();
+  const rewritePeriodically = () => {
+    cancelRewrite = clock.after(REWRITE_INTERVAL_MS, rewritePeriodically);
+    if (cancel === undefined) startWrite();
   };
-  let cancelRenewal = clock.after(RENEW_MS, renew);
+  let cancelRewrite = clock.after(REWRITE_INTERVAL_MS, rewritePeriodically);
   return {
     atStart: await load(options),
-    changed() {
-      cancel ??= clock.after(WRITE_AFTER_MS, begin);
+    scheduleWrite() {
+      cancel ??= clock.after(WRITE_DELAY_MS, startWrite);
     },
     async discard() {
       isDiscarded = true;
@@ -116,15 +116,15 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
       await rm(file, { force: true }).catch((error: Error) => onProblem(`${file} cannot be deleted: ${error.message}`));
     },
     async stop() {
-      cancelRenewal();
+      cancelRewrite();
       cancel?.();
-      if (cancel !== undefined) begin();
+      if (cancel !== undefined) startWrite();
       await writing;
     },
   };
 }
 
-async function load({ file, clock, onProblem }: PodFileOptions): Promise<KnownCluster | undefined> {
+async function load({ file, clock, onProblem }: PodFileOptions): Promise<ClusterSnapshot | undefined> {
   try {
     const text = new TextDecoder().decode(await readSmallFile(file, FILE_MAX_BYTES));
     const { version, atMs, pods, annotations, services, slices, specs, ringNames, previous, kept, otherGateways } =
@@ -133,13 +133,13 @@ async function load({ file, clock, onProblem }: PodFileOptions): Promise<KnownCl
       throw new Error('it has an unsupported format');
     if (clock.wallNow() - Number(atMs) > AGE_MAX_MS) return undefined;
     return {
-      pods: pods.map(restored),
-      annotations: new Map(Object.entries(annotations as KnownCluster['annotations'])),
+      pods: pods.map(restoreAnnotations),
+      annotations: new Map(Object.entries(annotations as ClusterSnapshot['annotations'])),
       ...(Array.isArray(services) && { services: services.filter(isService) }),
       ...(Array.isArray(slices) && { slices: slices.filter(isSlice) }),
       ...(Array.isArray(previous) && { previous: previous.filter(hasAddresses) }),
       ...(Array.isArray(ringNames) && { ringNames: ringNames.map(String) }),
-      ...(Array.isArray(kept) && { kept: kept.filter(isKeptApp) }),
+      ...(Array.isArray(kept) && { kept: kept.filter(isAppRecord) }),
       ...(otherGateways !== undefined && { otherGateways: textsOf(otherGateways) }),
       ...(specs !== undefined && { specs: fieldsOf(specs) }),
     };
@@ -157,15 +157,15 @@ type StoredPod = Pod & { readonly ownAnnotations?: Pod['annotations'] };
  * then fence every pod in the file that has not opted out. The pod cannot simply be omitted, because that release
  * removes leftover rules only from pods that are in the file.
  */
-function optedOut(pod: Pod): StoredPod {
+function markOptedOut(pod: Pod): StoredPod {
   return { ...pod, annotations: { ...pod.annotations, fence: 'off' }, ownAnnotations: pod.annotations };
 }
 
-function restored({ ownAnnotations, ...pod }: StoredPod): Pod {
+function restoreAnnotations({ ownAnnotations, ...pod }: StoredPod): Pod {
   return { ...pod, annotations: ownAnnotations ?? pod.annotations };
 }
 
-function isKeptApp(value: unknown): value is KeptApp {
+function isAppRecord(value: unknown): value is AppRecord {
   const { id, naming, isAdvanced, ofSiblings } = fieldsOf(value);
   const { siblingOf = [] } = fieldsOf(ofSiblings);
   const hasRings = Array.isArray(siblingOf) && siblingOf.every((ring) => Array.isArray(fieldsOf(ring)['entries']));

@@ -14,32 +14,32 @@ import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { EndpointSlice } from '../../inputs/kubernetes/endpoint-watch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { Membership } from './membership.ts';
-import { createOtherRings, type OtherRings } from './other-rings.ts';
 import type { PodPlan } from './plan.ts';
-import { doubtOf, nameOf } from './survey.ts';
+import { createPodHistory, type PodHistory } from './pod-history.ts';
+import { qualifiedName, whyMayBeSeveralRings } from './survey.ts';
 
 interface IndexedPod {
   readonly pod: Pick<Pod, 'namespace' | 'name' | 'addresses' | 'labels' | 'annotations' | 'finished' | 'ready'>;
   /** The rings that the pod is a member of. Undefined if a ring's name is unknown. */
   readonly rings: readonly Pick<Membership, 'cluster'>[] | undefined;
-  readonly plan?: Pick<PodPlan, 'alone'>;
+  readonly plan?: Pick<PodPlan, 'skipped'>;
 }
 
 export interface PodIndex {
   /**
    * Applies the changes to the selected pods, and the full list of EndpointSlices of Services that have a gossip port.
    */
-  take(changes: Changes<IndexedPod>, slices?: readonly EndpointSlice[]): void;
+  update(changes: Changes<IndexedPod>, slices?: readonly EndpointSlice[]): void;
   /** Describes a peer, for example "10.0.0.3 is default/loki-0 of the ring loki.default". The text is escaped. */
   readonly peerText: PeerText;
   readonly podAt: GatewayState['podAt'];
   readonly podsOf: GatewayState['podsOf'];
   /** Whether a selected pod has this address. */
   isPod(address: string): boolean;
-  readonly directory: OtherRings['directory'];
-  readonly history: Pick<OtherRings, 'remember' | 'previous'>;
+  readonly directory: PodHistory['directory'];
+  readonly history: Pick<PodHistory, 'restore' | 'previous'>;
   /** Whether `take` has been called at least once. */
-  isKnown(): boolean;
+  hasSynced(): boolean;
   /** Returns a one-line reason for each ring that may really be several rings. */
   doubts(): ReadonlyMap<string, string>;
 }
@@ -49,21 +49,21 @@ export function createPodIndex(log: Pick<Log, 'warn'>, clock: Clock): PodIndex {
   const byRing = new LiveGroups<IndexedPod>(({ rings = [] }) => rings.map(({ cluster }) => cluster));
   const owners = byAddress.all;
   const doubts = new Map<string, string>();
-  let isKnown = false;
-  const otherRings = createOtherRings(clock);
+  let hasSynced = false;
+  const podHistory = createPodHistory(clock);
   return {
-    take({ added, removed }, slices = []) {
-      isKnown = true;
+    update({ added, removed }, slices = []) {
+      hasSynced = true;
       // The addresses of a finished pod may belong to another pod by now.
-      const isLiving = ({ pod }: IndexedPod): boolean => !pod.finished;
-      const changes = { added: added.filter(isLiving), removed: removed.filter(isLiving) };
+      const isUnfinished = ({ pod }: IndexedPod): boolean => !pod.finished;
+      const changes = { added: added.filter(isUnfinished), removed: removed.filter(isUnfinished) };
       byAddress.apply(changes);
-      otherRings.take(changes, slices);
+      podHistory.update(changes, slices);
       for (const cluster of byRing.apply(changes)) {
-        const found = doubtOf(
+        const found = whyMayBeSeveralRings(
           (byRing.all.get(cluster) ?? []).flatMap(({ pod }) => (pod.addresses.length > 0 ? pod : [])),
         );
-        const doubt = found && escapeText(found, WHY_BYTES);
+        const doubt = found && escapeText(found, REASON_MAX_BYTES);
         if (doubt === undefined) doubts.delete(cluster);
         else if (doubt !== doubts.get(cluster)) {
           doubts.set(cluster, doubt);
@@ -75,7 +75,7 @@ export function createPodIndex(log: Pick<Log, 'warn'>, clock: Clock): PodIndex {
       const [first, ...others] = owners.get(canonicalAddress(peer.address) ?? '') ?? [];
       if (first === undefined) return unlisted === true ? `${peer.address} is not a known pod yet` : undefined;
       const more = others.length === 0 ? '' : `, or one of ${others.length} more pods with this address`;
-      return `${peer.address} is ${escapeText(nameOf(first.pod))}${ringText(first.rings)}${more}`;
+      return `${peer.address} is ${escapeText(qualifiedName(first.pod))}${ringText(first.rings)}${more}`;
     },
     podAt(address) {
       const [only, ...others] = owners.get(address) ?? [];
@@ -85,20 +85,22 @@ export function createPodIndex(log: Pick<Log, 'warn'>, clock: Clock): PodIndex {
         namespace: only.pod.namespace,
         rings: (only.rings ?? []).map(ringIdOf),
         // A misconfigured pod keeps its existing fence, so it does not count as skipped.
-        ...(only.plan?.alone?.isMistake === false && { whySkipped: escapeText(only.plan.alone.why, WHY_BYTES) }),
+        ...(only.plan?.skipped?.isMisconfigured === false && {
+          whySkipped: escapeText(only.plan.skipped.why, REASON_MAX_BYTES),
+        }),
       };
     },
     podsOf: (ring) =>
       [...byRing.all].flatMap(([cluster, all]) => (ringIdOf({ cluster }) === ring ? all.map(({ pod }) => pod) : [])),
-    directory: otherRings.directory,
-    history: otherRings,
-    isKnown: () => isKnown,
+    directory: podHistory.directory,
+    history: podHistory,
+    hasSynced: () => hasSynced,
     isPod: (address) => owners.has(address),
     doubts: () => doubts,
   };
 }
 
-const WHY_BYTES = 500;
+const REASON_MAX_BYTES = 500;
 
 function ringText(rings: IndexedPod['rings']): string {
   const names = (rings ?? []).map(({ cluster }) => escapeText(cluster));

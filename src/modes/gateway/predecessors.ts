@@ -10,22 +10,22 @@ import { readBody } from '../../report/admin/server.ts';
 import { listGatewaysOn } from './other-gateways.ts';
 
 /** The timeout of the query. It must be shorter than the timeout of the chart's readiness probe. */
-const ASK_WITHIN_MS = 2_500;
+const QUERY_TIMEOUT_MS = 2_500;
 /** A response needs less than 1 KiB per fence. */
-const ANSWER_MAX_BYTES = 4 * 1024 * 1024;
+const RESPONSE_MAX_BYTES = 4 * 1024 * 1024;
 
 export interface Predecessor {
   /** The gateway's name, phrased as the subject of a sentence. */
   readonly name: string;
   /** The pods that the gateway fences, as `namespace/name`, or the reason why they are unknown. */
-  readonly guards: ReadonlySet<string> | string;
+  readonly fencedPods: ReadonlySet<string> | string;
 }
 
 /**
  * Queries each other gateway at the admin `port`. Returns an empty list if the chart did not install this gateway.
  * Never rejects.
  */
-export async function askPredecessors(
+export async function queryPredecessors(
   api: KubernetesApi,
   installation: Readonly<Record<'namespace' | 'release' | 'pod', string>> | undefined,
   node: string,
@@ -33,35 +33,37 @@ export async function askPredecessors(
   clock: Clock,
 ): Promise<readonly Predecessor[]> {
   if (installation === undefined) return [];
-  const signal = timeoutSignal(clock, ASK_WITHIN_MS);
+  const signal = timeoutSignal(clock, QUERY_TIMEOUT_MS);
   try {
     const pods = await listGatewaysOn(api, installation, node, signal);
     const others = pods.filter(({ name, finished, leaving }) => name !== installation.pod && !finished && !leaving);
-    return (await Promise.all(others.map((pod) => askOne(pod, port, signal)))).flat();
+    return (await Promise.all(others.map((pod) => queryGateway(pod, port, signal)))).flat();
   } catch (error) {
-    return [{ name: 'another gateway', guards: `the gateways cannot be listed: ${(error as Error).message}` }];
+    return [{ name: 'another gateway', fencedPods: `the gateways cannot be listed: ${(error as Error).message}` }];
   }
 }
 
 /** Queries one gateway pod. Returns an empty list if no gateway is running in it. */
-async function askOne(pod: Pod, port: number, signal: AbortSignal): Promise<readonly Predecessor[]> {
+async function queryGateway(pod: Pod, port: number, signal: AbortSignal): Promise<readonly Predecessor[]> {
   const [host] = pod.addresses;
   if (host === undefined) return [];
   const name = `the gateway ${pod.name}`;
-  const asked = get({ host, port, path: '/api/v1/adoption?brief=true', signal, agent: false });
+  const request = get({ host, port, path: '/api/v1/adoption?brief=true', signal, agent: false });
   try {
     const response = await new Promise<IncomingMessage>((resolve, reject) =>
-      asked.on('response', resolve).on('error', reject),
+      request.on('response', resolve).on('error', reject),
     );
-    const { fences } = fieldsOf(JSON.parse((await readBody(response, ANSWER_MAX_BYTES)) ?? ''));
+    const { fences } = fieldsOf(JSON.parse((await readBody(response, RESPONSE_MAX_BYTES)) ?? ''));
     // A fence is named after its pod, with a `:port` suffix if the pod has several fences.
     if (Array.isArray(fences))
-      return [{ name, guards: new Set(fences.map((fence) => String(fieldsOf(fence)['name']).replace(/:\d+$/, ''))) }];
+      return [
+        { name, fencedPods: new Set(fences.map((fence) => String(fieldsOf(fence)['name']).replace(/:\d+$/, ''))) },
+      ];
   } catch (error) {
     // A firewall can also refuse a connection, so the gateway counts as down only if its pod is also not ready.
     if ((error as NodeJS.ErrnoException).code === 'ECONNREFUSED' && !pod.ready) return [];
   } finally {
-    asked.destroy();
+    request.destroy();
   }
-  return [{ name, guards: `it does not respond on port ${port}` }];
+  return [{ name, fencedPods: `it does not respond on port ${port}` }];
 }

@@ -15,11 +15,11 @@ import { STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import type { Family } from '../../proxy/transparent/syscalls.ts';
 
 /** The interval between tests. */
-export const PROOF_INTERVAL_MS = 10_000;
+export const TEST_INTERVAL_MS = 10_000;
 /** The interval after a failed test. */
-export const PROOF_RETRY_MS = 300;
+export const TEST_RETRY_MS = 300;
 /** The rules count as broken after this many failures in a row. */
-export const PROOF_FAILURES_MAX = 3;
+export const TEST_FAILURES_MAX = 3;
 
 export interface RulesWatch {
   /**
@@ -43,8 +43,8 @@ export function isObserving(fences: readonly Fence[]): boolean {
  * query its peers. A peer that does not respond is treated as unfenced, because broken rules may also block the query.
  */
 export async function hasRingReached(stage: Stage, fences: readonly Fence[]): Promise<boolean> {
-  const unsure = fences.filter(({ adoption }) => adoption.machine.origin() !== 'config');
-  const stages = await Promise.all(unsure.map(({ adoption }) => adoption.peerStages()));
+  const unconfigured = fences.filter(({ adoption }) => adoption.machine.origin() !== 'config');
+  const stages = await Promise.all(unconfigured.map(({ adoption }) => adoption.peerStages()));
   return stages.flat().some((one) => STAGE_INDEX[one] >= STAGE_INDEX[stage]);
 }
 
@@ -57,21 +57,24 @@ export function familyOf(address: string): Family {
  * Returns the address families in which the app has sent gossip, or has received it from an allowlisted peer. Returns
  * `presumed` until the fences have seen gossip.
  */
-export function gossipFamilies(fences: readonly Fence[], presumed: readonly Family[]): readonly Family[] {
+export function gossipFamilies(fences: readonly Fence[], defaultFamilies: readonly Family[]): readonly Family[] {
   const peers = fences.flatMap(({ context }) =>
     context.peers
       .records(context.now())
       .filter(({ address, lastSentMs }) => lastSentMs > 0 || context.admission().admits(address)),
   );
-  return peers.length === 0 ? presumed : [...new Set(peers.map(({ address }) => familyOf(address)))];
+  return peers.length === 0 ? defaultFamilies : [...new Set(peers.map(({ address }) => familyOf(address)))];
 }
 
 /**
  * Tests the rules of all fences, and resolves with the first problem. Rejects if the test cannot run at the moment.
  * `presumed` gives the address families to test until the fences have seen gossip.
  */
-export async function proveFences(fences: readonly Fence[], presumed: readonly Family[]): Promise<string | undefined> {
-  const families = gossipFamilies(fences, presumed);
+export async function testFenceRules(
+  fences: readonly Fence[],
+  defaultFamilies: readonly Family[],
+): Promise<string | undefined> {
+  const families = gossipFamilies(fences, defaultFamilies);
   const problems = await Promise.all(fences.map(({ path }) => path.proveRules?.(families)));
   return problems.find((problem) => problem !== undefined);
 }
@@ -82,34 +85,34 @@ export async function proveFences(fences: readonly Fence[], presumed: readonly F
  */
 export function watchRules(
   fences: readonly Fence[],
-  presumed: readonly Family[],
+  defaultFamilies: readonly Family[],
   clock: Clock,
   log: Pick<Log, 'info'>,
 ): RulesWatch {
   let failures = 0;
   let problem: string | undefined;
-  let lastObstacle: string | undefined;
+  let lastTestError: string | undefined;
   let isStopped = false;
   let cancel = () => {};
-  const prove = async (): Promise<void> => {
+  const runTest = async (): Promise<void> => {
     try {
-      const found = isObserving(fences) ? await proveFences(fences, presumed) : undefined;
-      const wouldRemove = found !== undefined && failures + 1 >= PROOF_FAILURES_MAX && !isStopped;
+      const found = isObserving(fences) ? await testFenceRules(fences, defaultFamilies) : undefined;
+      const wouldRemove = found !== undefined && failures + 1 >= TEST_FAILURES_MAX && !isStopped;
       problem = wouldRemove && (await hasRingReached('accept', fences)) ? undefined : found;
     } catch (error) {
       // The test itself could not run, for example for lack of file descriptors. That does not count against the rules.
       problem = undefined;
-      const obstacle = oneLine((error as Error).message);
-      if (obstacle !== lastObstacle && !isStopped)
-        log.info({ fence: fences[0]?.config.name }, `the nftables rules cannot be tested now: ${obstacle}`);
-      lastObstacle = obstacle;
+      const testError = oneLine((error as Error).message);
+      if (testError !== lastTestError && !isStopped)
+        log.info({ fence: fences[0]?.config.name }, `the nftables rules cannot be tested now: ${testError}`);
+      lastTestError = testError;
     }
     failures = problem === undefined ? 0 : failures + 1;
-    if (!isStopped) cancel = clock.after(failures === 0 ? PROOF_INTERVAL_MS : PROOF_RETRY_MS, () => void prove());
+    if (!isStopped) cancel = clock.after(failures === 0 ? TEST_INTERVAL_MS : TEST_RETRY_MS, () => void runTest());
   };
-  void prove();
+  void runTest();
   return {
-    whyBroken: () => (failures >= PROOF_FAILURES_MAX && isObserving(fences) ? problem : undefined),
+    whyBroken: () => (failures >= TEST_FAILURES_MAX && isObserving(fences) ? problem : undefined),
     stop() {
       isStopped = true;
       cancel();

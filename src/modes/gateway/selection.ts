@@ -17,27 +17,27 @@ import type { FenceConfig, TransparentMode } from '../../inputs/config/resolve.t
 import { objectNameOf } from '../../inputs/kubernetes/gossip-ring.ts';
 import { ANNOTATION_PREFIX, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { matchesSelector } from '../../inputs/kubernetes/selector.ts';
-import { type KeptApp, type KeptApps, type Naming, outlastsSelector } from './kept-apps.ts';
-import { appIdOf, hasMemberLabel, installationOf, knownAppOf, TABLE_REVISION } from './known-apps.ts';
+import { type AppNamings, type AppRecord, keepsFencesOutsideSelector, type Naming } from './app-namings.ts';
+import { appIdOf, hasMemberLabel, knownAppOf, releaseAppKeyOf, TABLE_REVISION } from './known-apps.ts';
 import { gossipPorts, listedPorts, type Membership } from './membership.ts';
 import type { OtherGateways } from './other-gateways.ts';
-import { hasSidecar, type Origin, type PodPlan } from './plan.ts';
-import { appsToSetApart } from './umbrella.ts';
+import { hasSidecar, type PodOrigin, type PodPlan } from './plan.ts';
+import { appsNeedingOwnRing } from './umbrella.ts';
 
 const NO_APP = '';
-const SELECTED: Origin = {};
-const WITH_APP_NAME: Origin = { hasAppName: true };
+const SELECTED: PodOrigin = {};
+const WITH_APP_NAME: PodOrigin = { hasAppName: true };
 
-interface Planned {
+interface PlannedMember {
   readonly pod: Pod;
-  readonly origin?: Origin;
+  readonly origin?: PodOrigin;
   readonly plan: PodPlan;
   readonly rings: PodPlan['rings'];
 }
 
 /** State that only a running gateway has. Without it, pods are selected as they would be in a new cluster. */
-export interface Circumstances {
-  readonly kept?: Pick<KeptApps, 'get'>;
+export interface SelectionContext {
+  readonly kept?: Pick<AppNamings, 'get'>;
   readonly otherGateways?: OtherGateways | undefined;
   /** The names of the GossipRings whose rings have or once had fences. */
   readonly ringNames?: readonly string[] | undefined;
@@ -47,7 +47,7 @@ export interface Circumstances {
 interface App {
   readonly pods: readonly Pod[];
   readonly selected: readonly Pod[];
-  readonly kept: KeptApp | undefined;
+  readonly kept: AppRecord | undefined;
 }
 
 /**
@@ -62,57 +62,58 @@ export function isSelected(pod: Pod, { selector }: Pick<GatewayFile, 'selector'>
  * Calls `plan` for each pod that is or may be a member, and returns the results. `pods` comes from the gateway's
  * watches or from the pod file.
  */
-export function selectPods<One extends Planned>(
+export function selectPods<One extends PlannedMember>(
   pods: readonly Pod[],
   settings: Pick<GatewayFile, 'selector' | 'cluster' | 'ports'>,
-  plan: (pod: Pod, origin: Origin) => One,
-  { kept, otherGateways = {}, ringNames = [] }: Circumstances = {},
+  plan: (pod: Pod, origin: PodOrigin) => One,
+  { kept, otherGateways = {}, ringNames = [] }: SelectionContext = {},
 ): readonly One[] {
   const { selector, cluster, ports } = settings;
   const idOf = (pod: Pod) => (pod.finished ? undefined : appIdOf(pod));
   const byApp = new Map(groupBy(pods, (pod) => idOf(pod) ?? NO_APP));
-  const loose = byApp.get(NO_APP) ?? [];
+  const withoutApp = byApp.get(NO_APP) ?? [];
   byApp.delete(NO_APP);
-  const planned = loose.filter((pod) => isSelected(pod, settings)).map((pod) => plan(pod, SELECTED));
+  const planned = withoutApp.filter((pod) => isSelected(pod, settings)).map((pod) => plan(pod, SELECTED));
   // While a gateway of an earlier release is running, all gateways name the rings as that release does. This makes the
   // names change on all nodes together.
-  const isMixed = otherGateways.ofEarlierRelease !== undefined;
-  const maySplit = selector === undefined && cluster === DEFAULT_CLUSTER && !isMixed;
-  const apart = maySplit ? appsToSetApart(byApp, (id) => kept?.get(id)?.naming) : new Set<string>();
+  const hasOlderGateway = otherGateways.ofEarlierRelease !== undefined;
+  const maySplit = selector === undefined && cluster === DEFAULT_CLUSTER && !hasOlderGateway;
+  const separated = maySplit ? appsNeedingOwnRing(byApp, (id) => kept?.get(id)?.naming) : new Set<string>();
 
-  const unasked: App[] = [];
+  const discovered: App[] = [];
   for (const [id, all] of byApp) {
     const known = kept?.get(id);
     const selected = all.filter((pod) => isSelected(pod, settings));
     // If a selector excludes a pod that has MEMBER_LABEL, assume that the user wants to stop fencing that ring.
-    const findsMore =
+    const usesDiscovery =
       selector === undefined ||
-      (outlastsSelector(known) && all.every((pod) => !hasMemberLabel(pod) || isSelected(pod, settings)));
-    const app = { pods: findsMore ? all : selected, selected, kept: known };
-    const naming = isMixed && selected.length > 0 ? 'release' : apart.has(id) ? 'app' : namingFor(app, selector, plan);
+      (keepsFencesOutsideSelector(known) && all.every((pod) => !hasMemberLabel(pod) || isSelected(pod, settings)));
+    const app = { pods: usesDiscovery ? all : selected, selected, kept: known };
+    const naming =
+      hasOlderGateway && selected.length > 0 ? 'release' : separated.has(id) ? 'app' : namingFor(app, selector, plan);
     // An older gateway cannot derive a ring name for a pod without a release label, even if it selects the pod.
-    const isLeftOut = isSuspended(app, otherGateways) && selected.every((pod) => installationOf(pod) === undefined);
-    if (naming === 'table' && (selected.length === 0 || isLeftOut)) unasked.push(app);
+    const isLeftOut = isSuspended(app, otherGateways) && selected.every((pod) => releaseAppKeyOf(pod) === undefined);
+    if (naming === 'table' && (selected.length === 0 || isLeftOut)) discovered.push(app);
     else planned.push(...planApp(app, naming, ports, plan));
   }
 
   const hasHadFences = (app: App): boolean =>
     app.kept?.naming === 'table' ||
-    ofTable(app)
+    knownAppPods(app)
       .slice(0, 1)
       .some((one) => plan(...one).rings?.some(({ cluster }) => ringNames.includes(objectNameOf(cluster))));
-  const admitting = unasked.length > 0 ? admittingOf(planned) : [];
-  for (const app of unasked) {
-    const doubt = app.kept?.isAdvanced ? undefined : whyAdmitted(app, admitting);
+  const allowlists = discovered.length > 0 ? extraAllowlistsOf(planned) : [];
+  for (const app of discovered) {
+    const doubt = app.kept?.isAdvanced ? undefined : whyMayBeInOtherRing(app, allowlists);
     // Any team can configure `admit`, so an allowlist never causes existing fences to be removed.
     const whySkipped =
-      whyNotGuarded(app, otherGateways) ?? (doubt === undefined || hasHadFences(app) ? undefined : doubt);
-    const planDoubted = (pod: Pod, origin: Origin): One =>
+      whySkippedForOtherGateways(app, otherGateways) ?? (doubt === undefined || hasHadFences(app) ? undefined : doubt);
+    const planWithDoubt = (pod: Pod, origin: PodOrigin): One =>
       plan(pod, doubt === undefined ? origin : { ...origin, doubt });
-    if (whySkipped === undefined) planned.push(...planApp(app, 'table', ports, planDoubted));
+    if (whySkipped === undefined) planned.push(...planApp(app, 'table', ports, planWithDoubt));
     else {
-      const skipped: Origin = isSuspended(app, otherGateways) ? { whySkipped, isSuspended: true } : { whySkipped };
-      planned.push(...ofTable(app).map(([pod, origin]) => plan(pod, { ...origin, ...skipped })));
+      const skipped: PodOrigin = isSuspended(app, otherGateways) ? { whySkipped, isSuspended: true } : { whySkipped };
+      planned.push(...knownAppPods(app).map(([pod, origin]) => plan(pod, { ...origin, ...skipped })));
     }
   }
   return planned;
@@ -121,7 +122,7 @@ export function selectPods<One extends Planned>(
 function namingFor(
   { selected, kept }: App,
   selector: GatewayFile['selector'],
-  plan: (pod: Pod, origin: Origin) => Planned,
+  plan: (pod: Pod, origin: PodOrigin) => PlannedMember,
 ): Naming {
   const [first] = selected;
   if (kept?.isAdvanced) return kept.naming;
@@ -129,7 +130,7 @@ function namingFor(
   const asSelected = () => plan(first, SELECTED).plan.rings;
   // At `observe`, an explicit ring name replaces the name from the table.
   if (kept?.naming === 'table') return asSelected()?.some(({ isWritten }) => isWritten) ? 'release' : 'table';
-  const mayLackName = selector === undefined && installationOf(first) === undefined;
+  const mayLackName = selector === undefined && releaseAppKeyOf(first) === undefined;
   return mayLackName && asSelected() === undefined ? 'table' : (kept?.naming ?? 'release');
 }
 
@@ -137,7 +138,7 @@ function namingFor(
  * Returns the app's pods that match a row of KNOWN_APPS. Pods with a sidecar are excluded, because they need no
  * gateway.
  */
-function ofTable({ pods }: App): readonly (readonly [Pod, Origin])[] {
+function knownAppPods({ pods }: App): readonly (readonly [Pod, PodOrigin])[] {
   return pods.flatMap((pod) => {
     const app = hasSidecar(pod) ? undefined : knownAppOf(pod);
     return app === undefined ? [] : [[pod, { app }] as const];
@@ -145,33 +146,33 @@ function ofTable({ pods }: App): readonly (readonly [Pod, Origin])[] {
 }
 
 /** Plans the app's members and their siblings. */
-function planApp<One extends Planned>(
+function planApp<One extends PlannedMember>(
   app: App,
   naming: Naming,
   ports: GatewayFile['ports'],
-  plan: (pod: Pod, origin: Origin) => One,
+  plan: (pod: Pod, origin: PodOrigin) => One,
 ): One[] {
   const { pods, selected, kept } = app;
-  const fitting = naming === 'table' ? ofTable(app) : [];
+  const matching = naming === 'table' ? knownAppPods(app) : [];
   const origin = naming === 'release' ? SELECTED : WITH_APP_NAME;
-  const members = fitting.length > 0 ? fitting.map((one) => plan(...one)) : selected.map((pod) => plan(pod, origin));
+  const members = matching.length > 0 ? matching.map((one) => plan(...one)) : selected.map((pod) => plan(pod, origin));
   if (members.length === pods.length) return members;
-  const taken = new Set(fitting.length > 0 ? fitting.map(([pod]) => pod) : selected);
-  const rings = ringsOf(members);
+  const memberPods = new Set(matching.length > 0 ? matching.map(([pod]) => pod) : selected);
+  const rings = appRingsOf(members);
   // The GossipRings store only the naming, not the siblings' origin. So a gateway on a new node works out which ring
   // the pods would be in if they were members.
   const presumedOrigin = () => {
     if (naming === 'table') return undefined;
     const listing = pods.filter((pod) => listedPorts(pod, ports).length > 0);
     const presumed = (listing.length > 0 ? listing : pods).map((pod) => plan(pod, origin));
-    return siblingOrigin(presumed, ringsOf(presumed));
+    return siblingOrigin(presumed, appRingsOf(presumed));
   };
   // An app has no listed member while its only member is being replaced, or after its members have lost MEMBER_LABEL or
   // no longer match the selector.
   const ofSiblings =
     members.length === 0 && kept?.isAdvanced ? (kept.ofSiblings ?? presumedOrigin()) : siblingOrigin(members, rings);
   const others = pods.flatMap((pod) => {
-    if (taken.has(pod)) return [];
+    if (memberPods.has(pod)) return [];
     if (ofSiblings !== undefined && mayBeSibling(pod, ofSiblings, rings)) return plan(pod, ofSiblings);
     return selected.includes(pod) ? plan(pod, origin) : [];
   });
@@ -179,7 +180,7 @@ function planApp<One extends Planned>(
 }
 
 /** A fence whose allowlist covers more than its ring's pods, with the namespace of its pod. */
-interface Admitting extends Pick<FenceConfig, 'cluster' | 'cidrs' | 'sources'> {
+interface ExtraAllowlist extends Pick<FenceConfig, 'cluster' | 'cidrs' | 'sources'> {
   readonly port: number;
   readonly namespace: string;
 }
@@ -188,7 +189,7 @@ interface Admitting extends Pick<FenceConfig, 'cluster' | 'cidrs' | 'sources'> {
  * Returns the fences with such an allowlist. Duplicates are removed, because every known app is compared with every
  * result.
  */
-function admittingOf(planned: readonly Planned[]): readonly Admitting[] {
+function extraAllowlistsOf(planned: readonly PlannedMember[]): readonly ExtraAllowlist[] {
   const all = planned.flatMap(({ pod: { namespace }, plan }) =>
     plan.fences
       .filter(({ cidrs, sources }) => cidrs.length > 0 || sources.length > 0)
@@ -200,7 +201,7 @@ function admittingOf(planned: readonly Planned[]): readonly Admitting[] {
         namespace,
       })),
   );
-  const keyOf = ({ port, cidrs, sources, namespace }: Admitting) =>
+  const keyOf = ({ port, cidrs, sources, namespace }: ExtraAllowlist) =>
     JSON.stringify([port, cidrs, sources, sources.length > 0 && namespace]);
   return groups(all, keyOf).map(([first]) => first);
 }
@@ -211,12 +212,12 @@ function admittingOf(planned: readonly Planned[]): readonly Admitting[] {
  */
 function isSuspended(app: App, { ofEarlierRevision }: OtherGateways): boolean {
   if (ofEarlierRevision === undefined) return false;
-  const rows = ofTable(app).map(([, origin]) => origin.app);
+  const rows = knownAppPods(app).map(([, origin]) => origin.app);
   return rows.length > 0 && rows.every((row) => row?.since === TABLE_REVISION);
 }
 
 /** Returns why a known app that is not otherwise selected gets no ring because of other gateways. */
-function whyNotGuarded(app: App, others: OtherGateways): string | undefined {
+function whySkippedForOtherGateways(app: App, others: OtherGateways): string | undefined {
   const { ofEarlierRelease, ofEarlierRevision, ofOtherInstallation } = others;
   const older = isSuspended(app, others) ? ofEarlierRevision : ofEarlierRelease;
   if (older !== undefined)
@@ -229,10 +230,10 @@ function whyNotGuarded(app: App, others: OtherGateways): string | undefined {
  * Returns why the app's pods may already belong to another ring. If they got a ring of their own, that ring's fences
  * would treat them as foreign members.
  */
-function whyAdmitted(app: App, admitting: readonly Admitting[]): string | undefined {
-  const unnamed = ofTable(app).filter(([{ annotations }]) => annotations['cluster'] === undefined);
-  const fence = admitting.find(({ port, cidrs, sources, namespace }) => {
-    const pods = unnamed.filter(([pod, { app }]) => gossipPorts(pod, app?.ports ?? []).includes(port));
+function whyMayBeInOtherRing(app: App, allowlists: readonly ExtraAllowlist[]): string | undefined {
+  const unannotatedPods = knownAppPods(app).filter(([{ annotations }]) => annotations['cluster'] === undefined);
+  const fence = allowlists.find(({ port, cidrs, sources, namespace }) => {
+    const pods = unannotatedPods.filter(([pod, { app }]) => gossipPorts(pod, app?.ports ?? []).includes(port));
     if (pods.length === 0) return false;
     // Only fences resolve DNS names, so it is not known here which pods a name covers. Assume that it may cover any pod
     // in the fence's namespace, or in a namespace that appears in the name.
@@ -250,32 +251,34 @@ function whyAdmitted(app: App, admitting: readonly Admitting[]): string | undefi
 interface AppRings {
   readonly all: readonly Membership[];
   /** The rings of the members that have no `cluster` annotation. */
-  readonly usual: readonly Membership[];
+  readonly unannotated: readonly Membership[];
   /** The values of the members' `cluster` annotations. */
   readonly names: ReadonlySet<string | undefined>;
 }
 
-function ringsOf(members: readonly Planned[]): AppRings {
-  const distinct = (some: readonly Planned[]) => {
+function appRingsOf(members: readonly PlannedMember[]): AppRings {
+  const distinct = (some: readonly PlannedMember[]) => {
     // An extra ring contains only the pods that have its port, not their siblings.
     const rings = some.flatMap(({ rings = [] }) => rings).filter(({ isExtra }) => !isExtra);
     return [...new Map(rings.map((ring) => [`${ring.port} ${ring.cluster}`, ring])).values()];
   };
   return {
     all: distinct(members),
-    usual: distinct(members.filter(({ pod }) => pod.annotations['cluster'] === undefined)),
+    unannotated: distinct(members.filter(({ pod }) => pod.annotations['cluster'] === undefined)),
     names: new Set(members.map(({ pod }) => pod.annotations['cluster'])),
   };
 }
 
 function mayBeSibling(
   { hostNetwork, httpPorts, annotations }: Pod,
-  { siblingOf = [] }: Origin,
-  { usual, names }: AppRings,
+  { siblingOf = [] }: PodOrigin,
+  { unannotated, names }: AppRings,
 ): boolean {
   const name = annotations['cluster'];
   const namesOtherRing =
-    name !== undefined && (usual.length > 0 || !names.has(name)) && siblingOf.every(({ cluster }) => cluster !== name);
+    name !== undefined &&
+    (unannotated.length > 0 || !names.has(name)) &&
+    siblingOf.every(({ cluster }) => cluster !== name);
   // A hostNetwork pod has its node's address, which must not be allowlisted on a guess.
   return !hostNetwork && !namesOtherRing && !siblingOf.some(({ port }) => httpPorts?.includes(port));
 }
@@ -285,8 +288,8 @@ function mayBeSibling(
  * one, so that a single annotated pod, such as a canary, does not take the siblings out of their ring. A port with
  * several rings is skipped, because it is unknown which of them the siblings belong to.
  */
-function siblingOrigin([first]: readonly Planned[], { all, usual }: AppRings): Origin | undefined {
-  const siblingOf = groups(usual.length > 0 ? usual : all, ({ port }) => `${port}`)
+function siblingOrigin([first]: readonly PlannedMember[], { all, unannotated }: AppRings): PodOrigin | undefined {
+  const siblingOf = groups(unannotated.length > 0 ? unannotated : all, ({ port }) => `${port}`)
     .flatMap((onPort) => (onPort.length === 1 ? onPort : []))
     .sort((a, b) => a.port - b.port);
   return siblingOf.length === 0 ? undefined : { ...first?.origin, siblingOf };

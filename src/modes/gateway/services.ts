@@ -14,7 +14,7 @@ export const SERVICE_PODS_MAX = 32;
 /** The maximum number of ClusterIP and port pairs per ring. A ring may have a Service for each pod. */
 export const RING_SERVICES_MAX = 1_024;
 
-export interface ServedPod {
+export interface BackendPod {
   readonly pod: Pod;
   /** The rings that the pod is a member of. Undefined if a ring's name is unknown. */
   readonly rings: readonly Pick<Membership, 'cluster' | 'port'>[] | undefined;
@@ -26,16 +26,16 @@ export interface ServedPod {
  */
 export function findRingServices(
   services: readonly Service[],
-  byNamespace: ReadonlyMap<string, readonly ServedPod[]>,
+  byNamespace: ReadonlyMap<string, readonly BackendPod[]>,
 ): ReadonlyMap<string, readonly RingService[]> {
   const found = new Map<string, RingService[]>();
   for (const service of services) {
     const members = byNamespace.get(service.namespace);
-    const here = members && gossipersAmong(members);
+    const here = members && indexGossipPods(members);
     // Most Services are unrelated to gossip, so filter by target port before comparing selectors with every pod.
     for (const port of service.ports.filter(({ target }) => here?.gossipPorts.has(target))) {
       const selected = here?.pods.filter(({ pod }) => selects(service, pod)) ?? [];
-      const ring = ringBehind(port, selected);
+      const ring = ringForServicePort(port, selected);
       if (ring === undefined) continue;
       const ofRing = found.get(ring.cluster) ?? [];
       found.set(ring.cluster, ofRing);
@@ -45,7 +45,7 @@ export function findRingServices(
   return found;
 }
 
-const gossipersAmong = memoize((members: readonly ServedPod[]) => {
+const indexGossipPods = memoize((members: readonly BackendPod[]) => {
   const gossipPorts = new Set<number | string>();
   for (const { pod, rings = [] } of members) {
     for (const { port } of rings) gossipPorts.add(port);
@@ -66,7 +66,7 @@ function portsOf({ containers }: Pod): Pod['containers'][number]['ports'] {
 }
 
 /** A pod and its gossip port. */
-interface Target {
+interface ServiceTarget {
   readonly pod: Pod;
   readonly port: number;
 }
@@ -74,10 +74,10 @@ interface Target {
 /**
  * Returns the ring that a Service port routes to, if there is exactly one. A pod can be in several rings, one per port.
  */
-function ringBehind(
+function ringForServicePort(
   { target }: ServicePort,
-  selected: readonly ServedPod[],
-): { readonly cluster: string; readonly targets: readonly Target[] } | undefined {
+  selected: readonly BackendPod[],
+): { readonly cluster: string; readonly targets: readonly ServiceTarget[] } | undefined {
   const reached = selected.flatMap(({ pod, rings }) => {
     const port = typeof target === 'number' ? target : portsOf(pod).find(({ name }) => name === target)?.port;
     const ring = rings?.find((one) => one.port === port);
@@ -85,15 +85,15 @@ function ringBehind(
   });
   const cluster = reached[0]?.cluster;
   if (cluster === undefined || reached.some((one) => one.cluster !== cluster)) return undefined;
-  const isAlone = selected.every(({ rings }) => rings?.some((ring) => ring.cluster === cluster));
-  return isAlone ? { cluster, targets: reached } : undefined;
+  const selectsOnlyThisRing = selected.every(({ rings }) => rings?.some((ring) => ring.cluster === cluster));
+  return selectsOnlyThisRing ? { cluster, targets: reached } : undefined;
 }
 
 /**
  * Returns one entry for each ClusterIP that has pods of its address family. The entry lists the ready pods. If there
  * are none, it lists the running pods, or else all pods.
  */
-function entriesOf(service: Service, { port }: ServicePort, targets: readonly Target[]): readonly RingService[] {
+function entriesOf(service: Service, { port }: ServicePort, targets: readonly ServiceTarget[]): readonly RingService[] {
   const ready = targets.filter(({ pod }) => pod.ready === true && !pod.leaving);
   const running = targets.filter(({ pod }) => pod.running && !pod.leaving);
   return service.addresses.flatMap((address) => {

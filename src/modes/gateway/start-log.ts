@@ -10,21 +10,21 @@ export interface StartLog {
   readonly sink: FenceSink;
   readonly log: Pick<Log, 'info'>;
   /** Writes the deferred lines. Later lines are written at once. */
-  release(): void;
+  flush(): void;
 }
 
 export function deferStartLog(sink: FenceSink, log: Pick<Log, 'info'>): StartLog {
   const deferred: (() => void)[] = [];
-  let isReleased = false;
+  let isFlushed = false;
   const write = (line: () => void): void => {
-    if (isReleased) line();
+    if (isFlushed) line();
     else deferred.push(line);
   };
   return {
-    sink: { ...sink, say: (...line) => write(() => sink.say(...line)) },
+    sink: { ...sink, log: (...line) => write(() => sink.log(...line)) },
     log: { info: (...line) => write(() => log.info(...line)) },
-    release() {
-      isReleased = true;
+    flush() {
+      isFlushed = true;
       for (const line of deferred.splice(0)) line();
     },
   };

@@ -4,31 +4,31 @@ import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { adviceForGateway, uncoveredPorts } from './extra-ports.ts';
-import { APP_LABEL } from './known-apps.ts';
-import { forecastPod, type KnownPod, type Origin, type PodPlan } from './plan.ts';
+import { APP_NAME_LABEL } from './known-apps.ts';
+import { forecastPod, type PodFacts, type PodOrigin, type PodPlan } from './plan.ts';
 import { selectPods } from './selection.ts';
 
 export interface Survey {
   /** Sorted by name. */
   readonly rings: readonly RingSurvey[];
   /** The pods that have no ring, or whose ring's name is unknown. */
-  readonly others: readonly PlannedPod[];
+  readonly others: readonly SurveyedPod[];
 }
 
 export interface RingSurvey {
   /** The ring's name. */
   readonly cluster: string;
   /** The members, with unfenced ones first. */
-  readonly members: readonly Member[];
+  readonly members: readonly SurveyedMember[];
   /** The pods that are members if they listen on the gossip port. Only the gateway on their node can check that. */
-  readonly siblings: readonly Member[];
+  readonly siblings: readonly SurveyedMember[];
   /** A one-line reason why this may really be several rings. */
   readonly doubt: string | undefined;
 }
 
-interface PlannedPod {
+interface SurveyedPod {
   readonly pod: Pod;
-  readonly origin: Origin;
+  readonly origin: PodOrigin;
   readonly plan: PodPlan;
   /**
    * The gossip ports that a fenced pod lists in addition to those of its rings. Only the gateway on its node can check
@@ -38,16 +38,16 @@ interface PlannedPod {
 }
 
 /** A pod together with one of its gossip ports. */
-export interface Member extends PlannedPod {
+export interface SurveyedMember extends SurveyedPod {
   readonly port: number;
   readonly fence: FenceConfig | undefined;
 }
 
-export function withNamespaces(pods: readonly Pod[], namespaces: readonly Namespace[]): readonly KnownPod[] {
+export function withNamespaces(pods: readonly Pod[], namespaces: readonly Namespace[]): readonly PodFacts[] {
   const byName = new Map(namespaces.map((one) => [one.name, one]));
   return pods.map((pod) => {
     const { annotations = {}, mesh } = byName.get(pod.namespace) ?? {};
-    return { pod, ofNamespace: annotations, namespaceMesh: mesh };
+    return { pod, namespaceAnnotations: annotations, namespaceMesh: mesh };
   });
 }
 
@@ -55,16 +55,16 @@ export function withNamespaces(pods: readonly Pod[], namespaces: readonly Namesp
  * Surveys `pods`, which are the pods that a gateway's watches would list. If `node` is given, the result covers only
  * that node.
  */
-export function surveyPods(pods: readonly KnownPod[], gateway: GatewayFile, node?: string): Survey {
+export function surveyPods(pods: readonly PodFacts[], gateway: GatewayFile, node?: string): Survey {
   const known = new Map(pods.map((one) => [one.pod, one]));
   const planned = selectPods([...known.keys()], gateway, (pod, origin) => {
-    const facts = { ofNamespace: {}, ...known.get(pod), pod, origin };
+    const facts = { namespaceAnnotations: {}, ...known.get(pod), pod, origin };
     const plan = forecastPod(facts, gateway);
     return { pod, origin, plan, rings: plan.rings, unfencedPorts: listedUnfencedPorts(facts, plan) };
   })
     .filter(({ pod }) => !pod.finished && (node === undefined || pod.node === node))
-    .sort((a, b) => compare(nameOf(a.pod), nameOf(b.pod)));
-  const rings = new Map<string, Member[]>();
+    .sort((a, b) => compare(qualifiedName(a.pod), qualifiedName(b.pod)));
+  const rings = new Map<string, SurveyedMember[]>();
   for (const { pod, origin, plan, unfencedPorts } of planned) {
     for (const { cluster, port } of plan.rings ?? []) {
       const fence = plan.fences.find((one) => one.cluster === cluster);
@@ -80,19 +80,19 @@ export function surveyPods(pods: readonly KnownPod[], gateway: GatewayFile, node
           cluster,
           members: [...members.filter(({ fence }) => !fence), ...members.filter(({ fence }) => fence)],
           siblings: all.filter(({ origin }) => origin.siblingOf !== undefined),
-          doubt: doubtOf(members.map(({ pod }) => pod)),
+          doubt: whyMayBeSeveralRings(members.map(({ pod }) => pod)),
         };
       }),
     others: planned.filter(({ plan }) => (plan.rings ?? []).length === 0),
   };
 }
 
-function listedUnfencedPorts(known: KnownPod, { rings = [], fences }: PodPlan): PlannedPod['unfencedPorts'] {
+function listedUnfencedPorts(known: PodFacts, { rings = [], fences }: PodPlan): SurveyedPod['unfencedPorts'] {
   const listed = fences.length === 0 ? [] : uncoveredPorts(known.pod, rings).filter(({ isListed }) => isListed);
   return listed.map((one) => ({ port: one.port, isWan: one.isWan, advice: adviceForGateway(known, one) }));
 }
 
-export function nameOf({ namespace, name }: Pick<Pod, 'namespace' | 'name'>): string {
+export function qualifiedName({ namespace, name }: Pick<Pod, 'namespace' | 'name'>): string {
   return `${namespace}/${name}`;
 }
 
@@ -101,12 +101,12 @@ export function nameOf({ namespace, name }: Pick<Pod, 'namespace' | 'name'>): st
  * name, so by default they also share a ring name. Pods with a `cluster` annotation are ignored, because they were put
  * in the ring on purpose.
  */
-export function doubtOf(members: readonly Pick<Pod, 'labels' | 'annotations'>[]): string | undefined {
-  const unnamed = members.filter(({ annotations }) => annotations['cluster'] === undefined);
-  const apps = new Set(unnamed.flatMap(({ labels }) => labels[APP_LABEL] ?? []));
+export function whyMayBeSeveralRings(members: readonly Pick<Pod, 'labels' | 'annotations'>[]): string | undefined {
+  const unannotated = members.filter(({ annotations }) => annotations['cluster'] === undefined);
+  const apps = new Set(unannotated.flatMap(({ labels }) => labels[APP_NAME_LABEL] ?? []));
   if (apps.size < 2) return undefined;
   const names = [...apps].sort(compare).join(', ');
-  return `its members belong to several apps (${names}): if these are separate rings, add {${APP_LABEL}} to gateway.cluster`;
+  return `its members belong to several apps (${names}): if these are separate rings, add {${APP_NAME_LABEL}} to gateway.cluster`;
 }
 
 function compare(a: string, b: string): number {

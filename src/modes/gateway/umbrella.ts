@@ -5,15 +5,15 @@
 
 import { groups } from '../../base/process/group-by.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import type { Naming } from './kept-apps.ts';
-import { APP_LABEL, hasMemberLabel, KNOWN_APPS, namesOf, RELEASE_LABEL } from './known-apps.ts';
+import type { Naming } from './app-namings.ts';
+import { APP_NAME_LABEL, appNamesOf, hasMemberLabel, KNOWN_APPS, RELEASE_LABEL } from './known-apps.ts';
 import { hasSidecar } from './plan.ts';
 
 /**
  * The app names that get separate rings. Rows from later revisions of the table are excluded: those apps may already
  * share a release's ring through MEMBER_LABEL, and an upgrade must not rename their ring.
  */
-const SEPARATE_APPS = namesOf(KNOWN_APPS.filter(({ since }) => since === undefined));
+const SEPARATE_APPS = appNamesOf(KNOWN_APPS.filter(({ since }) => since === undefined));
 
 /**
  * Returns the IDs of the apps whose ring name must include the app's name. `apps` contains the pods by `appIdOf`, and
@@ -23,28 +23,28 @@ const SEPARATE_APPS = namesOf(KNOWN_APPS.filter(({ since }) => since === undefin
  * An app that already has the default name keeps it. Among new apps, Tempo gets it, or else the first in alphabetical
  * order.
  */
-export function appsToSetApart(
+export function appsNeedingOwnRing(
   apps: ReadonlyMap<string, readonly Pod[]>,
   namingOf: (id: string) => Naming | undefined,
 ): ReadonlySet<string> {
-  const rivals = [...apps].flatMap(([id, pods]) => {
+  const candidates = [...apps].flatMap(([id, pods]) => {
     const { namespace, labels } = pods[0] as Pod;
-    const { [APP_LABEL]: name = '', [RELEASE_LABEL]: release } = labels;
+    const { [APP_NAME_LABEL]: name = '', [RELEASE_LABEL]: release } = labels;
     if (!release || !SEPARATE_APPS.includes(name)) return [];
     const [naming, members] = [namingOf(id), pods.filter(hasMemberLabel)];
     const isNamed = members.length > 0 && members.every(({ annotations }) => annotations['cluster'] !== undefined);
     if (isNamed || (naming === undefined ? members.length === 0 : naming !== 'release')) return [];
     // A sidecar uses the default ring name as its cluster label, so an app with sidecars keeps that name. Cortex and
     // Mimir count as one app, because a migration replaces one with the other in the same ring.
-    const isSettled = naming !== undefined || members.some(hasSidecar);
-    return { id, release: `${namespace}/${release}`, app: name === 'cortex' ? 'mimir' : name, isSettled };
+    const ownsDefaultName = naming !== undefined || members.some(hasSidecar);
+    return { id, release: `${namespace}/${release}`, app: name === 'cortex' ? 'mimir' : name, ownsDefaultName };
   });
-  const apart = groups(rivals, ({ release }) => release).flatMap((ofRelease) => {
-    const settled = ofRelease.flatMap(({ app, isSettled }) => (isSettled ? app : []));
+  const separated = groups(candidates, ({ release }) => release).flatMap((ofRelease) => {
+    const currentOwners = ofRelease.flatMap(({ app, ownsDefaultName }) => (ownsDefaultName ? app : []));
     const names = ofRelease.map(({ app }) => app).sort();
     // Tempo has priority, because its chart configures RELEASE.NAMESPACE as the app's own cluster label.
-    const keepers = settled.length > 0 ? settled : [names.includes('tempo') ? 'tempo' : names[0]];
-    return ofRelease.flatMap(({ id, app }) => (keepers.includes(app) ? [] : id));
+    const nameOwners = currentOwners.length > 0 ? currentOwners : [names.includes('tempo') ? 'tempo' : names[0]];
+    return ofRelease.flatMap(({ id, app }) => (nameOwners.includes(app) ? [] : id));
   });
-  return new Set(apart);
+  return new Set(separated);
 }

@@ -10,45 +10,45 @@ import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
 import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
 import { listPodsAt } from '../../inputs/kubernetes/pod-watch.ts';
 import { MEMBER_LABEL } from './known-apps.ts';
-import { nameOf } from './survey.ts';
+import { qualifiedName } from './survey.ts';
 
 /** The minimum interval between two requests. Each one makes the API server scan all pods in its cache. */
-export const ASK_GAP_MS = 30_000;
+export const LOOKUP_INTERVAL_MS = 30_000;
 /** How long a result is cached. */
-export const ANSWER_LIFE_MS = 300_000;
+export const CACHE_TTL_MS = 300_000;
 
 /**
  * Returns a function that describes the pod at an address in one escaped line. The function queries the API server in
  * the background, and returns undefined until it has a result.
  */
-export function createUnselectedPods(
+export function createUnselectedPodLookup(
   api: KubernetesApi,
   { selector, namespaces }: Pick<GatewayFile, 'selector' | 'namespaces'>,
   clock: Clock,
 ): (address: string) => string | undefined {
   // The size of this cache is limited by the request interval and the expiry time.
-  const answers = new Map<string, { name?: string | undefined; readonly askedMs: number }>();
+  const cache = new Map<string, { name?: string | undefined; readonly requestedMs: number }>();
   let nextMs = 0;
-  const select =
+  const advice =
     selector === undefined ? `label it ${MEMBER_LABEL.key}=${MEMBER_LABEL.value}` : 'add it to gateway.selector';
-  const ask = (address: string) => {
-    const answer: { name?: string | undefined; askedMs: number } = { askedMs: clock.now() };
-    answers.set(address, answer);
-    nextMs = clock.now() + ASK_GAP_MS;
+  const lookUp = (address: string) => {
+    const entry: { name?: string | undefined; requestedMs: number } = { requestedMs: clock.now() };
+    cache.set(address, entry);
+    nextMs = clock.now() + LOOKUP_INTERVAL_MS;
     listPodsAt(api, address, namespaces).then(
       (pods) => {
         const [pod, ...more] = pods.filter((one) => !one.finished && !one.hostNetwork);
-        answer.name = pod === undefined || more.length > 0 ? undefined : escapeText(nameOf(pod));
+        entry.name = pod === undefined || more.length > 0 ? undefined : escapeText(qualifiedName(pod));
       },
       // Ignore errors, because the pod watch already reports problems with the API server.
       () => {},
     );
   };
   return (address) => {
-    for (const [old, { askedMs }] of answers) if (clock.now() - askedMs > ANSWER_LIFE_MS) answers.delete(old);
-    if (!answers.has(address) && clock.now() >= nextMs) ask(address);
-    const name = answers.get(address)?.name;
+    for (const [old, { requestedMs }] of cache) if (clock.now() - requestedMs > CACHE_TTL_MS) cache.delete(old);
+    if (!cache.has(address) && clock.now() >= nextMs) lookUp(address);
+    const name = cache.get(address)?.name;
     if (name === undefined) return undefined;
-    return `${address} is ${name}, which is not selected (if it is a member, ${select} and set its ring with ${ANNOTATION_PREFIX}cluster)`;
+    return `${address} is ${name}, which is not selected (if it is a member, ${advice} and set its ring with ${ANNOTATION_PREFIX}cluster)`;
   };
 }

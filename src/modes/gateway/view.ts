@@ -5,13 +5,13 @@ import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { Watch } from '../../inputs/kubernetes/watch.ts';
 import type { Gateway } from './gateway.ts';
 import type { PodIndex } from './pod-index.ts';
-import type { LocalPod } from './pod-keeper.ts';
-import { nameOf } from './survey.ts';
+import type { LocalPod } from './pod-reconciler.ts';
+import { qualifiedName } from './survey.ts';
 
 interface ViewOptions {
   readonly node: string;
   readonly gateway: Pick<Gateway, 'pods' | 'unfencedPorts'>;
-  readonly podIndex: Pick<PodIndex, 'isKnown' | 'doubts' | 'peerText' | 'podAt' | 'podsOf'>;
+  readonly podIndex: Pick<PodIndex, 'hasSynced' | 'doubts' | 'peerText' | 'podAt' | 'podsOf'>;
   readonly cluster: GatewayState['cluster'];
   /** Describes the unselected pod at an address (unselected-pods.ts). */
   readonly unselectedAt?: (address: string) => string | undefined;
@@ -35,19 +35,19 @@ export function createGatewayView({
     unfencedPorts: () =>
       gateway.unfencedPorts().map((one) => ({
         ...one,
-        ring: showCluster(one.ring),
-        pod: escapeText(one.pod, WORDS_BYTES),
+        ring: escapeRingName(one.ring),
+        pod: escapeText(one.pod, TEXT_MAX_BYTES),
       })),
     apiServer() {
       const problem = watches.map((watch) => watch.problem()).find((why) => why !== undefined);
       return {
-        isKnown: podIndex.isKnown(),
+        isKnown: podIndex.hasSynced(),
         lastAnswerMs: Math.min(...watches.map((watch) => watch.lastAnswerMs())),
-        problem: problem === undefined ? undefined : escapeText(problem, WORDS_BYTES),
+        problem: problem === undefined ? undefined : escapeText(problem, TEXT_MAX_BYTES),
       };
     },
     cluster,
-    doubts: () => new Map([...podIndex.doubts()].map(([cluster, doubt]) => [showCluster(cluster), doubt])),
+    doubts: () => new Map([...podIndex.doubts()].map(([cluster, doubt]) => [escapeRingName(cluster), doubt])),
     // Anyone can cause a rejection, so rejections must not trigger requests to the API server. They always set
     // `unlisted`, which leaves only members that block a stage change to be looked up.
     peerText: (about) =>
@@ -58,24 +58,24 @@ export function createGatewayView({
 }
 
 /** The maximum length of a name or reason in the status. */
-const WORDS_BYTES = 500;
+const TEXT_MAX_BYTES = 500;
 
-function showCluster(cluster: string): string {
+function escapeRingName(cluster: string): string {
   return escapeText(cluster, Buffer.byteLength(cluster));
 }
 
-function podState({ pod, plan, waits, isPortTaken, why }: LocalPod): LocalPodState {
+function podState({ pod, plan, pendingSettings, isPortTaken, why }: LocalPod): LocalPodState {
   const expectsFence = plan.fences.length > 0 && !isPortTaken;
   const state = why === undefined ? 'fenced' : expectsFence ? 'waiting' : 'alone';
   // A fenced pod keeps its fence when its settings become invalid, so the error is reported as a fault.
-  const mistake = state === 'fenced' && plan.alone !== undefined ? [plan.alone.why] : [];
+  const misconfiguration = state === 'fenced' && plan.skipped !== undefined ? [plan.skipped.why] : [];
   return {
-    name: escapeText(nameOf(pod), WORDS_BYTES),
+    name: escapeText(qualifiedName(pod), TEXT_MAX_BYTES),
     state,
-    rings: (plan.rings ?? []).map(({ cluster }) => showCluster(cluster)),
-    why: why === undefined ? undefined : escapeText(why, WORDS_BYTES),
-    faults: [...mistake, ...(waits === undefined ? [] : [waits]), ...plan.warnings].map((fault) =>
-      escapeText(fault, WORDS_BYTES),
+    rings: (plan.rings ?? []).map(({ cluster }) => escapeRingName(cluster)),
+    why: why === undefined ? undefined : escapeText(why, TEXT_MAX_BYTES),
+    faults: [...misconfiguration, ...(pendingSettings === undefined ? [] : [pendingSettings]), ...plan.warnings].map(
+      (fault) => escapeText(fault, TEXT_MAX_BYTES),
     ),
   };
 }

@@ -17,13 +17,13 @@ import type { Watch } from '../../inputs/kubernetes/watch.ts';
 import { hasToken, type WriteToken } from '../../report/admin/auth.ts';
 import { type AdminResponse, failure } from '../../report/admin/http.ts';
 import { found } from '../../report/findings/finding.ts';
-import type { RingObjects } from '../gateway/cluster.ts';
-import type { KnownMember } from '../gateway/gateway.ts';
-import { BY_SELECTOR, type KeptApp, NAMINGS } from '../gateway/kept-apps.ts';
+import { type AppRecord, BY_SELECTOR, NAMINGS } from '../gateway/app-namings.ts';
+import type { GossipRingView } from '../gateway/cluster-watch.ts';
+import type { PlannedMember } from '../gateway/gateway.ts';
 import { pendingGateways } from '../gateway/pending-gateways.ts';
 import { readRingLabels, ringLabelsOf } from '../gateway/ring-labels.ts';
+import { UNRESPONSIVE_AFTER_MS } from './collect-reports.ts';
 import { Follower, type FollowerOptions } from './follower.ts';
-import { SILENT_AFTER_MS } from './gather.ts';
 import { Leader } from './leader.ts';
 import { digestOf, type RingStatus, readStatus } from './status.ts';
 
@@ -31,14 +31,14 @@ import { digestOf, type RingStatus, readStatus } from './status.ts';
  * How often the gateway checks who the leader is, and retries pending stage changes on fences that were busy or are
  * new.
  */
-const LOOK_MS = 1_000;
+const TICK_MS = 1_000;
 /** How long a stopping gateway tries to release the Lease. */
-const RESIGN_WITHIN_MS = 2_000;
+const LEASE_RELEASE_TIMEOUT_MS = 2_000;
 /**
  * If the CRD is still missing this long after startup, treat it as not installed and drop the specs cached in the pod
  * file.
  */
-const WITHOUT_CRD_MS = 120_000;
+const CRD_GRACE_MS = 120_000;
 const WHY_MAX_BYTES = 700;
 
 /** Identifies a gateway that the Helm chart installed. */
@@ -50,7 +50,7 @@ export interface Installation {
   readonly pod: string;
 }
 
-export interface CoordinationOptions extends Omit<FollowerOptions, 'statusOf' | 'isLed' | 'isNew'> {
+export interface CoordinationOptions extends Omit<FollowerOptions, 'statusOf' | 'hasLeader' | 'isNew'> {
   readonly api: WritableApi;
   readonly clock: Clock;
   readonly log: Pick<Log, 'info' | 'warn'>;
@@ -60,37 +60,37 @@ export interface CoordinationOptions extends Omit<FollowerOptions, 'statusOf' | 
   readonly installation: Installation;
   readonly token: WriteToken;
   /** All selected pods. Undefined while the gateway's list may be out of date. */
-  members(): readonly KnownMember[] | undefined;
+  members(): readonly PlannedMember[] | undefined;
   /** Called when `ringSettings`, `keptApps` or `isListing` may have changed. */
   onSettings(): void;
 }
 
-export class Coordination implements RingObjects {
+export class Coordination implements GossipRingView {
   readonly follower: Follower;
   readonly #options: CoordinationOptions;
-  readonly #objects: Watch<RingObject>;
+  readonly #gossipRings: Watch<RingObject>;
   readonly #election: Election;
   /**
    * Caches the parsed status of each GossipRing, so that it is not parsed again whenever another GossipRing changes.
    */
-  readonly #read = new WeakMap<RingObject, RingStatus | undefined>();
+  readonly #parsedStatuses = new WeakMap<RingObject, RingStatus | undefined>();
   /** The statuses of the GossipRings that currently represent a ring, keyed by GossipRing name. */
   #statuses: ReadonlyMap<string, RingStatus> = new Map();
   /**
    * The statuses of rings that currently have no pods, keyed by GossipRing name. They preserve the stage for future
    * pods.
    */
-  #resting: ReadonlyMap<string, RingStatus> = new Map();
+  #statusesWithoutPods: ReadonlyMap<string, RingStatus> = new Map();
   /** The GossipRing that each status was read from. */
-  readonly #origins = new WeakMap<RingStatus, ClusterRing['object']>();
+  readonly #statusSources = new WeakMap<RingStatus, ClusterRing['object']>();
   #settings: { readonly digest: string; readonly byName: Readonly<Record<string, unknown>> } | undefined;
-  #keptApps: readonly KeptApp[] = [];
+  #appRecords: readonly AppRecord[] = [];
   /** The UID of the Lease that was used to filter `#keptApps`. */
-  #keptUid: string | undefined;
+  #appRecordsLeaseUid: string | undefined;
   #term: { readonly leader: Leader; readonly gateways: PodWatch; readonly installation: string } | undefined;
   /** Whether the CRD has been missing since startup, for longer than an API server takes to start. */
-  #isWithoutCrd = false;
-  #isChanged = false;
+  #isCrdMissing = false;
+  #isProcessingQueued = false;
   #isStopped = false;
   #startedMs = 0;
   #cancel = () => {};
@@ -98,23 +98,26 @@ export class Coordination implements RingObjects {
   constructor(options: CoordinationOptions) {
     const { api, clock, settings, installation, token } = options;
     this.#options = options;
-    const onChange = () => this.#changed();
-    this.#objects = createRingWatch(settings().namespaces, { api, clock, onChange, onProblem: options.onSettings });
+    const onChange = () => this.#scheduleProcessing();
+    this.#gossipRings = createRingWatch(settings().namespaces, { api, clock, onChange, onProblem: options.onSettings });
     this.#election = new Election({
       ...{ api, clock, namespace: installation.namespace, name: installation.release, identity: installation.pod },
       mayLead: () =>
         hasToken(token) &&
-        this.#objects.synced() &&
-        this.#objects.problem() === undefined &&
+        this.#gossipRings.synced() &&
+        this.#gossipRings.problem() === undefined &&
         options.members() !== undefined,
       problem: () => this.#term?.leader.problem(),
     });
     this.follower = new Follower({
       ...options,
-      statusOf: (ring) => this.#own(this.#statuses.get(objectNameOf(ring)) ?? this.#resting.get(objectNameOf(ring))),
+      statusOf: (ring) =>
+        this.#ifOwnInstallation(
+          this.#statuses.get(objectNameOf(ring)) ?? this.#statusesWithoutPods.get(objectNameOf(ring)),
+        ),
       isNew: (ring) =>
-        hasToken(token) && this.#objects.synced() && !this.#statuses.get(objectNameOf(ring))?.stages?.length,
-      isLed: () => 'holder' in this.#leader(),
+        hasToken(token) && this.#gossipRings.synced() && !this.#statuses.get(objectNameOf(ring))?.stages?.length,
+      hasLeader: () => 'holder' in this.#leader(),
     });
   }
 
@@ -122,24 +125,28 @@ export class Coordination implements RingObjects {
    * Handles the leader's request for a report. A stopped gateway fences nothing, so it returns an error instead of
    * making its node look healthy.
    */
-  readonly answer = async (question: string, token: string): Promise<AdminResponse> =>
-    this.#isStopped ? failure(503, 'it has retired, or is shutting down') : this.follower.answer(question, token);
+  readonly handleReportRequest = async (question: string, token: string): Promise<AdminResponse> =>
+    this.#isStopped
+      ? failure(503, 'it has retired, or is shutting down')
+      : this.follower.handleReportRequest(question, token);
 
   isListing(): boolean {
-    return !this.#objects.synced() && this.#objects.problem() === undefined;
+    return !this.#gossipRings.synced() && this.#gossipRings.problem() === undefined;
   }
 
   ringSettings(): Readonly<Record<string, unknown>> | undefined {
-    return this.#settings?.byName ?? (this.#isWithoutCrd ? {} : undefined);
+    return this.#settings?.byName ?? (this.#isCrdMissing ? {} : undefined);
   }
 
   ringNames(): readonly string[] | undefined {
-    if (!this.#objects.synced()) return undefined;
-    return [...this.#statuses, ...this.#resting].flatMap(([name, { stages }]) => (stages?.length ? name : []));
+    if (!this.#gossipRings.synced()) return undefined;
+    return [...this.#statuses, ...this.#statusesWithoutPods].flatMap(([name, { stages }]) =>
+      stages?.length ? name : [],
+    );
   }
 
-  keptApps(): readonly KeptApp[] {
-    return this.#keptApps;
+  appRecords(): readonly AppRecord[] {
+    return this.#appRecords;
   }
 
   /** Returns the state of all rings in the cluster, as the leader has written it to the GossipRings. */
@@ -149,9 +156,9 @@ export class Coordination implements RingObjects {
     const local = new Map(this.#options.rings().map(({ name, fences }) => [objectNameOf(name), fences]));
     const nowMs = this.#options.clock.now();
     const rings = [...this.#statuses].flatMap(([name, status]) => {
-      const ring = clusterRingOf(this.#own(status), this.#origins.get(status));
+      const ring = clusterRingOf(this.#ifOwnInstallation(status), this.#statusSources.get(status));
       if (ring === undefined) return [];
-      return predatesStep(status, local.get(name) ?? [], nowMs) ? { ...ring, isOutdated: true } : ring;
+      return isStatusOutdated(status, local.get(name) ?? [], nowMs) ? { ...ring, isOutdated: true } : ring;
     });
     return {
       leader: escapeText(leader.holder, 253),
@@ -163,9 +170,9 @@ export class Coordination implements RingObjects {
   start(): void {
     const { clock } = this.#options;
     this.#startedMs = clock.now();
-    this.#objects.start();
+    this.#gossipRings.start();
     this.#election.start();
-    this.#cancel = every(clock, LOOK_MS, () => this.#look());
+    this.#cancel = every(clock, TICK_MS, () => this.#tick());
   }
 
   /** Stops coordinating and releases the Lease. Never rejects. */
@@ -173,17 +180,17 @@ export class Coordination implements RingObjects {
     if (this.#isStopped) return;
     this.#isStopped = true;
     this.#cancel();
-    this.#objects.stop();
+    this.#gossipRings.stop();
     this.#endTerm();
-    await this.#election.stop(timeoutSignal(this.#options.clock, RESIGN_WITHIN_MS));
+    await this.#election.stop(timeoutSignal(this.#options.clock, LEASE_RELEASE_TIMEOUT_MS));
   }
 
   #leader(): ReturnType<Election['leader']> {
     if (this.#isStopped) return { why: 'this gateway has retired' };
     if (!hasToken(this.#options.token))
       return { why: 'there is no write token, which gateways need to sign their reports' };
-    if (this.#objects.isMissing()) return { why: 'the CRD gossiprings.ringfence.dev is not installed' };
-    const problem = this.#objects.problem();
+    if (this.#gossipRings.isMissing()) return { why: 'the CRD gossiprings.ringfence.dev is not installed' };
+    const problem = this.#gossipRings.problem();
     return problem === undefined ? this.#election.leader() : { why: problem };
   }
 
@@ -191,34 +198,35 @@ export class Coordination implements RingObjects {
    * Returns the status only if this installation wrote it. A status left by an earlier installation must not change any
    * fence's stage.
    */
-  #own(status: RingStatus | undefined): RingStatus | undefined {
+  #ifOwnInstallation(status: RingStatus | undefined): RingStatus | undefined {
     return status?.installation === this.#election.uid() ? status : undefined;
   }
 
-  #changed(): void {
-    if (this.#isChanged) return;
-    this.#isChanged = true;
+  #scheduleProcessing(): void {
+    if (this.#isProcessingQueued) return;
+    this.#isProcessingQueued = true;
     // Changes arrive in bursts, so they are handled together.
     queueMicrotask(() => {
-      this.#isChanged = false;
-      if (this.#objects.synced()) this.#takeObjects();
+      this.#isProcessingQueued = false;
+      if (this.#gossipRings.synced()) this.#processGossipRings();
     });
   }
 
-  #takeObjects(): void {
+  #processGossipRings(): void {
     const statuses = new Map<string, RingStatus>();
-    const resting = new Map<string, RingStatus>();
+    const withoutPods = new Map<string, RingStatus>();
     const byName = new Map<string, unknown>();
     let hasNewSpec = false;
-    for (const object of this.#objects.objects().toSorted(rulingFirst)) {
-      const isNew = !this.#read.has(object);
-      if (isNew) this.#read.set(object, readStatus(object.status));
-      const status = this.#read.get(object);
-      if (isNew && status !== undefined) this.#origins.set(status, { namespace: object.namespace, name: object.name });
+    for (const object of this.#gossipRings.objects().toSorted(rulingFirst)) {
+      const isNew = !this.#parsedStatuses.has(object);
+      if (isNew) this.#parsedStatuses.set(object, readStatus(object.status));
+      const status = this.#parsedStatuses.get(object);
+      if (isNew && status !== undefined)
+        this.#statusSources.set(status, { namespace: object.namespace, name: object.name });
       hasNewSpec ||= isNew && status?.observedGeneration !== object.generation;
       if (statuses.has(object.name)) continue;
       if (status?.ring !== undefined) statuses.set(object.name, status);
-      if (status?.ring === undefined && status?.stages !== undefined) resting.set(object.name, status);
+      if (status?.ring === undefined && status?.stages !== undefined) withoutPods.set(object.name, status);
       const settings = { ...status?.settings, ...readRingLabels(status ?? {}) };
       if (Object.keys(settings).length > 0 && !byName.has(object.name)) byName.set(object.name, settings);
     }
@@ -230,46 +238,47 @@ export class Coordination implements RingObjects {
       if (!statuses.has(key) && !byName.has(key) && Object.keys(labels).length > 0) byName.set(key, labels);
     }
     this.#statuses = statuses;
-    this.#resting = resting;
+    this.#statusesWithoutPods = withoutPods;
     const settings = Object.fromEntries(byName);
     const { release } = this.#options.installation;
     // Also compare the Lease's UID, because a previous installation may have had the same release name. If the Lease is
     // deleted, each gateway's own records preserve the ring names.
-    this.#keptUid = this.#election.uid();
+    this.#appRecordsLeaseUid = this.#election.uid();
     const isOurs = (status: RingStatus) =>
-      status.release === release && (this.#keptUid === undefined || status.installation === this.#keptUid);
-    this.#keptApps = [...statuses.values()].filter(isOurs).flatMap(keptAppsOf);
-    const digest = digestOf([settings, this.#keptApps, this.ringNames()]);
+      status.release === release &&
+      (this.#appRecordsLeaseUid === undefined || status.installation === this.#appRecordsLeaseUid);
+    this.#appRecords = [...statuses.values()].filter(isOurs).flatMap(appRecordsOf);
+    const digest = digestOf([settings, this.#appRecords, this.ringNames()]);
     if (digest !== this.#settings?.digest) {
       this.#settings = { digest, byName: settings };
       this.#options.onSettings();
     }
-    this.follower.takeSteps();
-    if (hasNewSpec) this.#term?.leader.wake();
+    this.follower.applySteps();
+    if (hasNewSpec) this.#term?.leader.requestRound();
   }
 
-  #look(): void {
+  #tick(): void {
     const { clock } = this.#options;
-    if (!this.#isWithoutCrd && this.#objects.isMissing() && clock.now() - this.#startedMs > WITHOUT_CRD_MS) {
-      this.#isWithoutCrd = true;
+    if (!this.#isCrdMissing && this.#gossipRings.isMissing() && clock.now() - this.#startedMs > CRD_GRACE_MS) {
+      this.#isCrdMissing = true;
       this.#options.onSettings();
     }
-    if (this.#keptUid !== this.#election.uid()) this.#changed();
+    if (this.#appRecordsLeaseUid !== this.#election.uid()) this.#scheduleProcessing();
     const installation = this.#election.isLeader() ? this.#election.uid() : undefined;
     if (this.#term?.installation !== installation) this.#endTerm();
     if (installation !== undefined) this.#term ??= this.#beginTerm(installation);
-    this.follower.takeSteps();
+    this.follower.applySteps();
   }
 
   #beginTerm(uid: string) {
-    const { api, clock, log, settings, ask, members, installation } = this.#options;
+    const { api, clock, log, settings, queryGateway, members, installation } = this.#options;
     log.info({}, 'this gateway is now the leader: it collects reports from all nodes, and updates the GossipRings');
     let wasSynced = false;
     const gateways = createPodWatch({
       ...{ api, clock, namespaces: [installation.namespace] },
       selector: [`app.kubernetes.io/name=ringfence,app.kubernetes.io/instance=${installation.release}`],
       onChange() {
-        if (!wasSynced && gateways.synced()) leader.wake();
+        if (!wasSynced && gateways.synced()) leader.requestRound();
         wasSynced = gateways.synced();
       },
       onProblem() {},
@@ -280,14 +289,14 @@ export class Coordination implements RingObjects {
         clock,
         log,
         settings,
-        ask,
+        queryGateway,
         identity: installation.pod,
         installation: uid,
         release: installation.release,
       },
       isLeader: () => this.#election.isLeader(),
       pods: members,
-      objects: () => this.#objects.objects(),
+      objects: () => this.#gossipRings.objects(),
       gatewayProblems: () => {
         const refusal = this.#options.settingsProblem();
         return [
@@ -319,18 +328,18 @@ export class Coordination implements RingObjects {
  * Whether one of the fences has just entered a stage that the status does not list yet. If the status lags for longer
  * than SILENT_AFTER_MS, it reports the node as unresponsive instead.
  */
-function predatesStep({ stages = [] }: RingStatus, fences: readonly FenceState[], nowMs: number): boolean {
+function isStatusOutdated({ stages = [] }: RingStatus, fences: readonly FenceState[], nowMs: number): boolean {
   return fences.some(({ adoption: { machine } }) => {
-    const isRecent = nowMs - machine.sinceMs() < SILENT_AFTER_MS;
+    const isRecent = nowMs - machine.sinceMs() < UNRESPONSIVE_AFTER_MS;
     return isRecent && !machine.starting() && !stages.includes(machine.stage());
   });
 }
 
-function keptAppsOf({ namings = {}, stages = [], step }: RingStatus): readonly KeptApp[] {
+function appRecordsOf({ namings = {}, stages = [], step }: RingStatus): readonly AppRecord[] {
   const isAdvanced = step !== undefined || stages.some((stage) => stage !== 'observe');
-  return Object.entries(namings).flatMap(([id, written]): KeptApp | [] => {
-    if (written === BY_SELECTOR) return { id, naming: 'release', isAdvanced, isBySelector: true };
-    const naming = NAMINGS.find((one) => one === written);
+  return Object.entries(namings).flatMap(([id, storedNaming]): AppRecord | [] => {
+    if (storedNaming === BY_SELECTOR) return { id, naming: 'release', isAdvanced, isBySelector: true };
+    const naming = NAMINGS.find((one) => one === storedNaming);
     return naming === undefined ? [] : { id, naming, isAdvanced };
   });
 }

@@ -16,15 +16,16 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
   const conditionOf = (status: RingStatus | undefined, wanted: string) =>
     status?.conditions.find(({ type }) => type === wanted);
   const events: RingEvent[] = [];
-  for (const [type, bad] of [
+  for (const [type, badStatus] of [
     ['Isolated', 'False'],
     ['Stalled', 'True'],
   ] as const) {
-    const [was, is] = [conditionOf(before, type), conditionOf(after, type)];
-    if (is === undefined || is.reason === was?.reason) continue;
-    if (is.status === bad) events.push({ type: 'Warning', reason: is.reason, message: is.message });
-    else if (type === 'Isolated' && was?.status === bad)
-      events.push({ type: 'Normal', reason: is.reason, message: is.message });
+    const [previous, current] = [conditionOf(before, type), conditionOf(after, type)];
+    if (current === undefined || current.reason === previous?.reason) continue;
+    if (current.status === badStatus)
+      events.push({ type: 'Warning', reason: current.reason, message: current.message });
+    else if (type === 'Isolated' && previous?.status === badStatus)
+      events.push({ type: 'Normal', reason: current.reason, message: current.message });
   }
   // If the ring has also merged, the Isolated condition reports the merge, so the cut-off needs its own Event.
   if (after.verdict === 'CutOff' && before?.verdict !== 'CutOff' && !events.some(({ reason }) => reason === 'CutOff'))
@@ -36,14 +37,14 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
   }
   // Earlier releases also store the findings in these two fields, and each distinct message in them gets an Event. Any
   // other finding gets one Event per code, whichever pods it affects.
-  const keptIn = (status?: RingStatus) => [status?.labelProblem, ...(status?.gatewayProblems ?? [])];
+  const legacyMessagesOf = (status?: RingStatus) => [status?.labelProblem, ...(status?.gatewayProblems ?? [])];
   // A status from an earlier release or CRD lacks `allFindings`. It is then unknown which findings are new, so none is
   // treated as new.
   const known = before?.allFindings ?? (before?.ring === undefined ? [] : allFindings);
   for (const { code, text } of allFindings) {
     const { reason, effect, hasEvent } = rowOf({ code }).object ?? {};
-    const isKnown = keptIn(after).includes(text)
-      ? keptIn(before).includes(text)
+    const isKnown = legacyMessagesOf(after).includes(text)
+      ? legacyMessagesOf(before).includes(text)
       : known.some((one) => one.code === code);
     if (reason !== undefined && (effect === undefined || hasEvent) && !isKnown)
       events.push({ type: 'Warning', reason, message: text });

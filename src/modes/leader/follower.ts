@@ -6,7 +6,7 @@
 import type { Clock } from '../../base/process/clock.ts';
 import { groupBy } from '../../base/process/group-by.ts';
 import type { Evidence } from '../../control/adoption/readiness/evidence.ts';
-import { isForeigner } from '../../control/adoption/readiness/standing.ts';
+import { isForeignMember } from '../../control/adoption/readiness/ownership.ts';
 import { foreignAddressesIn, nearestPossible } from '../../control/adoption/stage-guard.ts';
 import type { GatewayAddress, RingLeader } from '../../control/fence/leader.ts';
 import { type FenceState, natEndpointOf } from '../../control/fence/state.ts';
@@ -14,68 +14,68 @@ import { objectionKey } from '../../control/ring/next-step.ts';
 import type { RingReport } from '../../control/ring/report.ts';
 import type { Ring } from '../../control/ring/ring.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
-import { isLiving } from '../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import type { GossipView } from '../../core/gossip/view.ts';
 import { lowestOf, STAGES } from '../../core/policy/stage.ts';
 import { escapeText, hexOf } from '../../core/protocol/codec/text.ts';
 import { sayObjection } from '../../report/admin/gateway-status.ts';
 import { type AdminResponse, failure, JSON_TYPE } from '../../report/admin/http.ts';
-import { knocksOf } from '../../report/admin/overview/knocks.ts';
+import { foreignTrafficOf } from '../../report/admin/overview/foreign-traffic.ts';
 import { ringVerdict } from '../../report/admin/overview/verdict.ts';
-import { isNotable, oneOfEachCode, told } from '../../report/findings/finding.ts';
+import { isNotable, oneOfEachCode, withFenceNames } from '../../report/findings/finding.ts';
 import { cutOffFacts } from '../../report/findings/of-cut-off.ts';
 import type { FenceSurroundings } from '../../report/findings/of-fence.ts';
 import { ringFindings } from '../../report/findings/of-process.ts';
-import { foreignersIn, readingOf } from '../../report/findings/reading.ts';
-import type { LocalPod } from '../gateway/pod-keeper.ts';
-import { nameOf } from '../gateway/survey.ts';
-import { askForFleetStep, followFleetStep, lastPassedStep, reportSteps } from './fleet-steps.ts';
-import type { AskGateway } from './gather.ts';
+import { foreignMembersIn, readingOf } from '../../report/findings/reading.ts';
+import type { LocalPod } from '../gateway/pod-reconciler.ts';
+import { qualifiedName } from '../gateway/survey.ts';
+import type { QueryGateway } from './collect-reports.ts';
+import { applyFleetStep, latestFleetStepOf, queryPeersForFleetStep, reportSteps } from './fleet-steps.ts';
 import {
   LISTED_MAX,
   type NodeReport,
-  type Question,
-  questionSchema,
   type ReportedRing,
+  type ReportRequest,
   type RosterFence,
+  reportRequestSchema,
   SIGNATURE_HEADER,
   signReport,
 } from './messages.ts';
-import { findOutsideMembers, type ListingStatus } from './outside-members.ts';
+import { type AllowlistStatus, findOutsideMembers } from './outside-members.ts';
 import { digestOf, type RingStatus } from './status.ts';
-import { mustTake } from './step.ts';
-import { BACK_STAGE, pinnedStage } from './way-back.ts';
+import { needsStep } from './step.ts';
+import { pinnedStage, STEP_BACK_STAGE } from './step-back.ts';
 
 /**
  * A roster expires if the leader has not confirmed it for this long. The fences then query each other directly again.
  */
-export const ROSTER_LIFE_MS = 20_000;
+export const ROSTER_TTL_MS = 20_000;
 
 /**
  * If the leader has not requested a report on a ring for `after` milliseconds, the gateway queries other gateways for a
  * `--fleet` command that it may have missed. It repeats the query every `askEvery` milliseconds.
  */
-const UNLED_MS = { after: 10_000, askEvery: 3_000 } as const;
+const LEADERLESS_MS = { after: 10_000, askEvery: 3_000 } as const;
 
 const WAITING_MAX_BYTES = 500;
 
 export interface FollowerOptions extends Omit<FenceSurroundings, 'gateway'> {
   readonly clock: Clock;
   readonly node: string;
-  readonly ask: AskGateway;
+  readonly queryGateway: QueryGateway;
   rings(): readonly Ring[];
   gateway(): GatewayState;
   localPods(): readonly LocalPod[];
-  isPlacedHere(pod: NonNullable<Question['pod']>): Promise<boolean>;
+  isPlacedHere(pod: NonNullable<ReportRequest['pod']>): Promise<boolean>;
   /** Returns the status of the ring's GossipRing, if a leader of this installation wrote it. */
   statusOf(ring: string): RingStatus | undefined;
   /** Whether no leader has ever seen a fence of the ring, as is the case right after installation. */
   isNew(ring: string): boolean;
   /** Whether there is a working leader. */
-  isLed(): boolean;
+  hasLeader(): boolean;
 }
 
-interface KeptRoster {
+interface CachedRoster {
   readonly digest: string;
   readonly fences: ReadonlyMap<string, readonly RosterFence[]>;
   readonly gateways: readonly GatewayAddress[];
@@ -89,38 +89,38 @@ interface KeptRoster {
 
 export class Follower {
   readonly #options: FollowerOptions;
-  #rosters: ReadonlyMap<string, KeptRoster> = new Map();
-  #lastQuestionMs = 0;
-  readonly #askedMs = new WeakMap<Ring, number>();
+  #rosters: ReadonlyMap<string, CachedRoster> = new Map();
+  #lastRequestMs = 0;
+  readonly #lastPeerQueryMs = new WeakMap<Ring, number>();
 
   constructor(options: FollowerOptions) {
     this.#options = options;
   }
 
   leaderOf(ring: string): RingLeader {
-    const { clock, statusOf, isLed } = this.#options;
+    const { clock, statusOf, hasLeader } = this.#options;
     return {
-      decides(ownStage) {
+      controlsStage(ownStage) {
         const status = statusOf(ring);
         if (status === undefined) return false;
         // A manual stage change stays in effect even while there is no leader.
         if (status.heldAt !== undefined || (status.raisedTo !== undefined && ownStage === undefined)) return true;
-        return isLed() && (ownStage === undefined || ownStage === status.goal);
+        return hasLeader() && (ownStage === undefined || ownStage === status.goal);
       },
-      reached() {
+      lastKnownStage() {
         const { step, stages = [], fleetStep } = statusOf(ring) ?? {};
         return lowestOf([step?.to ?? stages[0], fleetStep?.stage]);
       },
-      fleetStep: () => lastPassedStep([statusOf(ring)]),
+      fleetStep: () => latestFleetStepOf([statusOf(ring)]),
       stages() {
-        const { step, stages = [] } = (isLed() && statusOf(ring)) || {};
+        const { step, stages = [] } = (hasLeader() && statusOf(ring)) || {};
         return step === undefined ? stages : [step.to];
       },
-      goal: () => (isLed() ? statusOf(ring)?.goal : undefined),
+      targetStage: () => (hasLeader() ? statusOf(ring)?.goal : undefined),
       isNew: () => this.#options.isNew(ring),
       fencesAt: (address) => {
         const roster = this.#rosters.get(ring);
-        const fences = roster && clock.now() - roster.confirmedMs <= ROSTER_LIFE_MS && roster.fences.get(address);
+        const fences = roster && clock.now() - roster.confirmedMs <= ROSTER_TTL_MS && roster.fences.get(address);
         return fences ? { outcome: 'fences', fences } : undefined;
       },
       gatheredMs: () => this.#rosters.get(ring)?.gatheredMs ?? 0,
@@ -136,10 +136,10 @@ export class Follower {
    * Applies each ring's pending stage change to the fences that have not made it yet. A busy fence is retried on the
    * next call.
    */
-  takeSteps(): void {
+  applySteps(): void {
     for (const ring of this.#options.rings()) {
-      this.takeStep(ring, ring.fences);
-      this.#askWhileUnled(ring);
+      this.applyStep(ring, ring.fences);
+      this.#queryPeersWithoutLeader(ring);
     }
   }
 
@@ -147,50 +147,54 @@ export class Follower {
    * Applies the pending stage change to the given fences of one ring. They do not have to be registered with the ring
    * yet.
    */
-  takeStep(ring: Ring, fences: readonly FenceState[]): void {
+  applyStep(ring: Ring, fences: readonly FenceState[]): void {
     const status = this.#options.statusOf(ring.name);
-    followFleetStep(ring, fences, status);
+    applyFleetStep(ring, fences, status);
     const { step, wentBack } = status ?? {};
     if (step === undefined) return;
     for (const { config, adoption } of fences) {
       const ownStage = wentBack ? pinnedStage(config) : config.ownStage;
-      if (!mustTake(step, { stage: adoption.machine.stage(), floor: config.floor, ownStage })) continue;
+      if (!needsStep(step, { stage: adoption.machine.stage(), floor: config.floor, ownStage })) continue;
       const stage = nearestPossible(step.to, config);
       void adoption.machine.request({ stage, force: false, origin: 'ring', by: 'the leader' });
     }
   }
 
-  #askWhileUnled(ring: Ring): void {
-    const { clock, localPods, ask } = this.#options;
+  #queryPeersWithoutLeader(ring: Ring): void {
+    const { clock, localPods, queryGateway } = this.#options;
     const since = (ms = Number.NEGATIVE_INFINITY) => clock.now() - ms;
-    if (since(this.#rosters.get(ring.name)?.confirmedMs) < UNLED_MS.after) return;
-    if (since(this.#askedMs.get(ring)) < UNLED_MS.askEvery) return;
-    this.#askedMs.set(ring, clock.now());
-    askForFleetStep(ring, new Set(localPods().flatMap(({ pod }) => pod.addresses)), ask);
+    if (since(this.#rosters.get(ring.name)?.confirmedMs) < LEADERLESS_MS.after) return;
+    if (since(this.#lastPeerQueryMs.get(ring)) < LEADERLESS_MS.askEvery) return;
+    this.#lastPeerQueryMs.set(ring, clock.now());
+    queryPeersForFleetStep(ring, new Set(localPods().flatMap(({ pod }) => pod.addresses)), queryGateway);
   }
 
   /**
    * Handles a request that another gateway sent to a member's address. The response has no node name, so that a leader
    * that dials a reused address cannot mistake it for a node's report.
    */
-  readonly answerInPod = async (body: string, token: string): Promise<AdminResponse> => {
-    const question = readQuestion(body);
-    if (question === undefined) return failure(400, 'the body is not a valid gateway request');
-    return this.#signed({ node: '', rings: [], waiting: [] }, question, token);
+  readonly handlePodRequest = async (body: string, token: string): Promise<AdminResponse> => {
+    const request = parseRequest(body);
+    if (request === undefined) return failure(400, 'the body is not a valid gateway request');
+    return this.#signedResponse({ node: '', rings: [], waiting: [] }, request, token);
   };
 
   /**
    * Handles the leader's request, which was signed with `token`. The response is signed with the same token, because
    * the leader may not know any other.
    */
-  async answer(body: string, token: string): Promise<AdminResponse> {
-    const question = readQuestion(body);
-    if (question === undefined) return failure(400, 'the body is not a valid leader request');
+  async handleReportRequest(body: string, token: string): Promise<AdminResponse> {
+    const request = parseRequest(body);
+    if (request === undefined) return failure(400, 'the body is not a valid leader request');
     const { node, rings, gateway, localPods, isPlacedHere } = this.#options;
-    if (question.pod !== undefined)
-      return this.#signed({ node, rings: [], waiting: [], hasPod: await isPlacedHere(question.pod) }, question, token);
+    if (request.pod !== undefined)
+      return this.#signedResponse(
+        { node, rings: [], waiting: [], hasPod: await isPlacedHere(request.pod) },
+        request,
+        token,
+      );
     if (!gateway().apiServer().isKnown) return failure(503, 'it has not listed the pods yet');
-    this.#keep(question.rosters);
+    this.#storeRosters(request.rosters);
     const reported: ReportedRing[] = [];
     const addresses = new Map(
       localPods().flatMap(({ pod, plan }) => plan.fences.map(({ name }) => [name, pod.addresses])),
@@ -207,30 +211,32 @@ export class Follower {
           roster: this.#rosters.get(ring.name)?.digest,
         });
     }
-    const waiting = localPods().flatMap(({ pod, plan, why, waits, waitsOnlyForStage, isPortTaken, kernelProblem }) => {
-      const reason = plan.fences.length > 0 ? (why ?? waits) : undefined;
-      const rings = plan.fences.map(({ cluster }) => cluster);
-      return reason === undefined
-        ? []
-        : {
-            rings,
-            text: escapeText(`${nameOf(pod)} ${reason}`, WAITING_MAX_BYTES),
-            ...(isPortTaken && { isPortTaken }),
-            ...(waitsOnlyForStage && { isOnlyStage: true }),
-            ...(kernelProblem !== undefined && { kernelProblem: escapeText(kernelProblem, WAITING_MAX_BYTES) }),
-          };
-    });
+    const waiting = localPods().flatMap(
+      ({ pod, plan, why, pendingSettings, isOnlyStagePending, isPortTaken, kernelProblem }) => {
+        const reason = plan.fences.length > 0 ? (why ?? pendingSettings) : undefined;
+        const rings = plan.fences.map(({ cluster }) => cluster);
+        return reason === undefined
+          ? []
+          : {
+              rings,
+              text: escapeText(`${qualifiedName(pod)} ${reason}`, WAITING_MAX_BYTES),
+              ...(isPortTaken && { isPortTaken }),
+              ...(isOnlyStagePending && { isOnlyStage: true }),
+              ...(kernelProblem !== undefined && { kernelProblem: escapeText(kernelProblem, WAITING_MAX_BYTES) }),
+            };
+      },
+    );
     const idleRings = ringsWithoutGossip(localPods(), reported);
-    return this.#signed(
+    return this.#signedResponse(
       { node, rings: reported, waiting, ...(idleRings.length > 0 && { idleRings }) },
-      question,
+      request,
       token,
     );
   }
 
-  #signed(report: NodeReport, question: Question, token: string): AdminResponse {
+  #signedResponse(report: NodeReport, request: ReportRequest, token: string): AdminResponse {
     const text = JSON.stringify({ ...report, ...reportSteps(this.#options.rings()) } satisfies NodeReport);
-    const headers = { [SIGNATURE_HEADER]: signReport(token, question.nonce, text) };
+    const headers = { [SIGNATURE_HEADER]: signReport(token, request.nonce, text) };
     return { status: 200, contentType: JSON_TYPE, body: text, headers };
   }
 
@@ -238,18 +244,18 @@ export class Follower {
    * Stores the rosters from a request. A new leader sends none in its first round, so the existing rosters of local
    * rings are kept until they expire.
    */
-  #keep(sent: Question['rosters']): void {
+  #storeRosters(sent: ReportRequest['rosters']): void {
     const confirmedMs = this.#options.clock.now();
-    const gatheredMs = this.#lastQuestionMs;
-    this.#lastQuestionMs = confirmedMs;
+    const gatheredMs = this.#lastRequestMs;
+    this.#lastRequestMs = confirmedMs;
     const here = new Set(this.#options.rings().map(({ name }) => name));
     const rosters = new Map([...this.#rosters].filter(([ring]) => here.has(ring)));
     for (const { ring, digest, roster } of sent) {
-      const kept = rosters.get(ring);
+      const cached = rosters.get(ring);
       if (roster !== undefined) {
         const fences = groupBy(roster.fences, ({ addresses }) => addresses);
         rosters.set(ring, { digest, fences, gateways: roster.gateways, confirmedMs, gatheredMs });
-      } else if (kept?.digest === digest) rosters.set(ring, { ...kept, confirmedMs, gatheredMs });
+      } else if (cached?.digest === digest) rosters.set(ring, { ...cached, confirmedMs, gatheredMs });
     }
     this.#rosters = rosters;
   }
@@ -261,15 +267,15 @@ function ringsWithoutGossip(pods: readonly LocalPod[], reported: readonly Report
   return [...byRing].flatMap(([ring, members]) => {
     const fences = reported.find((one) => one.ring === ring)?.fences ?? [];
     const unused = new Set(fences.flatMap(({ name, isUnused }) => (isUnused ? name : [])));
-    const isSilent = ({ hasNoListener, plan }: LocalPod) =>
+    const isNotListening = ({ hasNoListener, plan }: LocalPod) =>
       hasNoListener || plan.fences.some(({ name }) => unused.has(name));
-    return members.every(isSilent) ? ring : [];
+    return members.every(isNotListening) ? ring : [];
   });
 }
 
-function readQuestion(body: string): Question | undefined {
+function parseRequest(body: string): ReportRequest | undefined {
   try {
-    return questionSchema.safeParse(JSON.parse(body)).data;
+    return reportRequestSchema.safeParse(JSON.parse(body)).data;
   } catch {
     return undefined;
   }
@@ -283,14 +289,16 @@ function refusedLabelsOf({ inspection, context }: FenceState): Pick<RosterFence,
   return labels.length === 0 ? {} : { refusedLabels: [...new Set(labels)].slice(-LISTED_MAX.refusedLabels).sort() };
 }
 
-function wayBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfencedMembers' | 'canGoBack'> {
+function stepBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfencedMembers' | 'canGoBack'> {
   const unfenced = report.fences
     .flatMap(({ cutOffs }) => cutOffs)
-    .filter(({ cause }) => cause.code === 'unfenced' && cause.endsAt === BACK_STAGE);
-  const names = new Set(unfenced.flatMap(({ isProven, name = '' }) => (isProven ? escapeText(name) : [])));
+    .filter(({ cause }) => cause.code === 'unfenced' && cause.endsAt === STEP_BACK_STAGE);
+  const names = new Set(
+    unfenced.flatMap(({ hasLastingProof, name = '' }) => (hasLastingProof ? escapeText(name) : [])),
+  );
   // Whether a member is compatible with lowering the ring's stage. If its admin port refuses connections, no fence is
   // running there, and the kernel fallback is compatible with every stage.
-  const follows = ({ address, listed, fence }: Evidence) =>
+  const isCompatible = ({ address, listed, fence }: Evidence) =>
     listed &&
     (ring.leader.fencesAt(address) !== undefined ||
       fence?.outcome === 'none' ||
@@ -298,7 +306,7 @@ function wayBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfen
   const canGoBack = ring.fences.every(({ adoption, inspection: { gossip }, context }) => {
     if (gossip !== undefined && hasSignsOfMerge(gossip, context.now())) return false;
     const { admitsOnlyPods, evidence } = adoption.evidence.situation();
-    return admitsOnlyPods && evidence.filter(isLiving).every(follows);
+    return admitsOnlyPods && evidence.filter(isAliveOrSuspect).every(isCompatible);
   });
   return { unfencedMembers: [...names].slice(0, LISTED_MAX.against), canGoBack };
 }
@@ -314,11 +322,11 @@ function hasSignsOfMerge(gossip: GossipView, nowMs: number): boolean {
   return all.length > 0 && (all.some(({ outside }) => outside !== undefined) || gossip.warnings(nowMs).length > 0);
 }
 
-function listingFacts({ name, fences }: Ring, { isNew, statusOf }: FollowerOptions): ListingStatus {
+function allowlistFacts({ name, fences }: Ring, { isNew, statusOf }: FollowerOptions): AllowlistStatus {
   if (fences.some(({ config }) => config.needsListing)) return { needsListing: true };
   // A ring that has been fenced from its very start cannot have pre-existing outside members.
-  const isBorn = isNew(name) && fences.every(({ env }) => env.foundRunning === false);
-  return { outsideMembers: isBorn ? [] : findOutsideMembers(fences, statusOf(name)?.outsideMembers) };
+  const isFencedFromStart = isNew(name) && fences.every(({ env }) => env.foundRunning === false);
+  return { outsideMembers: isFencedFromStart ? [] : findOutsideMembers(fences, statusOf(name)?.outsideMembers) };
 }
 
 function reportOf(
@@ -330,14 +338,14 @@ function reportOf(
   const gateway = options.gateway();
   const findings = ringFindings(ring, report, { ...options, gateway });
   const reading = readingOf(report, gateway);
-  const { knocks } = knocksOf(reading);
+  const { knocks } = foreignTrafficOf(reading);
   const { next } = report;
   const [cutOff] = cutOffFacts(reading);
   const apps = new Map(
     ring.fences.map((fence) => {
       const { config, app, inspection, adoption } = fence;
       const appLabel = app.learned && hexOf(app.learned.label);
-      const stageFacts = { ownStage: config.ownStage, isRaised: adoption.machine.isRaised() };
+      const stageFacts = { ownStage: config.ownStage, isRaised: adoption.machine.isManuallyRaised() };
       return [
         config.name,
         {
@@ -346,23 +354,23 @@ function reportOf(
           hasKeys: inspection.keys.count() > 0,
           ...refusedLabelsOf(fence),
           ...natEndpointOf(fence),
-          ...(adoption.loneApp.isAlone() && { isAppAlone: true }),
+          ...(adoption.loneApp.isIsolated() && { isAppAlone: true }),
           ...(adoption.unusedPort.isUnused() && { isUnused: true }),
         },
       ];
     }),
   );
   const knowsMembers = ring.fences.some(({ adoption }) => {
-    const { tableMs, alone } = adoption.evidence.situation();
-    return tableMs > 0 || alone;
+    const { tableMs, isSingleMember } = adoption.evidence.situation();
+    return tableMs > 0 || isSingleMember;
   });
   const unadmitted = report.members.flatMap(({ member, shown }) =>
-    isLiving(member) && shown?.admitted === false && !isForeigner(shown) ? member.address : [],
+    isAliveOrSuspect(member) && shown?.admitted === false && !isForeignMember(shown) ? member.address : [],
   );
   const foreign = new Set(ring.fences.flatMap(({ adoption }) => foreignAddressesIn(adoption.evidence.evidence())));
-  const outsiders = report.members.filter(({ member, shown }) => isLiving(member) && shown?.listed === false);
+  const outsiders = report.members.filter(({ member, shown }) => isAliveOrSuspect(member) && shown?.listed === false);
   const others = report.members.flatMap(({ member, shown }) =>
-    isLiving(member) &&
+    isAliveOrSuspect(member) &&
     shown?.fence?.outcome === 'fence' &&
     !shown.fence.starting &&
     !ring.leader.fencesAt(member.address)
@@ -372,11 +380,11 @@ function reportOf(
   return {
     ring: ring.name,
     cutOff: cutOff && { ...cutOff, who: cutOff.who.slice(0, LISTED_MAX.outsiders) },
-    ...wayBackFacts(ring, report),
-    ...listingFacts(ring, options),
+    ...stepBackFacts(ring, report),
+    ...allowlistFacts(ring, options),
     otherStages: STAGES.filter((stage) => others.includes(stage)),
     fences: report.fences
-      .map(({ config, app, stage, starting, auto, isHeld, isIdle, step, needsFreshAnswers, settleMs }) => ({
+      .map(({ config, app, stage, starting, auto, isManuallyLowered, isIdle, step, needsFreshAnswers, settleMs }) => ({
         ...{
           name: config.name,
           addresses: [...(addresses.get(config.name) ?? [])],
@@ -391,7 +399,7 @@ function reportOf(
           stage,
           starting,
           auto,
-          isHeld,
+          isHeld: isManuallyLowered,
           floor: config.floor,
           // An idle fence reports the step as not safe. Otherwise a leader of an earlier release would advance a ring
           // in which no pod gossips.
@@ -402,10 +410,10 @@ function reportOf(
       }))
       .sort((a, b) => (a.name < b.name ? -1 : 1)),
     verdict: ringVerdict(findings, reading, knocks),
-    findings: oneOfEachCode(findings.filter(isNotable)).map(told),
+    findings: oneOfEachCode(findings.filter(isNotable)).map(withFenceNames),
     knocks,
     hasAlarms: report.alarms.length > 0,
-    foreigners: foreignersIn(reading)
+    foreigners: foreignMembersIn(reading)
       .slice(0, LISTED_MAX.foreigners)
       .map(({ member }) => escapeText(member.name)),
     foreignAddresses: [...foreign].slice(0, LISTED_MAX.outsiders),

@@ -21,29 +21,29 @@ import {
   ringsPath,
 } from '../../inputs/kubernetes/gossip-ring.ts';
 import type { Finding } from '../../report/findings/finding.ts';
-import type { KnownMember } from '../gateway/gateway.ts';
+import type { PlannedMember } from '../gateway/gateway.ts';
 import { hasOptedOut, hasSidecar } from '../gateway/plan.ts';
-import { nameOf } from '../gateway/survey.ts';
+import { qualifiedName } from '../gateway/survey.ts';
+import { collectReports, type DigestedRoster, type NodeResult, type QueryGateway } from './collect-reports.ts';
 import { eventsOf } from './events.ts';
 import { reportedStep } from './fleet-steps.ts';
-import { type AskGateway, type DigestedRoster, gather, type NodeAnswer } from './gather.ts';
-import type { NodeFacts } from './ring-facts.ts';
-import { labelUsers } from './ring-label.ts';
 import {
   acceptSpec,
-  appOf,
+  appNameOf,
+  configuredStagesOf,
   countMembers,
-  isAtHome,
+  isRingNamespace,
   type ListedRing,
   labelFactsOf,
   listRings,
   namingsOf,
   selectedAddresses,
   siblingNodesOf,
-  suspendedObjects,
-  writtenStagesOf,
-} from './ring-objects.ts';
-import { differs, idleStatusOf, ringStatusOf } from './ring-status.ts';
+  suspendedGossipRings,
+} from './gossip-rings.ts';
+import type { NodeFacts } from './ring-facts.ts';
+import { labelUsers } from './ring-label.ts';
+import { differsBeyondMessages, ringStatusOf, unusedStatusOf } from './ring-status.ts';
 import { rostersOf } from './rosters.ts';
 import { digestOf, type RingStatus, readStatus } from './status.ts';
 
@@ -55,7 +55,7 @@ const PAUSE_MS = { rest: 5_000, step: 1_000, due: 250 } as const;
 /** The minimum pause per node. In a large cluster, it leaves CPU time for the leader's own fences. */
 const PAUSE_PER_NODE_MS = 10;
 /** If only the numbers in a status's messages have changed, the status is written at most this often. */
-const FIGURES_EVERY_MS = 300_000;
+const COUNTS_REFRESH_MS = 300_000;
 /** A GossipRing with an empty spec is deleted once its ring has had no pods for this long. */
 export const DELETE_AFTER_MS = 600_000;
 /**
@@ -66,13 +66,13 @@ const DELETE_ADVANCED_AFTER_MS = 30 * 24 * 3_600_000;
 /** The maximum number of gateway problems in one ring's status. Problems on the ring's own nodes come first. */
 const GATEWAY_PROBLEMS_MAX = 3;
 /** The number of GossipRings that are written concurrently. */
-const WRITTEN_AT_ONCE = 4;
+const WRITE_CONCURRENCY = 4;
 /**
  * The time budget per round for the GossipRings of one namespace. Those that are skipped go first in the next round.
  */
-const NAMESPACE_MAX_MS = 2_000;
+const NAMESPACE_BUDGET_MS = 2_000;
 /** The backoff for a GossipRing after a failed write. */
-const REFUSED_PAUSE_MS = 30_000;
+const WRITE_BACKOFF_MS = 30_000;
 
 export interface LeaderOptions {
   readonly api: WritableApi;
@@ -84,11 +84,11 @@ export interface LeaderOptions {
   readonly installation: string;
   /** The Helm release of the gateways. */
   readonly release: string;
-  readonly ask: AskGateway;
+  readonly queryGateway: QueryGateway;
   /** Whether this gateway still holds the Lease. */
   isLeader(): boolean;
   /** All selected pods. Undefined while the list may be out of date. */
-  pods(): readonly KnownMember[] | undefined;
+  pods(): readonly PlannedMember[] | undefined;
   objects(): readonly RingObject[];
   gateways(): readonly GatewayAddress[];
   /** Returns findings about the gateways themselves. The `subject` of each finding is the affected node. */
@@ -103,32 +103,32 @@ interface ClusterFacts {
 }
 
 /** The state that the leader keeps for each GossipRing between rounds. */
-interface Memory {
+interface ReconcileState {
   settling?: Settling | undefined;
   /** When the GossipRing was last reconciled. Within a namespace, the one that has waited longest goes first. */
-  tendedMs?: number;
+  reconciledMs?: number;
   writtenMs?: number;
   /** The `gist` that `ringStatusOf` returned for the last status that was written. */
-  gist?: string;
+  messageDigest?: string;
   notBeforeMs?: number;
   /** The error message, if the last status write failed for lack of RBAC permissions. */
   forbidden?: string | undefined;
 }
 
-type Tend = (memory: Memory) => Promise<void>;
+type Reconcile = (state: ReconcileState) => Promise<void>;
 
 /** Runs for one leadership term. A new leader needs no state from the previous one except the GossipRings. */
 export class Leader {
   readonly #options: LeaderOptions;
   readonly #stopped = new AbortController();
-  #answers: ReadonlyMap<string, NodeAnswer> = new Map();
+  #nodeResults: ReadonlyMap<string, NodeResult> = new Map();
   #rosters: ReadonlyMap<string, DigestedRoster> = new Map();
   /** Keyed by `namespace/name`. */
-  #memories = new Map<string, Memory>();
+  #states = new Map<string, ReconcileState>();
   /** The namespaces in which a GossipRing is currently being written. */
   readonly #writing = new Set<string>();
-  #isStepping = false;
-  #isWorking = false;
+  #needsFastRounds = false;
+  #isRoundRunning = false;
   #endedMs = 0;
   #isDue = false;
   #cancel = () => {};
@@ -139,14 +139,14 @@ export class Leader {
 
   /** Returns the error message if the most recent status write failed for lack of RBAC permissions. */
   problem(): string | undefined {
-    const [last] = [...this.#memories.values()].sort((a, b) => (b.writtenMs ?? 0) - (a.writtenMs ?? 0));
+    const [last] = [...this.#states.values()].sort((a, b) => (b.writtenMs ?? 0) - (a.writtenMs ?? 0));
     return last?.forbidden;
   }
 
   /** Schedules a round soon, for example because a spec has changed. */
-  wake(): void {
+  requestRound(): void {
     this.#isDue = true;
-    if (!this.#isWorking) this.#plan();
+    if (!this.#isRoundRunning) this.#scheduleRound();
   }
 
   stop(): void {
@@ -154,12 +154,12 @@ export class Leader {
     this.#cancel();
   }
 
-  #plan(): void {
+  #scheduleRound(): void {
     const { clock } = this.#options;
-    const leastMs = this.#answers.size * PAUSE_PER_NODE_MS;
+    const minPauseMs = this.#nodeResults.size * PAUSE_PER_NODE_MS;
     const pauseMs = this.#isDue
-      ? Math.max(PAUSE_MS.due, leastMs / 5)
-      : Math.max(PAUSE_MS[this.#isStepping ? 'step' : 'rest'], leastMs);
+      ? Math.max(PAUSE_MS.due, minPauseMs / 5)
+      : Math.max(PAUSE_MS[this.#needsFastRounds ? 'step' : 'rest'], minPauseMs);
     this.#cancel();
     if (!this.#stopped.signal.aborted)
       this.#cancel = clock.after(this.#endedMs + pauseMs - clock.now(), () => void this.#round());
@@ -167,16 +167,16 @@ export class Leader {
 
   async #round(): Promise<void> {
     const { clock, log } = this.#options;
-    [this.#isWorking, this.#isDue] = [true, false];
-    await this.#work().catch((error: Error) =>
+    [this.#isRoundRunning, this.#isDue] = [true, false];
+    await this.#runRound().catch((error: Error) =>
       log.warn({}, `the leader's reconciliation failed: ${escapeText(error.message, 500)}`),
     );
-    [this.#isWorking, this.#endedMs] = [false, clock.now()];
-    this.#plan();
+    [this.#isRoundRunning, this.#endedMs] = [false, clock.now()];
+    this.#scheduleRound();
   }
 
-  async #work(): Promise<void> {
-    const { ask, clock, pods, objects } = this.#options;
+  async #runRound(): Promise<void> {
+    const { queryGateway, clock, pods, objects } = this.#options;
     const gateways = this.#options.gateways();
     const placed = listRings(pods() ?? [], objects()).flatMap((listed) =>
       [...listed.nodes, ...siblingNodesOf(listed)].map((node) => ({ ring: listed.ring, node })),
@@ -184,16 +184,16 @@ export class Leader {
     const nodes = new Map(
       [...groupBy(placed, ({ node }) => node)].map(([node, all]) => [node, all.map(({ ring }) => ring)]),
     );
-    const [rosters, before] = [this.#rosters, this.#answers];
-    this.#answers = await gather({
-      ask,
+    const [rosters, before] = [this.#rosters, this.#nodeResults];
+    this.#nodeResults = await collectReports({
+      queryGateway,
       clock,
       nodes,
       rosters,
       before,
       gateways: groupBy(gateways, ({ node }) => node),
     });
-    this.#rosters = rostersOf(this.#answers);
+    this.#rosters = rostersOf(this.#nodeResults);
 
     // Read the pods and specs again, because they may have changed while the nodes were queried.
     const [members, all] = [pods(), objects()];
@@ -205,35 +205,36 @@ export class Leader {
       gatewayProblems: this.#options.gatewayProblems(),
     };
     const used = new Map(rings.map((ring) => [objectNameOf(ring.ring), ring]));
-    const work = new Map<string, Tend>();
-    const suspended = new Set(suspendedObjects(members).map(keyOf));
+    const work = new Map<string, Reconcile>();
+    const suspended = new Set(suspendedGossipRings(members).map(keyOf));
     for (const object of all) {
       const key = keyOf(object);
-      work.set(key, (memory) => this.#tendIdle(object, used.get(object.name), suspended.has(key), memory));
+      work.set(key, (state) => this.#reconcileUnused(object, used.get(object.name), suspended.has(key), state));
     }
-    for (const [name, ring] of used) work.set(keyOf({ ...ring, name }), (memory) => this.#tend(ring, cluster, memory));
-    this.#memories = new Map([...work.keys()].map((key) => [key, this.#memories.get(key) ?? {}]));
+    for (const [name, ring] of used)
+      work.set(keyOf({ ...ring, name }), (state) => this.#reconcileRing(ring, cluster, state));
+    this.#states = new Map([...work.keys()].map((key) => [key, this.#states.get(key) ?? {}]));
     // If a roster has changed, run the next round soon. Until the nodes receive it, they evaluate the next stage change
     // against the other fences' previous stages.
-    this.#isStepping = [...this.#rosters].some(([ring, { digest }]) => rosters.get(ring)?.digest !== digest);
+    this.#needsFastRounds = [...this.#rosters].some(([ring, { digest }]) => rosters.get(ring)?.digest !== digest);
     const byNamespace = groupBy([...work], ([key]) => key.slice(0, key.indexOf('/')));
-    await inLanes(byNamespace, WRITTEN_AT_ONCE, (ofOne) => this.#tendNamespace(...ofOne));
+    await inLanes(byNamespace, WRITE_CONCURRENCY, (ofOne) => this.#reconcileNamespace(...ofOne));
   }
 
   /**
    * Reconciles the GossipRings of one namespace, and returns within NAMESPACE_MAX_MS. A hanging write continues in the
    * background and blocks only its own namespace.
    */
-  async #tendNamespace(namespace: string, work: readonly (readonly [string, Tend])[]): Promise<void> {
+  async #reconcileNamespace(namespace: string, work: readonly (readonly [string, Reconcile])[]): Promise<void> {
     const { clock } = this.#options;
-    const untilMs = clock.now() + NAMESPACE_MAX_MS;
-    const tendedMs = (key: string): number => this.#memories.get(key)?.tendedMs ?? 0;
-    for (const [key, tend] of work.toSorted(([a], [b]) => tendedMs(a) - tendedMs(b))) {
+    const untilMs = clock.now() + NAMESPACE_BUDGET_MS;
+    const reconciledMs = (key: string): number => this.#states.get(key)?.reconciledMs ?? 0;
+    for (const [key, reconcile] of work.toSorted(([a], [b]) => reconciledMs(a) - reconciledMs(b))) {
       if (this.#writing.has(namespace) || clock.now() >= untilMs) return;
       this.#writing.add(namespace);
       await new Promise<void>((resolve) => {
         const cancel = clock.after(untilMs - clock.now(), resolve);
-        void this.#guarded(key, tend).finally(() => {
+        void this.#reconcileSafely(key, reconcile).finally(() => {
           this.#writing.delete(namespace);
           cancel();
           resolve();
@@ -243,35 +244,39 @@ export class Leader {
   }
 
   /** Reconciles one GossipRing and handles its errors, so that one failed write does not block the others. */
-  async #guarded(key: string, tend: Tend): Promise<void> {
+  async #reconcileSafely(key: string, reconcile: Reconcile): Promise<void> {
     const { clock, log, isLeader } = this.#options;
-    const memory = this.#memories.get(key) as Memory;
-    if (this.#stopped.signal.aborted || !isLeader() || clock.now() < (memory.notBeforeMs ?? 0)) return;
-    memory.tendedMs = clock.now();
+    const state = this.#states.get(key) as ReconcileState;
+    if (this.#stopped.signal.aborted || !isLeader() || clock.now() < (state.notBeforeMs ?? 0)) return;
+    state.reconciledMs = clock.now();
     try {
-      await tend(memory);
+      await reconcile(state);
     } catch (error) {
       // A conflict means that someone else has changed the GossipRing. The watch will deliver the change, and the next
       // round uses it.
       if (error instanceof ApiError && error.status === 409) this.#isDue = true;
       else if (!this.#stopped.signal.aborted) {
-        memory.notBeforeMs = clock.now() + REFUSED_PAUSE_MS;
+        state.notBeforeMs = clock.now() + WRITE_BACKOFF_MS;
         log.warn({}, `cannot update the GossipRing ${key}: ${escapeText((error as Error).message, 1_000)}`);
       }
     }
   }
 
-  async #tend(ring: ListedRing, { selected, usersOf, gatewayProblems }: ClusterFacts, memory: Memory): Promise<void> {
+  async #reconcileRing(
+    ring: ListedRing,
+    { selected, usersOf, gatewayProblems }: ClusterFacts,
+    state: ReconcileState,
+  ): Promise<void> {
     const { api } = this.#options;
     const settings = this.#options.settings();
-    const made = () =>
+    const create = () =>
       api.send(
         'POST',
         ringsPath(ring.namespace),
         { ...RING_KIND, metadata: { name: objectNameOf(ring.ring) } },
         this.#stopped.signal,
       );
-    const object = ring.object ?? (readRingObject(await made()) as RingObject);
+    const object = ring.object ?? (readRingObject(await create()) as RingObject);
     const factsOf = (node: string) => this.#nodeFacts(node, ring);
     const withSiblings = siblingNodesOf(ring)
       .map(factsOf)
@@ -279,9 +284,9 @@ export class Leader {
     const nodes = [...ring.nodes.map(factsOf), ...withSiblings];
     const reports = nodes.flatMap(({ report }) => report ?? []);
     const isHere = ({ subject = '' }: Finding) => Number(ring.nodes.includes(subject));
-    const doubted = ring.pods.find(({ origin }) => origin?.doubt !== undefined);
-    const { status, gist, settling, isRelabelling } = ringStatusOf({
-      ...this.#frameOf(object),
+    const podInDoubt = ring.pods.find(({ origin }) => origin?.doubt !== undefined);
+    const { status, messageDigest, settling, isRelabelling } = ringStatusOf({
+      ...this.#statusContextOf(object),
       ...acceptSpec(object, ring, settings),
       ring: escapeText(ring.ring, Buffer.byteLength(ring.ring)),
       labelFacts: {
@@ -290,53 +295,53 @@ export class Leader {
         othersWith: (label) => usersOf(ring.ring, label),
       },
       selectedAddresses: selected,
-      app: appOf(ring),
+      app: appNameOf(ring),
       pods: countMembers(
         ring,
         reports.flatMap(({ fences }) => fences),
       ),
       nodes,
-      ofPods: writtenStagesOf(ring),
+      podStages: configuredStagesOf(ring),
       gatewayProblems: gatewayProblems.toSorted((a, b) => isHere(b) - isHere(a)).slice(0, GATEWAY_PROBLEMS_MAX),
       hasOptedOut: ring.pods.every(hasOptedOut),
-      doubt: doubted && escapeText(`${nameOf(doubted.pod)} ${doubted.origin?.doubt}`, 1_000),
-      settling: memory.settling,
+      doubt: podInDoubt && escapeText(`${qualifiedName(podInDoubt.pod)} ${podInDoubt.origin?.doubt}`, 1_000),
+      settling: state.settling,
     });
-    memory.settling = settling;
+    state.settling = settling;
     const hasNewSettings = digestOf(status.settings) !== digestOf(object.status['settings']);
-    const isNear = settling !== undefined || (status.step !== undefined && status.silentNodes?.length === 0);
+    const isStepImminent = settling !== undefined || (status.step !== undefined && status.silentNodes?.length === 0);
     // After `auto` has lowered the stage for a member that was cut off, that member should rejoin within seconds.
     const isRecovering = status.wentBack !== undefined && status.findings?.kind === 'cut_off';
-    this.#isStepping ||= isNear || hasNewSettings || isRelabelling || isRecovering;
+    this.#needsFastRounds ||= isStepImminent || hasNewSettings || isRelabelling || isRecovering;
     const namings = namingsOf(ring, settings, nodes, status);
-    const ofPods = {
+    const podFields = {
       ...(namings && { release: this.#options.release, namings }),
       namespaces: [...ring.namespaces],
       handovers: ring.handovers || undefined,
       startUnfenced: (status.members ?? 0) - ring.pods.filter(({ pod }) => pod.awaitsFence || hasSidecar(pod)).length,
     };
-    await this.#write(object, { ...status, ...ofPods }, memory, gist);
+    await this.#write(object, { ...status, ...podFields }, state, messageDigest);
   }
 
   /**
    * Reconciles a GossipRing that represents no ring. `used` is the ring with the same name, if another GossipRing
    * represents it.
    */
-  async #tendIdle(
+  async #reconcileUnused(
     object: RingObject,
     used: ListedRing | undefined,
     isSuspended: boolean,
-    memory: Memory,
+    state: ReconcileState,
   ): Promise<void> {
-    const frame = this.#frameOf(object);
+    const context = this.#statusContextOf(object);
     // Leave a status from another installation alone, because it may belong to a ring of another Helm release of the
     // chart.
-    if (used === undefined && frame.before === undefined && readStatus(object.status) !== undefined) return;
+    if (used === undefined && context.before === undefined && readStatus(object.status) !== undefined) return;
     const isDuplicate = used?.pods.some(({ pod }) => pod.namespace === object.namespace) === true;
     const idle = isDuplicate
-      ? idleStatusOf(frame, 'Duplicate', `This ring uses the GossipRing in the namespace ${used?.namespace}.`)
-      : idleStatusOf(
-          frame,
+      ? unusedStatusOf(context, 'Duplicate', `This ring uses the GossipRing in the namespace ${used?.namespace}.`)
+      : unusedStatusOf(
+          context,
           'NoPods',
           isSuspended
             ? 'The pods of this ring have no fences while a gateway of an earlier release is running.'
@@ -347,57 +352,64 @@ export class Leader {
     // return.
     const status: RingStatus = isSuspended ? { ...idle, stages: undefined, raisedTo: undefined } : idle;
     const sinceMs = Date.parse(
-      frame.before?.verdict === status.verdict ? (status.conditions[0]?.lastTransitionTime ?? '') : '',
+      context.before?.verdict === status.verdict ? (status.conditions[0]?.lastTransitionTime ?? '') : '',
     );
-    const keptMs = status.stages?.some((stage) => stage !== 'observe') ? DELETE_ADVANCED_AFTER_MS : DELETE_AFTER_MS;
-    const isOver = Math.min(frame.wallMs - sinceMs, frame.nowMs - (memory.writtenMs ?? 0)) > keptMs;
-    if (!isOver || Object.keys(object.spec).length > 0) return this.#write(object, status, memory);
+    const retentionMs = status.stages?.some((stage) => stage !== 'observe')
+      ? DELETE_ADVANCED_AFTER_MS
+      : DELETE_AFTER_MS;
+    const isExpired = Math.min(context.wallMs - sinceMs, context.nowMs - (state.writtenMs ?? 0)) > retentionMs;
+    if (!isExpired || Object.keys(object.spec).length > 0) return this.#write(object, status, state);
     // The precondition on the version makes the deletion fail if someone has just added a spec.
     const preconditions = { uid: object.uid, resourceVersion: object.version };
     await this.#options.api.send('DELETE', pathOf(object), { preconditions }, this.#stopped.signal);
   }
 
-  #frameOf({ status, generation }: RingObject) {
+  #statusContextOf({ status, generation }: RingObject) {
     const { clock, installation } = this.#options;
-    const written = readStatus(status);
+    const storedStatus = readStatus(status);
     return {
       nowMs: clock.now(),
       wallMs: clock.wallNow(),
       installation,
       generation,
-      before: written?.installation === installation ? written : undefined,
+      before: storedStatus?.installation === installation ? storedStatus : undefined,
     };
   }
 
   #nodeFacts(node: string, { ring, namespaces }: ListedRing): NodeFacts {
-    const { last, isFresh = false, silence } = this.#answers.get(node) ?? {};
+    const { last, isFresh = false, whyUnresponsive } = this.#nodeResults.get(node) ?? {};
     // Ignore pods outside the ring's namespaces: a Pending pod there may already have a fence. Both a fence's name and
     // a `waiting` message begin with the pod's namespace.
-    const counts = (text: string): boolean => isAtHome(namespaces, text.slice(0, text.indexOf('/')));
+    const counts = (text: string): boolean => isRingNamespace(namespaces, text.slice(0, text.indexOf('/')));
     const waiting = last?.report.waiting.filter(({ rings, text }) => rings.includes(ring) && counts(text)) ?? [];
     const report = last?.report.rings.find((one) => one.ring === ring);
     return {
       node: escapeText(node, 253),
       waiting: waiting.map(({ text }) => text),
-      portsTaken: waiting.filter(({ isPortTaken }) => isPortTaken).length,
+      interceptedPods: waiting.filter(({ isPortTaken }) => isPortTaken).length,
       waitingForStage: waiting.filter(({ isOnlyStage }) => isOnlyStage).map(({ text }) => text),
       kernelProblem: waiting.find(({ kernelProblem }) => kernelProblem !== undefined)?.kernelProblem,
       isIdle: last?.report.idleRings?.includes(ring),
       report: report && { ...report, fences: report.fences.filter(({ name }) => counts(name)) },
       isFresh,
-      silence,
+      whyUnresponsive,
       ...reportedStep(last?.report, ring),
     };
   }
 
-  async #write(object: RingObject, status: RingStatus, memory: Memory, gist = digestOf(status)): Promise<void> {
+  async #write(
+    object: RingObject,
+    status: RingStatus,
+    state: ReconcileState,
+    messageDigest = digestOf(status),
+  ): Promise<void> {
     const { api, log, identity } = this.#options;
-    const { nowMs, wallMs, before } = this.#frameOf(object);
-    const areSentencesDue = gist !== memory.gist || nowMs - (memory.writtenMs ?? 0) >= FIGURES_EVERY_MS;
-    if (!differs(before, status) && !(areSentencesDue && digestOf(before) !== digestOf(status))) return;
+    const { nowMs, wallMs, before } = this.#statusContextOf(object);
+    const areMessagesDue = messageDigest !== state.messageDigest || nowMs - (state.writtenMs ?? 0) >= COUNTS_REFRESH_MS;
+    if (!differsBeyondMessages(before, status) && !(areMessagesDue && digestOf(before) !== digestOf(status))) return;
     const { uid, namespace, name, version: resourceVersion } = object;
     const { signal } = this.#stopped;
-    memory.writtenMs = nowMs;
+    state.writtenMs = nowMs;
     try {
       await api.send(
         'PUT',
@@ -405,20 +417,20 @@ export class Leader {
         { ...RING_KIND, metadata: { name, namespace, resourceVersion }, status },
         signal,
       );
-      memory.forbidden = undefined;
-      memory.gist = gist;
+      state.forbidden = undefined;
+      state.messageDigest = messageDigest;
     } catch (error) {
       // An admission policy also returns 403, and may affect only one namespace. Only the message distinguishes it from
       // a missing RBAC permission.
-      const lacksRight =
+      const lacksPermission =
         error instanceof ApiError && error.status === 403 && error.message.includes('cannot update resource');
-      memory.forbidden = lacksRight ? error.message : undefined;
+      state.forbidden = lacksPermission ? error.message : undefined;
       throw error;
     }
     for (const event of eventsOf(before, status)) {
       log[event.type === 'Warning' ? 'warn' : 'info']({ ring: status.ring }, `${status.ring}: ${event.message}`);
       const at = new Date(wallMs).toISOString();
-      const told = {
+      const eventObject = {
         ...event,
         metadata: { generateName: `${name}.` },
         involvedObject: { ...RING_KIND, uid, namespace, name },
@@ -426,7 +438,7 @@ export class Leader {
         ...{ count: 1, firstTimestamp: at, lastTimestamp: at },
       };
       await api
-        .send('POST', `/api/v1/namespaces/${namespace}/events`, told, signal)
+        .send('POST', `/api/v1/namespaces/${namespace}/events`, eventObject, signal)
         .catch((error: Error) => log.warn({}, `cannot create an Event: ${escapeText(error.message, 1_000)}`));
     }
   }

@@ -57,7 +57,7 @@ const roster = z.object({
 });
 export type Roster = z.output<typeof roster>;
 
-export const questionSchema = z.object({
+export const reportRequestSchema = z.object({
   /** A random value, so that an old report cannot be replayed. */
   nonce: z.string().max(64),
   /**
@@ -70,7 +70,7 @@ export const questionSchema = z.object({
    */
   pod: z.object({ namespace: z.string(), name: z.string(), address: z.string() }).optional(),
 });
-export type Question = z.output<typeof questionSchema>;
+export type ReportRequest = z.output<typeof reportRequestSchema>;
 
 const reportedFence = rosterFence.extend({
   name: z.string(),
@@ -201,7 +201,7 @@ export function signReport(token: string, nonce: string, body: string): string {
   return createHmac('sha256', token).update(`report ${nonce}\n${body}`).digest('hex');
 }
 
-export function isSigned(token: string, nonce: string, body: string, signature: string): boolean {
-  const [given, right] = [Buffer.from(signature), Buffer.from(signReport(token, nonce, body))];
-  return given.length === right.length && timingSafeEqual(given, right);
+export function hasValidSignature(token: string, nonce: string, body: string, signature: string): boolean {
+  const [given, expected] = [Buffer.from(signature), Buffer.from(signReport(token, nonce, body))];
+  return given.length === expected.length && timingSafeEqual(given, expected);
 }

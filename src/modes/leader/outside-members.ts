@@ -5,45 +5,54 @@
  * exceptions: the ring's name was configured explicitly, or the ring already had outside members when the gateways
  * first saw it. An outside member is a member that is not on the allowlist.
  */
-import { isForeigner } from '../../control/adoption/readiness/standing.ts';
+import { isForeignMember } from '../../control/adoption/readiness/ownership.ts';
 import { type FenceState, labelledSenders } from '../../control/fence/state.ts';
-import { isLiving } from '../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import type { ReportedRing } from './messages.ts';
 import type { RingStatus } from './status.ts';
 
 /** The maximum number of outside members in a status. As they are added to the allowlist, others replace them. */
-const KEPT_MAX = 32;
+const OUTSIDE_MEMBERS_MAX = 32;
 /**
  * How long fences must observe traffic before they know all senders. It equals two of memberlist's push/pull intervals.
  */
-const LISTEN_MS = 60_000;
+const OBSERVATION_MS = 60_000;
 
-export type ListingStatus = Pick<RingStatus, 'needsListing' | 'outsideMembers'>;
+export type AllowlistStatus = Pick<RingStatus, 'needsListing' | 'outsideMembers'>;
 
 /**
  * Returns the addresses that the fences of one node allow only because of the cluster label, plus those in `kept` that
  * are still not allowlisted. Undefined while the addresses are unknown.
  */
-export function findOutsideMembers(fences: readonly FenceState[], kept: readonly string[] = []): string[] | undefined {
-  const isUnnamed = (address: string): boolean =>
+export function findOutsideMembers(
+  fences: readonly FenceState[],
+  recorded: readonly string[] = [],
+): string[] | undefined {
+  const isNotAllowlisted = (address: string): boolean =>
     fences.every(({ adoption }) => !adoption.own.has(address) && adoption.admission.namedBy(address) === undefined);
-  const found = new Set(fences.flatMap(memberAddressesOf).filter(isUnnamed));
+  const found = new Set(fences.flatMap(memberAddressesOf).filter(isNotAllowlisted));
   // The previous address of a pod that has stopped or moved is remembered for a while, and is not counted. But if it
   // keeps sending, it may now belong to an outside member.
-  const former = (fences[0]?.env.pods?.at(found) ?? []).filter(
+  const previousAddresses = (fences[0]?.env.pods?.at(found) ?? []).filter(
     ({ pod, isPrevious }) => isPrevious || pod.listing !== 'placed',
   );
-  for (const { address } of former) found.delete(address);
-  const outside = [...new Set([...kept.filter(isUnnamed), ...found])];
-  if (outside.length > 0) return outside.slice(0, KEPT_MAX);
-  const sending = new Set(former.length > 0 ? fences.flatMap((fence) => labelledSenders(fence, LISTEN_MS)) : []);
-  return fences.some(hasListened) && !former.some(({ address }) => sending.has(address)) ? [] : undefined;
+  for (const { address } of previousAddresses) found.delete(address);
+  const outside = [...new Set([...recorded.filter(isNotAllowlisted), ...found])];
+  if (outside.length > 0) return outside.slice(0, OUTSIDE_MEMBERS_MAX);
+  const sending = new Set(
+    previousAddresses.length > 0 ? fences.flatMap((fence) => labelledSenders(fence, OBSERVATION_MS)) : [],
+  );
+  return fences.some(hasObservedEnough) && !previousAddresses.some(({ address }) => sending.has(address))
+    ? []
+    : undefined;
 }
 
 function memberAddressesOf(fence: FenceState): readonly string[] {
   const { evidence, stage, windowMs } = fence.adoption.evidence.situation();
   const isActive = stage !== 'observe';
-  const members = evidence.filter((row) => isLiving(row) && !isForeigner(row) && (row.showsLabel || isActive));
+  const members = evidence.filter(
+    (row) => isAliveOrSuspect(row) && !isForeignMember(row) && (row.hasRecentOwnLabel || isActive),
+  );
   const joins = fence.inspection.gossip?.indirectJoins.all().filter(({ hasLabel }) => hasLabel || isActive) ?? [];
   // Include recent senders, because a member may be down at the moment, or may send from behind NAT.
   return [...members, ...joins].map(({ address }) => address).concat(labelledSenders(fence, windowMs));
@@ -53,15 +62,15 @@ function memberAddressesOf(fence: FenceState): readonly string[] {
  * Whether the fence has observed enough traffic to know the members. At `observe` one full member table is enough: a
  * member that appears later is not rejected, and blocks the next stage change.
  */
-function hasListened({ adoption: { machine, evidence }, context }: FenceState): boolean {
+function hasObservedEnough({ adoption: { machine, evidence }, context }: FenceState): boolean {
   const { tableMs, watchedSinceMs } = evidence.situation();
   const isObserving = !machine.starting() && machine.stage() === 'observe';
-  return (isObserving && tableMs > 0) || context.now() - watchedSinceMs >= LISTEN_MS;
+  return (isObserving && tableMs > 0) || context.now() - watchedSinceMs >= OBSERVATION_MS;
 }
 
-export interface ListingFacts {
-  readonly isWritten: boolean;
-  readonly before: ListingStatus | undefined;
+export interface AllowlistFacts {
+  readonly hasExplicitName: boolean;
+  readonly before: AllowlistStatus | undefined;
   readonly reports: readonly Pick<ReportedRing, 'needsListing' | 'outsideMembers'>[];
   /** Whether every node responded in this round. */
   readonly isComplete: boolean;
@@ -69,20 +78,20 @@ export interface ListingFacts {
   readonly selectedAddresses?: ReadonlySet<string> | undefined;
 }
 
-export function decideListing({
-  isWritten,
+export function decideAllowlistStatus({
+  hasExplicitName,
   before,
   reports,
   isComplete,
   selectedAddresses,
-}: ListingFacts): ListingStatus {
-  if (isWritten) return {};
+}: AllowlistFacts): AllowlistStatus {
+  if (hasExplicitName) return {};
   // The fences still report `needsListing` after someone has deleted the GossipRing.
   if (before?.needsListing || reports.some(({ needsListing }) => needsListing)) return { needsListing: true };
   const isKnown =
     isComplete && reports.length > 0 && reports.every(({ outsideMembers }) => outsideMembers !== undefined);
   const all = [isKnown ? undefined : before, ...reports].flatMap((one) => one?.outsideMembers ?? []);
   const outside = [...new Set(all)].filter((address) => !selectedAddresses?.has(address)).sort();
-  if (outside.length > 0) return { outsideMembers: outside.slice(0, KEPT_MAX) };
+  if (outside.length > 0) return { outsideMembers: outside.slice(0, OUTSIDE_MEMBERS_MAX) };
   return isKnown ? { needsListing: true } : {};
 }

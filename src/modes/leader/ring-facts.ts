@@ -1,14 +1,14 @@
 import type { Settling } from '../../control/adoption/settling.ts';
 import type { RingSpec } from '../../inputs/config/ring-spec.ts';
 import type { Finding } from '../../report/findings/finding.ts';
-import type { PassedStep } from './fleet-steps.ts';
-import type { GoalFacts } from './goal.ts';
+import type { FleetStepFields } from './fleet-steps.ts';
 import type { ReportedRing } from './messages.ts';
 import type { LabelFacts } from './ring-label.ts';
 import type { RingStatus } from './status.ts';
+import type { TargetStageFacts } from './target-stage.ts';
 
 /** The leader's facts about one node that has pods of the ring. */
-export interface NodeFacts extends PassedStep {
+export interface NodeFacts extends FleetStepFields {
   /** The node's name, escaped. */
   readonly node: string;
   /** Undefined if the node has no fence in the ring, or is unresponsive. */
@@ -19,7 +19,7 @@ export interface NodeFacts extends PassedStep {
    */
   readonly waiting: readonly string[];
   /** The number of waiting pods whose gossip port another program intercepts. */
-  readonly portsTaken?: number;
+  readonly interceptedPods?: number;
   /** The entries of `waiting` whose pods have a fence with all settings applied except the annotated stage. */
   readonly waitingForStage?: readonly string[];
   /** What the node's kernel lacks for the rules of the waiting pods, and how to fix it. Escaped. */
@@ -29,7 +29,7 @@ export interface NodeFacts extends PassedStep {
   /** Whether the node's gateway responded in this round. If not, `report` is from an earlier round. */
   readonly isFresh: boolean;
   /** The reason, escaped, if the node has been unresponsive for SILENT_AFTER_MS or has never responded. */
-  readonly silence: string | undefined;
+  readonly whyUnresponsive: string | undefined;
 }
 
 export interface RingFacts {
@@ -40,13 +40,13 @@ export interface RingFacts {
   readonly generation: number;
   /** The ring's name, escaped. */
   readonly ring: string;
-  readonly labelFacts: Pick<LabelFacts, 'ring' | 'isWritten' | 'configuredStages' | 'before' | 'othersWith'>;
+  readonly labelFacts: Pick<LabelFacts, 'ring' | 'hasExplicitName' | 'configuredStages' | 'before' | 'othersWith'>;
   /** The addresses of all pods that were explicitly selected for any ring. */
   readonly selectedAddresses?: ReadonlySet<string>;
   readonly app: string;
   readonly pods: number;
   readonly nodes: readonly NodeFacts[];
-  readonly ofPods: GoalFacts['ofPods'];
+  readonly podStages: TargetStageFacts['podStages'];
   /** Findings about the gateways themselves. */
   readonly gatewayProblems?: readonly Finding[];
   /** Whether all the ring's pods have opted out of a gateway's fence. */
@@ -54,10 +54,10 @@ export interface RingFacts {
   /** Why one of the ring's pods may already belong to another ring, starting with the pod's name. Escaped. */
   readonly doubt?: string | undefined;
   /** The accepted spec in its raw form (`written`) and in its parsed form (`spec`). */
-  readonly written: RingStatus['settings'];
+  readonly rawSpec: RingStatus['settings'];
   readonly spec: RingSpec;
   /** Why the current spec was rejected, escaped. */
-  readonly refusal: string | undefined;
+  readonly specError: string | undefined;
   /** The last status that this installation wrote. */
   readonly before: RingStatus | undefined;
   readonly settling: Settling | undefined;

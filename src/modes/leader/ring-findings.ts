@@ -7,56 +7,56 @@ import { escapeText } from '../../core/protocol/codec/text.ts';
 import { headlineOf } from '../../report/admin/overview/verdict.ts';
 import { type Finding, found, oneOfEachCode, ranked, worstFirst } from '../../report/findings/finding.ts';
 import { nameList, sentences } from '../../report/findings/words.ts';
-import { endOf } from './goal.ts';
 import type { ReportedRing } from './messages.ts';
 import type { NodeFacts, RingFacts } from './ring-facts.ts';
 import type { RingStatus } from './status.ts';
 import type { StepDecision } from './step.ts';
+import { finalStageOf } from './target-stage.ts';
 
-export interface Judged {
+export interface RingAssessment {
   /** Sorted by severity, worst first. */
   readonly findings: readonly Finding[];
   readonly verdict: NonNullable<RingStatus['findings']>;
 }
 
-export function judgeRing(
+export function assessRing(
   facts: RingFacts,
   decision: StepDecision,
   { labelProblem, wentBack, outsideMembers }: Pick<RingStatus, 'outsideMembers' | 'labelProblem' | 'wentBack'>,
-): Judged {
-  const { nodes, refusal, gatewayProblems = [] } = facts;
+): RingAssessment {
+  const { nodes, specError, gatewayProblems = [] } = facts;
   const reports = nodes.flatMap(({ report }) => report ?? []);
-  const gap = gapIn(facts);
+  const coverageGap = coverageFinding(facts);
   const cutOff = cutOffOverNodes(reports);
   const verdicts = [
     ...cutOff.map((one) => headlineOf([one])),
     // The first of several equally bad verdicts wins. Sort by stage, because a ring is only as well protected as its
     // lowest fence.
-    ...informed(reports)
+    ...withoutIdleNodes(reports)
       .toSorted((a, b) => lowestIndex(a) - lowestIndex(b))
       .map(({ verdict }) => verdict),
-    ...(gap ? [headlineOf([gap])] : []),
+    ...(coverageGap ? [headlineOf([coverageGap])] : []),
   ];
   const worst = verdicts.reduce((a, b) => (worstFirst(b, a) < 0 ? b : a));
   const [unfenced] = nodes.flatMap(({ waiting }) => waiting);
-  const isSilenceUntold = gap?.code === 'node_silent' && worst.code !== gap.code;
+  const omitsUnresponsiveNodes = coverageGap?.code === 'node_silent' && worst.code !== coverageGap.code;
   const text = sentences(
     unfenced !== undefined && `The pod ${unfenced}.`,
     worst.text,
-    isSilenceUntold && `${silenceOf(nodes)}.`,
+    omitsUnresponsiveNodes && `${describeUnresponsive(nodes)}.`,
   );
-  const { heldAt, goal, stages } = decision;
-  const isHeld = heldAt !== undefined && isBelow(heldAt, endOf(goal?.configured?.stage ?? heldAt));
+  const { heldAt, target, stages } = decision;
+  const isManuallyLowered = heldAt !== undefined && isBelow(heldAt, finalStageOf(target?.configured?.stage ?? heldAt));
   const indices = stages.map((stage) => STAGE_INDEX[stage]);
-  const areAllFenced = gap === undefined && reports.flatMap(({ fences }) => fences).length >= facts.pods;
+  const areAllFenced = coverageGap === undefined && reports.flatMap(({ fences }) => fences).length >= facts.pods;
   const findings = ranked([
-    gap,
+    coverageGap,
     ...oneOfEachCode([...cutOff, ...reports.flatMap(({ findings = [] }) => findings)]).filter(
       ({ code }) => code !== 'idle',
     ),
     ...unsupportedKernels(nodes),
-    refusal !== undefined && found('spec_refused', refusal),
-    isHeld && found('held_down', { id: facts.ring, stage: heldAt, next: stageAbove(heldAt) ?? heldAt }),
+    specError !== undefined && found('spec_refused', specError),
+    isManuallyLowered && found('held_down', { id: facts.ring, stage: heldAt, next: stageAbove(heldAt) ?? heldAt }),
     Math.max(...indices) - Math.min(...indices) > 1 && found('stages_apart', stages),
     wentBack && found('protection_reduced', { members: wentBack.members, areAllFenced }),
     labelProblem !== undefined && found('shared_label', labelProblem),
@@ -80,7 +80,7 @@ export function judgeRing(
  * Drops the reports of nodes that have only idle pods of the ring, unless there are no other reports. Such a node knows
  * nothing about the ring.
  */
-function informed(reports: readonly ReportedRing[]): readonly ReportedRing[] {
+function withoutIdleNodes(reports: readonly ReportedRing[]): readonly ReportedRing[] {
   const active = reports.filter(({ verdict }) => verdict.code !== 'idle');
   return active.length > 0 ? active : reports;
 }
@@ -94,14 +94,14 @@ function cutOffOverNodes(reports: readonly ReportedRing[]): Finding[] {
   return groups(
     reports.flatMap(({ cutOff }) => cutOff ?? []),
     ({ why }) => why,
-  ).map((alike) => found('cut_off', { ...alike[0], who: [...new Set(alike.flatMap(({ who }) => who))].sort() }));
+  ).map((group) => found('cut_off', { ...group[0], who: [...new Set(group.flatMap(({ who }) => who))].sort() }));
 }
 
 /** Returns one finding for each group of nodes whose kernels lack the same modules. */
 function unsupportedKernels(nodes: readonly NodeFacts[]): Finding[] {
   const affected = nodes.flatMap(({ node, kernelProblem: why }) => (why === undefined ? [] : { node, why }));
-  return groups(affected, ({ why }) => why).map((alike) =>
-    found('kernel_unsupported', { nodes: alike.map(({ node }) => node).sort(), why: alike[0].why }),
+  return groups(affected, ({ why }) => why).map((group) =>
+    found('kernel_unsupported', { nodes: group.map(({ node }) => node).sort(), why: group[0].why }),
   );
 }
 
@@ -109,26 +109,27 @@ function unsupportedKernels(nodes: readonly NodeFacts[]): Finding[] {
  * Returns a finding if the reports do not cover the whole ring, which includes the case that no node has reported. A
  * ring is called isolated only if every node has confirmed that.
  */
-function gapIn({ ring, nodes, hasOptedOut }: RingFacts): Finding | undefined {
+function coverageFinding({ ring, nodes, hasOptedOut }: RingFacts): Finding | undefined {
   const isUnfenced = nodes.every(({ report }) => report === undefined);
   if (isUnfenced && hasOptedOut) return found('opted_out', { ring });
   if (nodes.length > 0 && nodes.every(({ isIdle }) => isIdle)) return found('no_gossip', { ring });
-  const silence = silenceOf(nodes);
-  if (silence !== undefined) return found('node_silent', { ring, nodes: silentAmong(nodes).length, silence });
+  const whyUnresponsive = describeUnresponsive(nodes);
+  if (whyUnresponsive !== undefined)
+    return found('node_silent', { ring, nodes: unresponsiveNodes(nodes).length, silence: whyUnresponsive });
   if (isUnfenced) return found('no_fence', { ring });
   const hasGaps = nodes.some(({ report, waiting }) => report === undefined || waiting.length > 0);
   return hasGaps ? found('pods_unreported', { ring }) : undefined;
 }
 
-export function silentAmong(nodes: readonly NodeFacts[]): readonly NodeFacts[] {
-  return nodes.filter(({ silence }) => silence !== undefined);
+export function unresponsiveNodes(nodes: readonly NodeFacts[]): readonly NodeFacts[] {
+  return nodes.filter(({ whyUnresponsive }) => whyUnresponsive !== undefined);
 }
 
 /** Describes the unresponsive nodes. Undefined if every node responds. */
-export function silenceOf(nodes: readonly NodeFacts[]): string | undefined {
-  const silent = silentAmong(nodes);
+export function describeUnresponsive(nodes: readonly NodeFacts[]): string | undefined {
+  const silent = unresponsiveNodes(nodes);
   const [first] = silent;
   if (first === undefined) return undefined;
-  const why = silent.length === 1 ? first.silence : `on ${first.node}, ${first.silence}`;
+  const why = silent.length === 1 ? first.whyUnresponsive : `on ${first.node}, ${first.whyUnresponsive}`;
   return `No response from ${nameList(silent.map(({ node }) => node))} (${why})`;
 }

@@ -20,7 +20,7 @@ import { type RingStatus, readStatus } from './status.ts';
 /** The maximum number of app labels in a status. A ring has two during a rolling update. */
 const APP_LABELS_MAX = 4;
 
-type Fence = Pick<
+type LabelFence = Pick<
   ReportedFence,
   | 'stage'
   | 'starting'
@@ -40,10 +40,10 @@ export interface LabelFacts {
   /** The ring's name. */
   readonly ring: string;
   /** Whether the ring's name was configured explicitly, in which case it is also the cluster label. */
-  readonly isWritten: boolean;
+  readonly hasExplicitName: boolean;
   /** The stages that the chart's values or the annotations configure for the ring's fences. */
   readonly configuredStages: readonly Stage[];
-  readonly fences: readonly Fence[];
+  readonly fences: readonly LabelFence[];
   /** Whether every node responded in this round, and `fences` includes the fences of all members. */
   readonly isComplete: boolean;
   /** Whether every member has a fence in `fences`. */
@@ -52,7 +52,7 @@ export interface LabelFacts {
    * The addresses of members that are allowed only because they send the cluster label. Undefined while no fence knows
    * the members.
    */
-  readonly admittedByLabel: readonly string[] | undefined;
+  readonly allowedOnlyByLabel: readonly string[] | undefined;
   /** The previous status. Undefined if the GossipRing is new, for example after someone has deleted it. */
   readonly before: LabelStatus | undefined;
   /** Returns the escaped names of the other rings whose fences or apps use this cluster label. */
@@ -65,18 +65,20 @@ interface WireLabels {
 }
 
 /** Returns the label fields of the status. `isInForce` is true if all fences already use them. */
-export function decideLabel(facts: LabelFacts): { readonly status: LabelStatus; readonly isInForce: boolean } {
-  const { ring, fences, admittedByLabel, othersWith } = facts;
+export function decideLabel(facts: LabelFacts): { readonly status: LabelStatus; readonly isApplied: boolean } {
+  const { ring, fences, allowedOnlyByLabel, othersWith } = facts;
   const [first] = fences;
-  const before: LabelStatus = facts.before ?? (first === undefined ? {} : labelsOf(first));
-  const kept = { label: before.label ?? ring, second: before.secondLabel };
-  const { label, second } = nextLabels(facts, kept);
+  const before: LabelStatus = facts.before ?? (first === undefined ? {} : wireLabelsOf(first));
+  const current = { label: before.label ?? ring, second: before.secondLabel };
+  const { label, second } = nextLabels(facts, current);
   // Marking the label as shared would cut off members that are allowed only by the label. At `observe` that is
   // harmless, because such members block the next stage change instead.
-  const cutsNobody = before.isLabelShared || isObserving(facts) || admittedByLabel?.length === 0;
-  const isShared = othersWith(label).length > 0 ? cutsNobody : second !== undefined && before.isLabelShared === true;
+  const isSafeToMarkShared = before.isLabelShared || isObserving(facts) || allowedOnlyByLabel?.length === 0;
+  const isShared =
+    othersWith(label).length > 0 ? isSafeToMarkShared : second !== undefined && before.isLabelShared === true;
   const shown = fences.flatMap(({ appLabel }) => appLabel ?? []);
-  const appLabels = shown.length === 0 ? before.appLabels : [...new Set(shown.flatMap((hex) => textOf(hex) || []))];
+  const appLabels =
+    shown.length === 0 ? before.appLabels : [...new Set(shown.flatMap((hex) => printableLabel(hex) || []))];
   const status = {
     label: label === ring ? undefined : label,
     secondLabel: second,
@@ -84,19 +86,21 @@ export function decideLabel(facts: LabelFacts): { readonly status: LabelStatus; 
     appLabels: appLabels?.length ? appLabels.toSorted().slice(0, APP_LABELS_MAX) : undefined,
   };
   return {
-    status: { ...status, labelProblem: problemOf(facts, label, status) },
-    isInForce: fences.every((fence) => goesBy(fence, { label, second }) && (fence.isLabelShared ?? false) === isShared),
+    status: { ...status, labelProblem: sharedLabelProblem(facts, label, status) },
+    isApplied: fences.every(
+      (fence) => usesLabels(fence, { label, second }) && (fence.isLabelShared ?? false) === isShared,
+    ),
   };
 }
 
-function nextLabels(facts: LabelFacts, kept: WireLabels): WireLabels {
+function nextLabels(facts: LabelFacts, current: WireLabels): WireLabels {
   const { fences, isComplete, configuredStages, isFullyFenced, othersWith } = facts;
-  const { label, second } = kept;
+  const { label, second } = current;
   const wanted = wantedLabel(facts) ?? label;
   // A new label replaces the fences, which must not change their stage as a side effect.
   const keepsStages = fences.every((fence) => keepsStage(fence, configuredStages));
   if (keepsStages && isObserving(facts)) return { label: wanted };
-  if (!isComplete || !fences.every((fence) => goesBy(fence, kept))) return kept;
+  if (!isComplete || !fences.every((fence) => usesLabels(fence, current))) return current;
   const mayChange = keepsStages && isFullyFenced && fences.every(mayChangeLabel) && othersWith(wanted).length === 0;
   if (wanted === label || !mayChange) return { label };
   return second === wanted ? { label: wanted, second: label } : { label, second: wanted };
@@ -107,23 +111,23 @@ function nextLabels(facts: LabelFacts, kept: WireLabels): WireLabels {
  * stage. A gateway that does not report `isRaised` does not report annotations either, so the configured stages are
  * compared instead.
  */
-function keepsStage({ stage, ownStage = stage, isRaised }: Fence, configuredStages: readonly Stage[]): boolean {
+function keepsStage({ stage, ownStage = stage, isRaised }: LabelFence, configuredStages: readonly Stage[]): boolean {
   return isRaised === undefined ? configuredStages.every((one) => one === stage) : !isBelow(ownStage, stage);
 }
 
 /** Returns the label that the ring should have. Undefined while the apps do not agree on one. */
-function wantedLabel({ ring, isWritten, fences }: LabelFacts): string | undefined {
+function wantedLabel({ ring, hasExplicitName, fences }: LabelFacts): string | undefined {
   const [agreed, ...others] = new Set(fences.flatMap(({ appLabel }) => appLabel ?? []));
-  if (isWritten) return ring;
+  if (hasExplicitName) return ring;
   if (agreed === undefined || others.length > 0) return undefined;
-  return agreed === '' ? ring : textOf(agreed);
+  return agreed === '' ? ring : printableLabel(agreed);
 }
 
 /**
  * Whether this fence can change its label above `observe`. A fence with keys cannot: encrypted frames are bound to
  * their label, and it decrypts peers' frames only with the ring's label.
  */
-function mayChangeLabel({ starting, isUnused, appLabel, hasKeys }: Fence): boolean {
+function mayChangeLabel({ starting, isUnused, appLabel, hasKeys }: LabelFence): boolean {
   return isUnused === true || (!starting && appLabel !== undefined && !hasKeys);
 }
 
@@ -133,24 +137,24 @@ function isObserving({ fences, isComplete }: LabelFacts): boolean {
   return isComplete && started.length > 0 && started.every(({ stage }) => stage === 'observe');
 }
 
-function labelsOf({ label, secondLabel, isLabelShared }: Fence): LabelStatus {
+function wireLabelsOf({ label, secondLabel, isLabelShared }: LabelFence): LabelStatus {
   const text = (hex: string) => Buffer.from(hex, 'hex').toString();
   return { label: text(label), secondLabel: secondLabel && text(secondLabel), isLabelShared };
 }
 
-function goesBy(fence: Fence, { label, second }: WireLabels): boolean {
-  const labels = labelsOf(fence);
+function usesLabels(fence: LabelFence, { label, second }: WireLabels): boolean {
+  const labels = wireLabelsOf(fence);
   return labels.label === label && labels.secondLabel === second;
 }
 
 /** Decodes a hex label. Undefined if the label is not printable text, which a GossipRing cannot store. */
-function textOf(hex: string): string | undefined {
+function printableLabel(hex: string): string | undefined {
   const text = Buffer.from(hex, 'hex').toString();
   return /[\p{C}\uFFFD]/u.test(text) ? undefined : text;
 }
 
-function problemOf(
-  { othersWith, admittedByLabel = [] }: LabelFacts,
+function sharedLabelProblem(
+  { othersWith, allowedOnlyByLabel = [] }: LabelFacts,
   label: string,
   status: LabelStatus,
 ): string | undefined {
@@ -162,8 +166,8 @@ function problemOf(
   if (shared !== label) return `${who}, which this ring's apps set. ${remedy}`;
   if (status.isLabelShared)
     return `${who}. At accept or higher, the fences can tell the rings apart only by their pod addresses. ${remedy}`;
-  if (admittedByLabel.length === 0) return `${who}, so the rings can merge. ${remedy}`;
-  return `${who}, so the rings can merge. The fences still trust that label, because the allowlist does not include ${nameList(admittedByLabel)}: add those members to admit.cidrs.`;
+  if (allowedOnlyByLabel.length === 0) return `${who}, so the rings can merge. ${remedy}`;
+  return `${who}, so the rings can merge. The fences still trust that label, because the allowlist does not include ${nameList(allowedOnlyByLabel)}: add those members to admit.cidrs.`;
 }
 
 /**

@@ -5,30 +5,30 @@ import type { FleetStep } from '../../control/adoption/manual-step.ts';
 import { longestWait } from '../../control/adoption/readiness/readiness.ts';
 import { spanText } from '../../control/adoption/readiness/texts.ts';
 import type { Settling } from '../../control/adoption/settling.ts';
-import { stageAbove, wouldPartReleases } from '../../control/adoption/stage-guard.ts';
+import { stageAbove, wouldSeparateReleases } from '../../control/adoption/stage-guard.ts';
 import { highestOf, isBelow, lowestOf, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
-import { keyOf, rowOf, told } from '../../report/findings/finding.ts';
+import { keyOf, rowOf, withFenceNames } from '../../report/findings/finding.ts';
 import { withoutFigures } from '../../report/findings/released.ts';
 import { sentences } from '../../report/findings/words.ts';
-import { isWithdrawn, NO_FLEET_STEP, newSince, passOn, ringFleetStep } from './fleet-steps.ts';
-import { endOf } from './goal.ts';
+import { isWithdrawn, NO_FLEET_STEP, newCommandSince, ringFleetStep, toFleetStepFields } from './fleet-steps.ts';
 import { LISTED_MAX, type ReportedRing } from './messages.ts';
-import { decideListing } from './outside-members.ts';
+import { decideAllowlistStatus } from './outside-members.ts';
 import type { NodeFacts, RingFacts } from './ring-facts.ts';
-import { type Judged, judgeRing, silenceOf, silentAmong } from './ring-findings.ts';
+import { assessRing, describeUnresponsive, type RingAssessment, unresponsiveNodes } from './ring-findings.ts';
 import { decideLabel, type LabelFacts } from './ring-label.ts';
-import { type Condition, clipped, digestOf, type RingStatus } from './status.ts';
+import { type Condition, digestOf, type RingStatus, truncateMessage } from './status.ts';
 import { decideStep, type StepDecision } from './step.ts';
-import { BACK_STAGE, pinnedStage, wayBack } from './way-back.ts';
+import { decideStepBack, pinnedStage, STEP_BACK_STAGE } from './step-back.ts';
+import { finalStageOf } from './target-stage.ts';
 
 /** The maximum numbers of unresponsive nodes and of findings in a status. */
-const SILENT_MAX = 20;
+const UNRESPONSIVE_NODES_MAX = 20;
 const FINDINGS_MAX = 16;
 
 const MINUTE_MS = 60_000;
 
-type Stated = Pick<Condition, 'type' | 'status' | 'reason' | 'message'>;
+type ConditionFields = Pick<Condition, 'type' | 'status' | 'reason' | 'message'>;
 
 /** The value of the VERDICT column and the status of the Isolated condition, for each kind of verdict. */
 const VERDICTS: Readonly<Record<string, readonly [reason: string, status: Condition['status']]>> = {
@@ -46,13 +46,13 @@ export function ringStatusOf(facts: RingFacts): {
   /** Whether some fences do not use the cluster labels in the status yet. */
   readonly isRelabelling: boolean;
   /** A digest of the meaning of the status's messages, which ignores the counts and durations in them. */
-  readonly gist: string;
+  readonly messageDigest: string;
 } {
-  const { nowMs, nodes, before, written } = facts;
+  const { nowMs, nodes, before, rawSpec } = facts;
   const reports = nodes.flatMap(({ report }) => report ?? []);
   const manualStep = manualStepOf(facts);
-  const fences = nodes.flatMap((node) => fencesOf(node, manualStep));
-  const settings = digestOf(written);
+  const fences = nodes.flatMap((node) => reportedFencesOf(node, manualStep));
+  const settings = digestOf(rawSpec);
   // A pod that only waits for its annotated stage does not block the ring. That stage may become safe only after the
   // ring's next change of stage or label.
   const blocking = nodes.flatMap((node) => node.waiting.filter((text) => !node.waitingForStage?.includes(text)));
@@ -66,51 +66,63 @@ export function ringStatusOf(facts: RingFacts): {
     fences,
     isComplete: isComplete && otherStages.length === 0,
     isFullyFenced: fences.length >= facts.pods && reports.every(({ outsiders }) => outsiders.length === 0),
-    admittedByLabel: admittedByLabel(facts, reports),
+    allowedOnlyByLabel: allowedOnlyByLabel(facts, reports),
   });
   const { labelProblem } = labels.status;
-  const { isWritten } = facts.labelFacts;
-  const listing = decideListing({ ...facts, isWritten, reports, isComplete: nodes.every(({ isFresh }) => isFresh) });
-  const wentBack = wayBack(facts);
-  const undecided = undecidedParting(facts, reports);
+  const { hasExplicitName } = facts.labelFacts;
+  const listing = decideAllowlistStatus({
+    ...facts,
+    hasExplicitName,
+    reports,
+    isComplete: nodes.every(({ isFresh }) => isFresh),
+  });
+  const wentBack = decideStepBack(facts);
+  const unconfirmed = unconfirmedSeparation(facts, reports);
   const decision = decideStep({
-    backTo: wentBack?.isUnderWay ? BACK_STAGE : undefined,
+    stepBackTo: wentBack?.isUnderWay ? STEP_BACK_STAGE : undefined,
     nowMs,
-    specified: facts.spec.stage,
-    ofPods: facts.ofPods,
+    specStage: facts.spec.stage,
+    podStages: facts.podStages,
     fences: wentBack ? fences.map((fence) => ({ ...fence, ownStage: pinnedStage(fence) })) : fences,
     otherStages,
-    silentStage: silentStageOf(facts, fences),
+    unresponsiveStage: unresponsiveStageOf(facts, fences),
     // Safety checks that the fences made under different cluster labels are not valid.
-    isComplete: isComplete && labels.isInForce && labels.status.secondLabel === undefined && undecided.length === 0,
+    isComplete: isComplete && labels.isApplied && labels.status.secondLabel === undefined && unconfirmed.length === 0,
     before,
-    newCommand: newSince(before, manualStep),
+    newCommand: newCommandSince(before, manualStep),
     settling: facts.settling,
   });
   // While no fence knows its stage, for example after a power cut of all nodes, the status keeps the previous stages.
   const isKnown = fences.some(({ starting }) => !starting);
   // The exception is a ring in which a service mesh intercepts every pod's port. It gossips without fences, so a new
   // fence at the previous stage would be cut off.
-  const portsTaken = nodes.reduce((sum, node) => sum + (node.portsTaken ?? 0), 0);
+  const portsTaken = nodes.reduce((sum, node) => sum + (node.interceptedPods ?? 0), 0);
   const isUnfenced = portsTaken > 0 && portsTaken >= facts.pods;
   const stages = isKnown || isUnfenced ? [...decision.stages] : (before?.stages ?? []);
-  const judged = judgeRing(facts, decision, { labelProblem, wentBack, ...listing });
-  const findings = { ...judged.verdict, head: clipped(judged.verdict.head), text: clipped(judged.verdict.text) };
+  const assessment = assessRing(facts, decision, { labelProblem, wentBack, ...listing });
+  const findings = {
+    ...assessment.verdict,
+    head: truncateMessage(assessment.verdict.head),
+    text: truncateMessage(assessment.verdict.text),
+  };
   const [ofKind, isolated] = VERDICTS[findings.kind] ?? UNSURE;
   const verdict = rowOf(findings).object?.reason ?? ofKind;
-  const missing = [silenceOf(nodes) ?? [], waiting, undecided].flat();
+  const missing = [describeUnresponsive(nodes) ?? [], waiting, unconfirmed].flat();
   const next = nextOf(decision, reports, missing);
   const waitMs = missing.length > 0 ? undefined : waitOverNodes(reports, next);
   const message = sentences(`${findings.head}.`, findings.text);
   const isolation = { type: 'Isolated', status: isolated, reason: verdict, message };
-  const problems = (facts.gatewayProblems ?? []).map(({ text }) => clipped(text));
+  const problems = (facts.gatewayProblems ?? []).map(({ text }) => truncateMessage(text));
   const status: RingStatus = {
-    ...frameOf(facts, conditionsOf(facts, judged, whyReconciling(facts, decision, next, waitMs), decision, isolation)),
+    ...baseStatusOf(
+      facts,
+      conditionsOf(facts, assessment, whyReconciling(facts, decision, next, waitMs), decision, isolation),
+    ),
     ring: facts.ring,
-    settings: written,
+    settings: rawSpec,
     ...labels.status,
     ...listing,
-    labelProblem: labelProblem && clipped(labelProblem),
+    labelProblem: labelProblem && truncateMessage(labelProblem),
     app: facts.app,
     members: facts.pods,
     fenced: fences.length,
@@ -118,37 +130,39 @@ export function ringStatusOf(facts: RingFacts): {
     foreign: new Set(reports.flatMap(({ foreigners }) => foreigners)).size,
     stage: stages[0] ?? decision.stages[0],
     stages,
-    goal: decision.goal?.stage,
-    goalSource: decision.goal?.source,
-    configured: decision.goal?.configured,
+    goal: decision.target?.stage,
+    goalSource: decision.target?.source,
+    configured: decision.target?.configured,
     verdict,
     findings,
-    allFindings: judged.findings.slice(0, FINDINGS_MAX).map((one) => told({ ...one, text: clipped(one.text) })),
-    knocks: knocksOf(reports),
-    silentNodes: silentAmong(nodes)
-      .slice(0, SILENT_MAX)
+    allFindings: assessment.findings
+      .slice(0, FINDINGS_MAX)
+      .map((one) => withFenceNames({ ...one, text: truncateMessage(one.text) })),
+    knocks: rejectionSummaryOf(reports),
+    silentNodes: unresponsiveNodes(nodes)
+      .slice(0, UNRESPONSIVE_NODES_MAX)
       .map(({ node }) => node),
     next,
     gatewayProblems: problems.length > 0 ? problems : undefined,
     step: decision.step,
-    ...passOn(manualStep ?? (decision.heldAt && NO_FLEET_STEP)),
-    raisedTo: decision.goal?.raisedTo,
+    ...toFleetStepFields(manualStep ?? (decision.heldAt && NO_FLEET_STEP)),
+    raisedTo: decision.target?.raisedTo,
     heldAt: decision.heldAt,
     wentBack,
   };
-  const released = findings.code === undefined && withoutFigures(findings.text);
+  const legacyVerdictText = findings.code === undefined && withoutFigures(findings.text);
   const [{ highestOther }, hasAlarms] = [decision, reports.some((report) => report.hasAlarms)];
-  const gist = digestOf([
-    judged.findings.map(keyOf),
-    released,
+  const messageDigest = digestOf([
+    assessment.findings.map(keyOf),
+    legacyVerdictText,
     next?.objections,
     waitMs !== undefined,
-    waiting[0] ?? undecided[0],
+    waiting[0] ?? unconfirmed[0],
     hasAlarms,
     highestOther,
     manualStep,
   ]);
-  return { status, gist, settling: decision.settling, isRelabelling: isComplete && !labels.isInForce };
+  return { status, messageDigest, settling: decision.settling, isRelabelling: isComplete && !labels.isApplied };
 }
 
 function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
@@ -165,15 +179,17 @@ function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
  * Returns the node's fences. If a manual lowering of the stage was withdrawn, `isHeld` is cleared right away, because a
  * gateway of this release clears it as soon as it learns of the withdrawal.
  */
-function fencesOf(node: NodeFacts, manualStep: FleetStep | undefined): ReportedRing['fences'] {
+function reportedFencesOf(node: NodeFacts, manualStep: FleetStep | undefined): ReportedRing['fences'] {
   const fences = node.report?.fences ?? [];
-  const isReleased = node.manualStep !== undefined && isWithdrawn(node, manualStep);
-  return isReleased ? fences.map((fence) => ({ ...fence, isHeld: false })) : fences;
+  const isStepWithdrawn = node.manualStep !== undefined && isWithdrawn(node, manualStep);
+  return isStepWithdrawn ? fences.map((fence) => ({ ...fence, isHeld: false })) : fences;
 }
 
-function silentStageOf({ nodes, ofPods, spec }: RingFacts, fences: ReportedRing['fences']): Stage | undefined {
-  if (spec.stage !== undefined || silentAmong(nodes).length === 0) return undefined;
-  const annotated = ofPods.flatMap((written) => (written?.source === 'pod annotation' ? endOf(written.stage) : []));
+function unresponsiveStageOf({ nodes, podStages, spec }: RingFacts, fences: ReportedRing['fences']): Stage | undefined {
+  if (spec.stage !== undefined || unresponsiveNodes(nodes).length === 0) return undefined;
+  const annotated = podStages.flatMap((rawSpec) =>
+    rawSpec?.source === 'pod annotation' ? finalStageOf(rawSpec.stage) : [],
+  );
   const reported = fences.filter(({ ownStage }) => ownStage !== undefined);
   return annotated.length > reported.length ? highestOf(annotated) : undefined;
 }
@@ -182,10 +198,10 @@ function silentStageOf({ nodes, ofPods, spec }: RingFacts, fences: ReportedRing[
  * Returns the addresses of members that are allowed only by the cluster label. Pods of other rings are excluded,
  * because they may be the result of a merge.
  */
-function admittedByLabel(
+function allowedOnlyByLabel(
   { selectedAddresses }: RingFacts,
   reports: readonly ReportedRing[],
-): LabelFacts['admittedByLabel'] {
+): LabelFacts['allowedOnlyByLabel'] {
   if (reports.every(({ unadmitted }) => unadmitted === undefined)) return undefined;
   const addresses = new Set(reports.flatMap(({ unadmitted = [] }) => unadmitted));
   return [...addresses].filter((address) => !selectedAddresses?.has(address)).map((address) => escapeText(address));
@@ -196,7 +212,7 @@ function admittedByLabel(
  * member only as an address that is in `outsiders` but not in `unadmitted`. An allowlisted outside member looks the
  * same, until that gateway is upgraded.
  */
-function foreignersOf({ foreigners, foreignAddresses, outsiders, unadmitted }: ReportedRing): readonly string[] {
+function foreignMembersOf({ foreigners, foreignAddresses, outsiders, unadmitted }: ReportedRing): readonly string[] {
   return [...foreigners, ...(foreignAddresses ?? outsiders.filter((address) => !unadmitted?.includes(address)))];
 }
 
@@ -204,12 +220,12 @@ function foreignersOf({ foreigners, foreignAddresses, outsiders, unadmitted }: R
  * Returns a blocking reason if the next stage change would separate two Helm releases. That requires a user's decision:
  * a stage in the spec, or an explicit `quarantine: true`.
  */
-function undecidedParting({ spec, doubt }: RingFacts, reports: readonly ReportedRing[]): readonly string[] {
+function unconfirmedSeparation({ spec, doubt }: RingFacts, reports: readonly ReportedRing[]): readonly string[] {
   const to = stageAbove(highestOf(reports.flatMap(({ fences }) => fences.map(({ stage }) => stage))) ?? 'observe');
   const hasQuarantine = reports.every((report) => report.hasQuarantine ?? spec.quarantine);
   const isDecided = hasQuarantine || (spec.stage !== undefined && spec.stage !== 'auto');
   if (doubt !== undefined && to === 'accept' && !isDecided) return [`${doubt}, or set stage: enforce in this spec`];
-  if (!wouldPartReleases(to, reports.flatMap(foreignersOf), isDecided)) return [];
+  if (!wouldSeparateReleases(to, reports.flatMap(foreignMembersOf), isDecided)) return [];
   return [
     'It gossips with another release, perhaps on purpose. To keep them as one ring, give the pods of both the same ringfence.dev/cluster annotation. To separate them, set stage: enforce in both specs',
   ];
@@ -219,15 +235,15 @@ function undecidedParting({ spec, doubt }: RingFacts, reports: readonly Reported
  * Returns a blocking reason if a pod has a stage annotation while a gateway of an earlier release is running. That
  * gateway reports neither `isRaised` nor `ownStage`, and would move the annotated pod along with every stage change.
  */
-function unreportedAnnotations({ ofPods, spec }: RingFacts, fences: ReportedRing['fences']): readonly string[] {
-  const isAnnotated = ofPods.some((written) => written?.source === 'pod annotation' && written.stage !== 'auto');
+function unreportedAnnotations({ podStages, spec }: RingFacts, fences: ReportedRing['fences']): readonly string[] {
+  const isAnnotated = podStages.some((rawSpec) => rawSpec?.source === 'pod annotation' && rawSpec.stage !== 'auto');
   if (spec.stage !== undefined || !isAnnotated || fences.every(({ isRaised }) => isRaised !== undefined)) return [];
   return ['A pod has a stage annotation, so the ring waits until all gateways are upgraded'];
 }
 
-type Frame = Pick<RingFacts, 'wallMs' | 'installation' | 'generation' | 'before'>;
+type StatusContext = Pick<RingFacts, 'wallMs' | 'installation' | 'generation' | 'before'>;
 
-const KEPT_WHILE_IDLE: readonly (keyof RingStatus)[] = [
+const KEPT_WITHOUT_PODS: readonly (keyof RingStatus)[] = [
   ...(['settings', 'namespaces', 'handovers'] as const),
   ...(['label', 'isLabelShared', 'appLabels', 'needsListing', 'outsideMembers'] as const),
   ...(['manualStep', 'fleetStep', 'heldAt', 'raisedTo', 'stages', 'goal', 'goalSource', 'configured'] as const),
@@ -237,23 +253,25 @@ const KEPT_WHILE_IDLE: readonly (keyof RingStatus)[] = [
  * Returns the status of a GossipRing that represents no ring. With `keepsSettings`, its settings and stage are
  * preserved for when the ring's pods return.
  */
-export function idleStatusOf(
-  facts: Frame,
+export function unusedStatusOf(
+  facts: StatusContext,
   reason: 'NoPods' | 'Duplicate',
   message: string,
   keepsSettings = false,
 ): RingStatus {
   const conditions = [{ type: 'Ready', status: 'False', reason, message } as const];
-  const kept = Object.fromEntries(KEPT_WHILE_IDLE.map((key) => [key, keepsSettings ? facts.before?.[key] : undefined]));
-  return { ...frameOf(facts, conditions), members: 0, fenced: 0, verdict: reason, ...kept };
+  const kept = Object.fromEntries(
+    KEPT_WITHOUT_PODS.map((key) => [key, keepsSettings ? facts.before?.[key] : undefined]),
+  );
+  return { ...baseStatusOf(facts, conditions), members: 0, fenced: 0, verdict: reason, ...kept };
 }
 
-function frameOf({ wallMs, installation, generation, before }: Frame, found: readonly Stated[]) {
+function baseStatusOf({ wallMs, installation, generation, before }: StatusContext, found: readonly ConditionFields[]) {
   const now = new Date(wallMs).toISOString().replace(/\.\d+/, '');
   const conditions = found.map((one): Condition => {
     const last = before?.conditions.find(({ type, status }) => type === one.type && status === one.status);
     const lastTransitionTime = last?.lastTransitionTime ?? now;
-    return { ...one, message: clipped(one.message), observedGeneration: generation, lastTransitionTime };
+    return { ...one, message: truncateMessage(one.message), observedGeneration: generation, lastTransitionTime };
   });
   return { observedGeneration: generation, installation, conditions };
 }
@@ -262,20 +280,20 @@ function frameOf({ wallMs, installation, generation, before }: Frame, found: rea
  * Returns one node's summary of rejected traffic. Traffic that would be rejected but was allowed is more important than
  * traffic that was rejected.
  */
-function knocksOf(reports: readonly ReportedRing[]): RingStatus['knocks'] {
+function rejectionSummaryOf(reports: readonly ReportedRing[]): RingStatus['knocks'] {
   const [worst] = ['let_in', 'rejected'].flatMap(
     (kind) => reports.find(({ knocks }) => knocks.kind === kind)?.knocks ?? [],
   );
-  return worst && { ...worst, head: clipped(worst.head), text: clipped(worst.text) };
+  return worst && { ...worst, head: truncateMessage(worst.head), text: truncateMessage(worst.text) };
 }
 
 /** Returns `status.next`. `missing` has a message for each node or pod whose evidence is missing. */
 function nextOf(
-  { stages, behindAt = stages[0], isSafe }: StepDecision,
+  { stages, lowestMovableStage = stages[0], isSafe }: StepDecision,
   reports: readonly ReportedRing[],
   missing: readonly string[],
 ): RingStatus['next'] {
-  const stage = behindAt && stageAbove(behindAt);
+  const stage = lowestMovableStage && stageAbove(lowestMovableStage);
   const steps = reports.flatMap(({ next }) => (next !== undefined && next.to === stage ? next : []));
   if (stage === undefined || steps.length === 0) return undefined;
   const haveKeys = steps.every(({ objections }) => objections !== undefined);
@@ -285,14 +303,17 @@ function nextOf(
       return { text, cuts, key: (haveKeys && key) || digestOf(withoutFigures(text)) };
     }),
   );
-  const unheard = missing.map((text) => ({ text, cuts: false, key: digestOf(text) }));
-  const against = groups([...unheard, ...reported.sort((a, b) => Number(b.cuts) - Number(a.cuts))], ({ key }) => key);
+  const missingEvidence = missing.map((text) => ({ text, cuts: false, key: digestOf(text) }));
+  const against = groups(
+    [...missingEvidence, ...reported.sort((a, b) => Number(b.cuts) - Number(a.cuts))],
+    ({ key }) => key,
+  );
   const listed = against.slice(0, LISTED_MAX.against).map(([first]) => first);
   const isUnsafe = steps.some((step) => step.isUnsafe);
   return {
     stage,
     readiness: isUnsafe ? 'unsafe' : isSafe ? 'safe' : 'unknown',
-    against: listed.map(({ text }) => clipped(text)),
+    against: listed.map(({ text }) => truncateMessage(text)),
     objections: listed.map(({ key, cuts }) => ({ key, cuts })),
     againstTotal: Math.max(against.length, ...steps.map(({ againstTotal }) => againstTotal)),
   };
@@ -315,18 +336,18 @@ function timeOfDayText(wallMs: number): string {
 /** Returns the conditions of the status. Reconciling and Stalled follow the kstatus conventions. */
 function conditionsOf(
   { gatewayProblems = [] }: RingFacts,
-  { findings }: Judged,
-  progress: Why | undefined,
+  { findings }: RingAssessment,
+  progress: ConditionReason | undefined,
   decision: StepDecision,
-  isolation: Stated,
-): readonly Stated[] {
+  isolation: ConditionFields,
+): readonly ConditionFields[] {
   const effects = findings.flatMap((one) => {
     const { object, verdict } = rowOf(one);
     return object?.effect === undefined ? [] : { ...object, message: one.text, isHeadline: verdict !== undefined };
   });
   const stalled = effects.find(({ effect }) => effect === 'stalled');
   const reconciling = stalled === undefined ? progress : undefined;
-  const isTroubled = isolation.status === 'False' || effects.length > 0 || decision.stages.length === 0;
+  const hasProblems = isolation.status === 'False' || effects.length > 0 || decision.stages.length === 0;
   // The Isolated condition already carries the verdict, so Ready prefers any other reason, unless a member is cut off.
   const cutOff = findings[0]?.code === 'cut_off' ? isolation : undefined;
   const unready =
@@ -334,40 +355,48 @@ function conditionsOf(
     stalled ??
     effects.find(({ isHeadline }) => !isHeadline) ??
     reconciling ??
-    (isTroubled ? isolation : undefined);
+    (hasProblems ? isolation : undefined);
   const merge = cutOff && findings.find((one) => rowOf(one).verdict === 'merged');
-  const well = { reason: 'AtStage', message: `The ring is at ${decision.stages.join(' and ')}.` };
+  const readyReason = { reason: 'AtStage', message: `The ring is at ${decision.stages.join(' and ')}.` };
   const none = { reason: 'None', message: '' };
-  const stated = (type: string, is: boolean, { reason, message }: Why): Stated => ({
+  const condition = (type: string, is: boolean, { reason, message }: ConditionReason): ConditionFields => ({
     type,
     status: is ? 'True' : 'False',
     reason,
     message,
   });
-  const { reason, message } = unready ?? well;
+  const { reason, message } = unready ?? readyReason;
   return [
-    stated('Ready', unready === undefined, { reason, message: sentences(message, gatewayProblems[0]?.text ?? false) }),
-    merge === undefined ? isolation : stated('Isolated', false, { reason: 'Merged', message: merge.text }),
-    stated('Reconciling', reconciling !== undefined, reconciling ?? none),
-    stated('Stalled', stalled !== undefined, stalled ?? none),
+    condition('Ready', unready === undefined, {
+      reason,
+      message: sentences(message, gatewayProblems[0]?.text ?? false),
+    }),
+    merge === undefined ? isolation : condition('Isolated', false, { reason: 'Merged', message: merge.text }),
+    condition('Reconciling', reconciling !== undefined, reconciling ?? none),
+    condition('Stalled', stalled !== undefined, stalled ?? none),
   ];
 }
 
-type Why = Pick<Condition, 'reason' | 'message'>;
+type ConditionReason = Pick<Condition, 'reason' | 'message'>;
 
 function whyReconciling(
   { wallMs }: RingFacts,
-  { step, goal, behindAt, highestOther, settleMs = 0 }: StepDecision,
+  { step, target, lowestMovableStage, highestOther, settleMs = 0 }: StepDecision,
   next: RingStatus['next'],
   waitMs: number | undefined,
-): Why | undefined {
+): ConditionReason | undefined {
   if (step !== undefined)
     return { reason: 'Stepping', message: `The fences are changing from ${step.from} to ${step.to}.` };
-  if (goal !== undefined && highestOther !== undefined && STAGE_INDEX[highestOther] - STAGE_INDEX[goal.atMost] > 1) {
+  if (
+    target !== undefined &&
+    highestOther !== undefined &&
+    STAGE_INDEX[highestOther] - STAGE_INDEX[target.atMost] > 1
+  ) {
     const message = `Sidecars, gateways of an earlier release or pods with a stage annotation are at ${highestOther}, and the ring must stay within one stage of them. Lower their stage too.`;
     return { reason: 'Waiting', message };
   }
-  if (goal === undefined || behindAt === undefined || !isBelow(behindAt, goal.atLeast)) return undefined;
+  if (target === undefined || lowestMovableStage === undefined || !isBelow(lowestMovableStage, target.atLeast))
+    return undefined;
   if (next?.readiness === 'safe') {
     const when = settleMs > 0 ? `this has held for ${spanText(settleMs)}` : 'all members have passed a final check';
     return { reason: 'Settling', message: `Advancing to ${next.stage} is safe. The ring advances once ${when}.` };
@@ -375,15 +404,15 @@ function whyReconciling(
   const how = next?.readiness === 'unsafe' ? 'not safe' : 'not known to be safe';
   const why = next?.against[0] === undefined ? '' : `: ${next.against[0]}`;
   const wait = waitMs === undefined ? '' : ` No action is needed: wait until about ${timeOfDayText(wallMs + waitMs)}.`;
-  return { reason: 'Waiting', message: `Advancing to ${stageAbove(behindAt)} is ${how}${why}.${wait}` };
+  return { reason: 'Waiting', message: `Advancing to ${stageAbove(lowestMovableStage)} is ${how}${why}.${wait}` };
 }
 
 /**
  * Whether two statuses differ in anything but their messages, whose numbers change constantly. Compare the `gist` to
  * find out whether the messages have changed in meaning.
  */
-export function differs(a: RingStatus | undefined, b: RingStatus): boolean {
-  const essence = (status: RingStatus | undefined) =>
+export function differsBeyondMessages(a: RingStatus | undefined, b: RingStatus): boolean {
+  const comparable = (status: RingStatus | undefined) =>
     digestOf(
       status && {
         ...status,
@@ -396,5 +425,5 @@ export function differs(a: RingStatus | undefined, b: RingStatus): boolean {
         next: status.next && { ...status.next, against: [], objections: [] },
       },
     );
-  return essence(a) !== essence(b);
+  return comparable(a) !== comparable(b);
 }

@@ -3,7 +3,7 @@
  * port 9746 of every member. Pure.
  */
 import { groupBy } from '../../base/process/group-by.ts';
-import type { DigestedRoster, NodeAnswer } from './gather.ts';
+import type { DigestedRoster, NodeResult } from './collect-reports.ts';
 import type { Roster, RosterFence } from './messages.ts';
 import { digestOf } from './status.ts';
 
@@ -11,7 +11,7 @@ import { digestOf } from './status.ts';
  * Only fences from fresh reports are listed. A node that has just missed a request may have lost power, and its
  * addresses may be reused.
  */
-export function rostersOf(answers: ReadonlyMap<string, NodeAnswer>): ReadonlyMap<string, DigestedRoster> {
+export function rostersOf(answers: ReadonlyMap<string, NodeResult>): ReadonlyMap<string, DigestedRoster> {
   const parts = [...answers]
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .flatMap(([node, { last, isFresh }]) =>

@@ -189,7 +189,7 @@ export function readStatus(status: unknown): RingStatus | undefined {
 /** The maximum length of a message. Every gateway watches every GossipRing, so they must stay small. */
 const MESSAGE_MAX_CHARS = 1_000;
 
-export function clipped(text: string): string {
+export function truncateMessage(text: string): string {
   return text.length > MESSAGE_MAX_CHARS ? `${text.slice(0, MESSAGE_MAX_CHARS - 3)}...` : text;
 }
 

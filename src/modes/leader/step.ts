@@ -1,14 +1,14 @@
 /** Decides the next step of a whole ring from the reports of all its nodes. A step is one change of stage. Pure. */
 
-import { type Settling, settle } from '../../control/adoption/settling.ts';
+import { recordSafeCheck, type Settling } from '../../control/adoption/settling.ts';
 import { stageAbove, stageBelow } from '../../control/adoption/stage-guard.ts';
 import { highestOf, isBelow, lowestOf, STAGES, type Stage } from '../../core/policy/stage.ts';
-import { type Goal, type GoalFacts, goalOf } from './goal.ts';
 import type { ReportedFence } from './messages.ts';
 import type { RingStatus } from './status.ts';
+import { type TargetStage, type TargetStageFacts, targetStageOf } from './target-stage.ts';
 
 export type Step = NonNullable<RingStatus['step']>;
-type Fence = Pick<
+type StepFence = Pick<
   ReportedFence,
   | 'stage'
   | 'starting'
@@ -22,22 +22,22 @@ type Fence = Pick<
   | 'settleMs'
 >;
 
-export interface StepFacts extends Pick<GoalFacts, 'specified' | 'ofPods' | 'newCommand'> {
+export interface StepFacts extends Pick<TargetStageFacts, 'specStage' | 'podStages' | 'newCommand'> {
   readonly nowMs: number;
-  readonly fences: readonly Fence[];
+  readonly fences: readonly StepFence[];
   /** The stages of the members' fences that do not follow the leader: sidecars, and gateways of an earlier release. */
   readonly otherStages: readonly Stage[];
   /**
    * The highest annotated stage that a fence on an unresponsive node may have. That fence will return at its annotated
    * stage.
    */
-  readonly silentStage?: Stage | undefined;
+  readonly unresponsiveStage?: Stage | undefined;
   /** Whether every node of the ring responded in this round, with a report based on the ring's current settings. */
   readonly isComplete: boolean;
-  readonly before: (Pick<RingStatus, 'step' | 'heldAt'> & GoalFacts['before']) | undefined;
+  readonly before: (Pick<RingStatus, 'step' | 'heldAt'> & TargetStageFacts['before']) | undefined;
   readonly settling: Settling | undefined;
   /** The stage to which `auto` is lowering the ring (way-back.ts). */
-  readonly backTo?: Stage | undefined;
+  readonly stepBackTo?: Stage | undefined;
 }
 
 export interface StepDecision {
@@ -48,9 +48,9 @@ export interface StepDecision {
    * `ownStage`.
    */
   readonly highestOther: Stage | undefined;
-  readonly goal: Goal | undefined;
+  readonly target: TargetStage | undefined;
   /** The lowest stage of the fences that a step up would move. */
-  readonly behindAt: Stage | undefined;
+  readonly lowestMovableStage: Stage | undefined;
   /** Whether it is safe to advance the fences at `behindAt`, or at the lowest stage if that is undefined. */
   readonly isSafe: boolean;
   readonly heldAt: Stage | undefined;
@@ -67,51 +67,60 @@ export function decideStep(facts: StepFacts): StepDecision {
   const fences = started.length > 0 ? started : facts.fences;
   const stages = STAGES.filter((stage) => fences.some((fence) => fence.stage === stage));
   const [lowest] = stages;
-  const heldAt = holdOf(fences, lowest, lastHold(facts), isComplete);
-  const goal = limited(goalOf({ ...facts, fences, heldAt }), facts.backTo);
+  const heldAt = heldStageOf(fences, lowest, previousHeldStage(facts), isComplete);
+  const target = capTarget(targetStageOf({ ...facts, fences, heldAt }), facts.stepBackTo);
   const movable = movableAmong(fences);
-  const behindAt = lowestOf(movable.map(({ stage }) => stage));
-  const behind = (behindAt === undefined ? fences : movable).filter(({ stage }) => stage === (behindAt ?? lowest));
+  const lowestMovableStage = lowestOf(movable.map(({ stage }) => stage));
+  const behind = (lowestMovableStage === undefined ? fences : movable).filter(
+    ({ stage }) => stage === (lowestMovableStage ?? lowest),
+  );
   // If only the fences of idle pods know their stage, use the evidence of the fences that are still starting. This
   // happens in a ring with a single member, for example.
-  const witnesses = fences.some(isInUse) ? behind.filter(isInUse) : facts.fences.filter(isInUse);
+  const evidenceFences = fences.some(isInUse) ? behind.filter(isInUse) : facts.fences.filter(isInUse);
   const isSafe =
     isComplete &&
     behind.length > 0 &&
     facts.fences.some(isInUse) &&
-    witnesses.every((fence) => fence.isSafe || fence.needsFreshAnswers);
+    evidenceFences.every((fence) => fence.isSafe || fence.needsFreshAnswers);
   // When `auto` lowers the stage to reconnect a member, it does not wait for a fence on a node that may never return.
-  const silentStage = facts.backTo === undefined ? facts.silentStage : undefined;
+  const unresponsiveStage = facts.stepBackTo === undefined ? facts.unresponsiveStage : undefined;
   const highestOther = highestOf([
     ...facts.otherStages,
-    silentStage,
+    unresponsiveStage,
     ...fences.map(({ stage, ownStage }) => ownStage && stage),
   ]);
   const decided = (step?: Step, settling?: Settling): StepDecision => {
-    return { stages, highestOther, goal, behindAt, isSafe, heldAt, step, settling };
+    return { stages, highestOther, target, lowestMovableStage, isSafe, heldAt, step, settling };
   };
-  const isDue = (step: Step | undefined) => step !== undefined && fences.some((fence) => mustTake(step, fence));
+  const isDue = (step: Step | undefined) => step !== undefined && fences.some((fence) => needsStep(step, fence));
 
-  const closing = closeGap({ ...facts, fences }, stages, lowestOf([goal?.atMost, heldAt]));
+  const closing = closeGap({ ...facts, fences }, stages, lowestOf([target?.atMost, heldAt]));
   if (isDue(closing)) return decided(closing);
   // Fences that are two stages apart cut each other off, so the ring is lowered one stage at a time, starting from its
   // highest fence.
   const highest = highestOf([...stages, highestOther]) ?? 'observe';
-  const down = goal && isBelow(goal.atMost, highest) ? { from: highest, to: stageBelow(highest) as Stage } : undefined;
+  const down =
+    target && isBelow(target.atMost, highest) ? { from: highest, to: stageBelow(highest) as Stage } : undefined;
   if (isDue(down)) return decided(down);
-  const step = standing(before?.step, goal);
+  const step = pendingStep(before?.step, target);
   // Keep the step in the status until all nodes have reported it, so that a gateway that was down takes it when it
   // returns.
   if (step !== undefined && (!isComplete || isDue(step))) return decided(step);
 
-  if (goal === undefined || behindAt === undefined || !isBelow(behindAt, goal.atLeast) || !isSafe) return decided();
-  const to = stageAbove(behindAt) as Stage;
-  const settling = settle(facts.settling, to, nowMs);
+  if (
+    target === undefined ||
+    lowestMovableStage === undefined ||
+    !isBelow(lowestMovableStage, target.atLeast) ||
+    !isSafe
+  )
+    return decided();
+  const to = stageAbove(lowestMovableStage) as Stage;
+  const settling = recordSafeCheck(facts.settling, to, nowMs);
   // The step to an explicitly configured stage needs no settling time, because it is the user's decision, like a manual
   // stage change.
-  const waitMs = to === goal.configured?.stage ? 0 : Math.max(0, ...witnesses.map(({ settleMs }) => settleMs));
-  const isFresh = !witnesses.some(({ needsFreshAnswers }) => needsFreshAnswers);
-  if (isFresh && settling.safeMs >= waitMs) return decided({ from: behindAt, to });
+  const waitMs = to === target.configured?.stage ? 0 : Math.max(0, ...evidenceFences.map(({ settleMs }) => settleMs));
+  const isFresh = !evidenceFences.some(({ needsFreshAnswers }) => needsFreshAnswers);
+  if (isFresh && settling.safeMs >= waitMs) return decided({ from: lowestMovableStage, to });
   return { ...decided(undefined, settling), settleMs: waitMs };
 }
 
@@ -119,7 +128,7 @@ export function decideStep(facts: StepFacts): StepDecision {
  * Whether the fence's app has ever opened the gossip port. If not, the fence has no evidence about a step, and simply
  * follows the others.
  */
-function isInUse({ isUnused }: Fence): boolean {
+function isInUse({ isUnused }: StepFence): boolean {
   return isUnused !== true;
 }
 
@@ -127,20 +136,20 @@ function isInUse({ isUnused }: Fence): boolean {
  * Returns the fences that a step up would move. The fences of idle pods only follow the others, so they never cause a
  * step.
  */
-function movableAmong(fences: readonly Fence[]): readonly Fence[] {
+function movableAmong(fences: readonly StepFence[]): readonly StepFence[] {
   const free = fences.filter(({ stage, ownStage }) => ownStage === undefined || isBelow(stage, ownStage));
   return free.some(isInUse) || !fences.some(isInUse) ? free : [];
 }
 
-function limited(goal: Goal | undefined, limit: Stage | undefined): Goal | undefined {
-  const within = (stage: Stage) => lowestOf([stage, limit]) as Stage;
-  return goal && { ...goal, atLeast: within(goal.atLeast), atMost: within(goal.atMost) };
+function capTarget(target: TargetStage | undefined, limit: Stage | undefined): TargetStage | undefined {
+  const cap = (stage: Stage) => lowestOf([stage, limit]) as Stage;
+  return target && { ...target, atLeast: cap(target.atLeast), atMost: cap(target.atMost) };
 }
 
 /** Whether the fence still has to take the step. A fence that translates cluster labels cannot go below its `floor`. */
-export function mustTake(
+export function needsStep(
   { from, to, closesGap }: Step,
-  { stage, floor, ownStage = to }: Pick<Fence, 'stage' | 'floor' | 'ownStage'>,
+  { stage, floor, ownStage = to }: Pick<StepFence, 'stage' | 'floor' | 'ownStage'>,
 ): boolean {
   if (isBelow(from, to)) return isBelow(stage, to) && !isBelow(ownStage, to);
   return isBelow(to, stage) && isBelow(floor, stage) && (closesGap === true || !isBelow(to, ownStage));
@@ -162,10 +171,10 @@ function closeGap(
   if (lowest === undefined || highest === undefined || nearHighest === undefined || !isBelow(lowest, nearHighest))
     return undefined;
 
-  const { step, stages: [former] = [] } = before ?? {};
-  const passed = step !== undefined && isBelow(step.from, step.to) ? step.to : lowestOf([former, step?.to]);
+  const { step, stages: [previousLowest] = [] } = before ?? {};
+  const reached = step !== undefined && isBelow(step.from, step.to) ? step.to : lowestOf([previousLowest, step?.to]);
   const isForced = fences.some(({ stage, isRaised }) => isRaised && stage === highest);
-  const allowed = highestOf([passed, isForced ? nearHighest : lowest]);
+  const allowed = highestOf([reached, isForced ? nearHighest : lowest]);
   const upTo = lowestOf([allowed, highest, limit, ...fences.map(({ ownStage }) => ownStage)]) as Stage;
   if (!isBelow(upTo, nearHighest)) return { from: lowest, to: upTo, closesGap: true };
   const downTo = highestOf([stageAbove(lowest), ...otherStages.map(stageBelow)]) as Stage;
@@ -176,12 +185,12 @@ function closeGap(
  * Returns the previously decided step, unless the target stage now contradicts it. `closesGap` is dropped, because gaps
  * are evaluated again in every round.
  */
-function standing(step: Step | undefined, goal: Goal | undefined): Step | undefined {
+function pendingStep(step: Step | undefined, target: TargetStage | undefined): Step | undefined {
   if (step === undefined) return undefined;
   const { from, to, closesGap } = step;
   const isWanted = isBelow(from, to)
-    ? !isBelow(goal?.atLeast ?? to, to)
-    : goal !== undefined && !isBelow(to, goal.atMost);
+    ? !isBelow(target?.atLeast ?? to, to)
+    : target !== undefined && !isBelow(to, target.atMost);
   if (!isWanted) return undefined;
   return closesGap ? { from, to } : step;
 }
@@ -190,7 +199,7 @@ function standing(step: Step | undefined, goal: Goal | undefined): Step | undefi
  * Returns the stage to which the ring was manually lowered. A new `--fleet` command replaces all earlier manual
  * changes.
  */
-function lastHold({ newCommand, before }: StepFacts): Stage | undefined {
+function previousHeldStage({ newCommand, before }: StepFacts): Stage | undefined {
   if (newCommand === undefined) return before?.heldAt;
   return newCommand.kind === 'down' ? newCommand.stage : undefined;
 }
@@ -199,13 +208,13 @@ function lastHold({ newCommand, before }: StepFacts): Stage | undefined {
  * Returns the value of `status.heldAt`. A manually lowered stage outlives the pods that it was applied to. It lasts
  * until it is withdrawn or all fences are above it.
  */
-function holdOf(
-  fences: readonly Fence[],
+function heldStageOf(
+  fences: readonly StepFence[],
   lowest: Stage | undefined,
   before: Stage | undefined,
   isComplete: boolean,
 ): Stage | undefined {
-  const held = lowestOf(fences.filter(({ isHeld }) => isHeld).map(({ stage }) => stage));
-  const isTakenBack = isComplete && before !== undefined && lowest !== undefined && isBelow(before, lowest);
-  return held ?? (isTakenBack ? undefined : before);
+  const lowered = lowestOf(fences.filter(({ isHeld }) => isHeld).map(({ stage }) => stage));
+  const isWithdrawn = isComplete && before !== undefined && lowest !== undefined && isBelow(before, lowest);
+  return lowered ?? (isWithdrawn ? undefined : before);
 }

@@ -18,39 +18,51 @@ import { interceptOptionsOf } from './intercept-options.ts';
  * How often two cheap indicators are polled: whether the rules still accept the kernel fallback's lease, and whether a
  * routing rule has changed.
  */
-export const LOOK_MS = 100;
+export const POLL_INTERVAL_MS = 100;
 /** How often a self-test checks for other damage. This is also the delay before a failed repair is retried. */
-export const TEST_MS = 2_000;
+export const SELF_TEST_INTERVAL_MS = 2_000;
 /**
  * How often other programs' rules and sysctls are checked for conflicts. Neither the cheap indicators nor the self-test
  * detect such changes.
  */
-export const CLASH_MS = 60_000;
+export const CONFLICT_CHECK_INTERVAL_MS = 60_000;
 
 /** Starts monitoring and repairing the rules, until the process exits. */
-export async function keepHostRules(config: Config, fences: readonly Fence[], log: Log, clock: Clock): Promise<void> {
+export async function maintainHostRules(
+  config: Config,
+  fences: readonly Fence[],
+  log: Log,
+  clock: Clock,
+): Promise<void> {
   const stageOf = ({ name, floor }: FenceConfig) =>
     fences.find((fence) => fence.config.name === name)?.adoption.machine.stage() ?? floor;
   const { path } = fences.find((fence) => fence.config.mode.kind === 'transparent') as Fence;
   const hasRoutingChanged = watchRoutingRules(await loadSyscalls());
   const install = async () => installRules(await interceptOptionsOf(config, stageOf));
-  const findClash = async () => findHostClash(await interceptOptionsOf(config, stageOf));
-  keepRules({ path, hasRoutingChanged, install, findClash, log, clock });
+  const findConflict = async () => findHostClash(await interceptOptionsOf(config, stageOf));
+  maintainRules({ path, hasRoutingChanged, install, findConflict, log, clock });
 }
 
-export interface KeeperOptions {
+export interface MaintainRulesOptions {
   /** The data path of any transparent fence, since they all share one nftables table. */
   readonly path: Pick<DataPath, 'hasHold' | 'notReady'>;
   hasRoutingChanged(): boolean;
   install(): Promise<InterceptResult>;
-  findClash(): Promise<string | undefined>;
+  findConflict(): Promise<string | undefined>;
   readonly log: Pick<Log, 'warn' | 'error'>;
   readonly clock: Clock;
 }
 
-export function keepRules({ path, hasRoutingChanged, install, findClash, log, clock }: KeeperOptions): void {
-  let hadHold = false;
-  let isDue = false;
+export function maintainRules({
+  path,
+  hasRoutingChanged,
+  install,
+  findConflict,
+  log,
+  clock,
+}: MaintainRulesOptions): void {
+  let hadKernelFallback = false;
+  let needsRepair = false;
   let isRepairing = false;
   let notBeforeMs = 0;
   let lastProblem: string | undefined;
@@ -71,27 +83,27 @@ export function keepRules({ path, hasRoutingChanged, install, findClash, log, cl
       const why =
         code === 'no_net_admin' ? 'the fence lacks CAP_NET_ADMIN. Run `ringfence intercept` as root' : message;
       problem = `the nftables or routing rules may have changed, and cannot be restored: ${why}`;
-      notBeforeMs = clock.now() + TEST_MS;
+      notBeforeMs = clock.now() + SELF_TEST_INTERVAL_MS;
     }
     if (problem !== undefined && problem !== lastProblem) log.error({ code: 'rules_at_risk' }, oneLine(problem));
     lastProblem = problem;
     isRepairing = false;
   };
-  every(clock, LOOK_MS, () => {
-    const hasHold = path.hasHold?.() === true;
-    if (hasRoutingChanged() || (hadHold && !hasHold)) isDue = true;
-    hadHold = hasHold;
-    if (!isDue || isRepairing || clock.now() < notBeforeMs) return;
-    [isDue, isRepairing] = [false, true];
+  every(clock, POLL_INTERVAL_MS, () => {
+    const hasKernelFallback = path.hasHold?.() === true;
+    if (hasRoutingChanged() || (hadKernelFallback && !hasKernelFallback)) needsRepair = true;
+    hadKernelFallback = hasKernelFallback;
+    if (!needsRepair || isRepairing || clock.now() < notBeforeMs) return;
+    [needsRepair, isRepairing] = [false, true];
     void repair();
   });
-  every(clock, CLASH_MS, async () => {
+  every(clock, CONFLICT_CHECK_INTERVAL_MS, async () => {
     // The repair reports the conflict. Errors are ignored, because other programs' rules cannot be read without
     // NET_ADMIN.
-    if ((await findClash().catch(() => undefined)) !== undefined) isDue = true;
+    if ((await findConflict().catch(() => undefined)) !== undefined) needsRepair = true;
   });
-  every(clock, TEST_MS, async () => {
+  every(clock, SELF_TEST_INTERVAL_MS, async () => {
     const why = await path.notReady().catch(() => undefined);
-    if (why?.path.length !== 0) isDue = true;
+    if (why?.path.length !== 0) needsRepair = true;
   });
 }

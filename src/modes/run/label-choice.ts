@@ -25,18 +25,18 @@ export interface Poll {
  * its current one.
  */
 export function chooseLabel(own: Voter, { peers, isComplete }: Poll): string {
-  const active = peers.filter(isActive);
+  const active = peers.filter(isAboveObserve);
   // Prefer fences with a confirmed label. They never change it, and the others may have started with a guess.
   const confirmed = active.filter(({ isLabelConfirmed }) => isLabelConfirmed);
-  if (active.length > 0) return commonestLabel(confirmed.length > 0 ? confirmed : active, own.label);
-  const ownWish = isActive(own) ? [] : wishOf(own);
-  const [agreed, ...others] = new Set([...ownWish, ...peers.flatMap(wishOf)]);
+  if (active.length > 0) return mostCommonLabel(confirmed.length > 0 ? confirmed : active, own.label);
+  const ownVote = isAboveObserve(own) ? [] : voteOf(own);
+  const [agreed, ...others] = new Set([...ownVote, ...peers.flatMap(voteOf)]);
   if (isComplete && agreed !== undefined && others.length === 0) return agreed;
-  return ownWish.length > 0 ? own.label : commonestLabel(peers, own.label);
+  return ownVote.length > 0 ? own.label : mostCommonLabel(peers, own.label);
 }
 
 /** Whether the poll proves that the ring uses this label. */
-export function confirms({ peers, isComplete }: Poll, label: string): boolean {
+export function confirmsLabel({ peers, isComplete }: Poll, label: string): boolean {
   return isComplete && peers.length > 0 && peers.every((peer) => peer.label === label);
 }
 
@@ -44,21 +44,21 @@ export function confirms({ peers, isComplete }: Poll, label: string): boolean {
  * Whether a fence with a confirmed label still needs to poll its peers. At `accept` or higher it does not, so that no
  * peer can make it change its label.
  */
-export function mayWantAnother(own: Voter): boolean {
-  return !isActive(own) && wishOf(own)[0] !== own.label;
+export function mayChangeLabel(own: Voter): boolean {
+  return !isAboveObserve(own) && voteOf(own)[0] !== own.label;
 }
 
-function isActive({ stage, starting }: Voter): boolean {
+function isAboveObserve({ stage, starting }: Voter): boolean {
   return stage !== 'observe' && !starting;
 }
 
 /** Returns the label that the fence votes for. Empty while its app's label is unknown. */
-function wishOf({ label, wantedLabel = label }: Voter): readonly string[] {
+function voteOf({ label, wantedLabel = label }: Voter): readonly string[] {
   return wantedLabel === null ? [] : [wantedLabel];
 }
 
 /** Returns the most common label among `fences`. `own` wins a tie, and is the result if there are no fences. */
-function commonestLabel(fences: readonly Voter[], own: string): string {
+function mostCommonLabel(fences: readonly Voter[], own: string): string {
   const score = (same: readonly Voter[]) => 2 * same.length + Number(same[0]?.label === own);
   return groups(fences, ({ label }) => label).toSorted((a, b) => score(b) - score(a))[0]?.[0].label ?? own;
 }

@@ -8,7 +8,7 @@ import type { Fence } from '../../control/fence/fence.ts';
 import type { FenceSink } from '../../control/fence/parts.ts';
 import type { Rings } from '../../control/ring/rings.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
-import { createAwayLog } from '../../control/telemetry/log/away-log.ts';
+import { createDowntimeLog } from '../../control/telemetry/log/downtime-log.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import { createMergeLog } from '../../control/telemetry/log/ring-log.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
@@ -68,12 +68,12 @@ export async function startFences(
   return {
     admin,
     async drain() {
-      readiness.end('stopping');
+      readiness.stop('stopping');
       await Promise.all(fences.map(({ path, config }) => path.drain(config.drainGraceMs)));
     },
     async stop() {
       stopLog();
-      readiness.end('stopping');
+      readiness.stop('stopping');
       await Promise.all(
         fences.map(async (running) => {
           const cut = await within(clock, STOP_TIMEOUT_MS, running.stop());
@@ -91,7 +91,7 @@ export async function startFences(
 /** Opens the sockets of a fence. Rejects with a StartError, in which case the caller must stop the fence. */
 export async function startFence(fence: Fence, log: Pick<Log, 'info'>): Promise<void> {
   await fence.start();
-  log.info(describe(fence), 'fence started');
+  log.info(startLogFields(fence), 'fence started');
 }
 
 /** The state of the files that the fences of a process share. A field is undefined if the process has no such file. */
@@ -103,16 +103,16 @@ export interface ProcessFiles {
 }
 
 /** The maximum length of a file's error message in the status. */
-const PROBLEM_BYTES = 500;
+const PROBLEM_MAX_BYTES = 500;
 
 function fileProblem(code: 'config_refused' | 'state_not_saved', why: string | undefined): Finding[] {
-  return why === undefined ? [] : [found(code, escapeText(why, PROBLEM_BYTES))];
+  return why === undefined ? [] : [found(code, escapeText(why, PROBLEM_MAX_BYTES))];
 }
 
 /** Returns the state that the admin API reads. Only `ringfence gateway` passes `gateway`. */
 export function processState(
   rings: Rings<Fence>,
-  readiness: Pick<ReadyChecks, 'of' | 'notForwarding'>,
+  readiness: Pick<ReadyChecks, 'notReady' | 'notForwarding'>,
   { config, stateFile }: ProcessFiles = {},
   gateway?: GatewayState,
 ): ProcessState {
@@ -122,7 +122,7 @@ export function processState(
     rings,
     fences,
     gateway,
-    notReady: readiness.of,
+    notReady: readiness.notReady,
     notForwarding: readiness.notForwarding,
     fileProblems: () => [
       ...fileProblem('config_refused', config?.().problem),
@@ -134,7 +134,7 @@ export function processState(
 }
 
 /** Opens the state file. Resolves with undefined if none is configured. */
-export function openState({ stateFile }: Config, log: Log, clock: Clock): Promise<StateFile | undefined> {
+export function openConfiguredStateFile({ stateFile }: Config, log: Log, clock: Clock): Promise<StateFile | undefined> {
   if (stateFile === undefined) return Promise.resolve(undefined);
   return openStateFile({
     file: stateFile,
@@ -152,9 +152,9 @@ export function openState({ stateFile }: Config, log: Log, clock: Clock): Promis
  */
 export function logSink(log: Log, clock: Clock, ringOf?: (fence: string) => string): FenceSink {
   return {
-    findings: createMergeLog(log, ringOf).look,
-    absence: createAwayLog(log, clock),
-    say: (fence, level, message, fields = {}) => log[level]({ fence, ...fields }, message),
+    findings: createMergeLog(log, ringOf).logChanges,
+    absence: createDowntimeLog(log, clock),
+    log: (fence, level, message, fields = {}) => log[level]({ fence, ...fields }, message),
     rejection: (fence, rejection) => log.rejection(fence, rejection),
     fault(fence, fault) {
       // The readiness checks already log these faults.
@@ -173,7 +173,7 @@ const REACHABILITY_FAULTS: ReadonlySet<string> = new Set(['app_unreachable', 'ap
 const STOP_TIMEOUT_MS = 5_000;
 
 /** Returns the log fields for a fence that has started. */
-function describe({ config, path, engineReason, context, adoption, labelModes }: Fence): object {
+function startLogFields({ config, path, engineReason, context, adoption, labelModes }: Fence): object {
   const { name, mode } = config;
   const { sends, takes, wire } = labelModes;
   const { kind, ...where } =

@@ -14,13 +14,13 @@ const TICK_MS = 1_000;
  * A ready fence stays ready until this many consecutive checks have failed. A failed readiness probe takes the member
  * out of service, so a single failure must not count.
  */
-export const MISSES_MAX = 3;
+export const FAILURES_MAX = 3;
 
 /**
  * A data path counts as hung if it leaves a check unanswered for this many ticks. One that is only short of CPU
  * responds sooner.
  */
-export const SILENT_TICKS_MAX = 30;
+export const HUNG_AFTER_TICKS = 30;
 
 /** How long `check` waits for results. Results that arrive later are still recorded. */
 const CHECK_WAIT_MS = 3_000;
@@ -30,7 +30,7 @@ export interface ReadyChecks {
    * Returns why the named fence was not ready at its last check. Empty if it was ready, or if a gateway has opened it
    * since the last check.
    */
-  of(fence: string): readonly string[];
+  notReady(fence: string): readonly string[];
   /**
    * Like `of`, but without the reasons that concern the app. `end` does not affect it, because a draining fence still
    * forwards traffic.
@@ -41,7 +41,7 @@ export interface ReadyChecks {
   /** Starts the periodic checks. */
   start(clock: Clock): void;
   /** Stops the checks. From then on, every fence is reported as not ready, with `why` as the reason. */
-  end(why: string): void;
+  stop(why: string): void;
 }
 
 type CheckedFence = Pick<Fence, 'config' | 'path'>;
@@ -61,11 +61,11 @@ export function createReadyChecks(
   const atStart = new Set(fences.map(({ config }) => config.name));
   let cancel: (() => void) | undefined;
   let ticks = 0;
-  let ended: string | undefined;
+  let stopReason: string | undefined;
 
   const unchecked = (fence: string) => (atStart.has(fence) ? ['not started yet'] : []);
-  const tell = (fence: string, reasons: readonly string[]) => {
-    if (ended !== undefined) return;
+  const logChange = (fence: string, reasons: readonly string[]) => {
+    if (stopReason !== undefined) return;
     if (reasons.length === 0) log.info({ fence }, 'ready');
     else log.warn({ fence, reasons }, `not ready: ${reasons.join('; ')}`);
   };
@@ -73,7 +73,7 @@ export function createReadyChecks(
     const paths = new Map(fences.map(({ config, path }) => [config.name, path]));
     for (const [name, { path }] of checks) if (paths.get(name) !== path) checks.delete(name);
     for (const [name, path] of paths) {
-      if (!checks.has(name)) checks.set(name, new PathCheck(path, (reasons) => tell(name, reasons)));
+      if (!checks.has(name)) checks.set(name, new PathCheck(path, (reasons) => logChange(name, reasons)));
     }
     return [...checks.values()];
   };
@@ -86,19 +86,19 @@ export function createReadyChecks(
   };
 
   return {
-    of(fence) {
-      if (ended !== undefined) return [ended];
+    notReady(fence) {
+      if (stopReason !== undefined) return [stopReason];
       return checks.get(fence)?.ready.reasons ?? unchecked(fence);
     },
     notForwarding: (fence) => checks.get(fence)?.forwarding.reasons ?? unchecked(fence),
     async check(clock) {
-      await within(clock, CHECK_WAIT_MS, Promise.all(current().map((check) => check.ask())));
+      await within(clock, CHECK_WAIT_MS, Promise.all(current().map((check) => check.run())));
     },
     start(clock) {
       cancel ??= every(clock, TICK_MS, tick);
     },
-    end(why) {
-      ended = why;
+    stop(why) {
+      stopReason = why;
       cancel?.();
     },
   };
@@ -107,64 +107,64 @@ export function createReadyChecks(
 /** The checks of one data path. Only one runs at a time, so that they do not pile up if the path hangs. */
 class PathCheck {
   readonly path: CheckedFence['path'];
-  readonly ready: Condition;
-  readonly forwarding = new Condition(() => {});
-  #asking: Promise<void> | undefined;
-  #silentTicks = 0;
+  readonly ready: DebouncedCondition;
+  readonly forwarding = new DebouncedCondition(() => {});
+  #pending: Promise<void> | undefined;
+  #pendingTicks = 0;
 
   constructor(path: CheckedFence['path'], onChange: (reasons: readonly string[]) => void) {
     this.path = path;
-    this.ready = new Condition(onChange);
+    this.ready = new DebouncedCondition(onChange);
   }
 
   /** Starts a check if one is due, or if the previous check failed. */
   tick(isDue: boolean): void {
-    if (this.#asking === undefined) {
-      if (isDue || this.ready.misses > 0) void this.ask();
-    } else if (++this.#silentTicks === SILENT_TICKS_MAX) {
+    if (this.#pending === undefined) {
+      if (isDue || this.ready.failures > 0) void this.run();
+    } else if (++this.#pendingTicks === HUNG_AFTER_TICKS) {
       for (const condition of [this.ready, this.forwarding]) condition.set(['the data path is not responding']);
     }
   }
 
-  ask(): Promise<void> {
-    this.#asking ??= this.path
+  run(): Promise<void> {
+    this.#pending ??= this.path
       .notReady()
       .catch((error) => ({
         path: [`cannot determine readiness: ${error instanceof Error ? error.message : String(error)}`],
         app: [],
       }))
       .then(({ path, app }) => {
-        this.#asking = undefined;
-        this.#silentTicks = 0;
-        this.ready.take([...path, ...app]);
-        this.forwarding.take(path);
+        this.#pending = undefined;
+        this.#pendingTicks = 0;
+        this.ready.record([...path, ...app]);
+        this.forwarding.record(path);
       });
-    return this.#asking;
+    return this.#pending;
   }
 }
 
 /**
  * A condition that is checked repeatedly. Once it is true, it becomes false only after MISSES_MAX consecutive failures.
  */
-class Condition {
+class DebouncedCondition {
   /** Why the condition is false. Empty if it is true, and undefined before the first check. */
   reasons: readonly string[] | undefined;
-  misses = 0;
+  failures = 0;
   readonly #onChange: (reasons: readonly string[]) => void;
 
   constructor(onChange: (reasons: readonly string[]) => void) {
     this.#onChange = onChange;
   }
 
-  take(found: readonly string[]): void {
-    const isMiss = found.length > 0 && this.reasons?.length === 0;
-    if (!isMiss || ++this.misses >= MISSES_MAX) this.set(found);
+  record(found: readonly string[]): void {
+    const isFailure = found.length > 0 && this.reasons?.length === 0;
+    if (!isFailure || ++this.failures >= FAILURES_MAX) this.set(found);
   }
 
   set(reasons: readonly string[]): void {
     const isChanged = this.reasons?.join() !== reasons.join();
     this.reasons = reasons;
-    this.misses = 0;
+    this.failures = 0;
     if (isChanged) this.#onChange(reasons);
   }
 }

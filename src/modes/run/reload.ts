@@ -9,7 +9,7 @@ import { ConfigError, parseConfig, readConfigText } from '../../inputs/config/lo
 import { createReload, type Reload, type ReloadResult } from '../../inputs/config/reload.ts';
 import type { Config } from '../../inputs/config/resolve.ts';
 import { openWatchedFiles, type WatchedFiles } from '../../inputs/config/secrets/watched-files.ts';
-import { withLabelOf } from './ring-label.ts';
+import { withLabelOf } from './sidecar-labels.ts';
 
 export interface ConfigWatch {
   last: Reload['last'];
@@ -24,7 +24,7 @@ export interface ConfigWatchOptions {
   readonly config: Config;
   readonly text: string;
   /** Applies a new configuration. Resolves with the reason if it cannot be applied yet. */
-  take(next: Config): Promise<string | undefined>;
+  apply(next: Config): Promise<string | undefined>;
   readonly log: Log;
 }
 
@@ -37,7 +37,7 @@ export async function watchConfig(options: ConfigWatchOptions): Promise<ConfigWa
     text: options.text,
     parse: (text) => parseConfig(text, file, process.env),
     async take(next, before) {
-      const why = await options.take(next);
+      const why = await options.apply(next);
       if (why !== undefined) return why;
       log.setLevel(next.log.level);
       const known = new Set(before.notes.map(({ text }) => text));

@@ -5,18 +5,18 @@ import { suspectLabel } from '../../inputs/config/file/suspicious-label.ts';
 import { ConfigError, parseConfig } from '../../inputs/config/load.ts';
 import { ANNOTATION_PREFIX, fieldsOf, listOf } from '../../inputs/kubernetes/pod.ts';
 import type { AnnotationValues } from '../gateway/annotations.ts';
-import { adviceOn, onPodTemplate, uncoveredPorts } from '../gateway/extra-ports.ts';
-import { fillIn, type Membership, type Unknown } from '../gateway/membership.ts';
+import { podTemplateInstruction, uncoveredPortAdvice, uncoveredPorts } from '../gateway/extra-ports.ts';
+import { expandTemplate, type Failure, type Membership } from '../gateway/membership.ts';
 import type { Fields } from './changes.ts';
 import { MOUNTS } from './containers.ts';
 import {
   adminPortOf,
+  type InjectionTarget,
   isListenMode,
-  ringLabels,
-  ringsOf,
+  membershipsOf,
+  ringSelectorLabels,
   type SidecarOptions,
   selectorOf,
-  type Target,
   uidOf,
   withoutAppPorts,
   withoutFixedStage,
@@ -65,7 +65,7 @@ export interface FencedRing {
   readonly admit: Admit | undefined;
 }
 
-export interface Configuration {
+export interface SidecarConfiguration {
   /** Undefined if the configuration comes from a ConfigMap; `rings` is then empty. */
   readonly text: string | undefined;
   readonly rings: readonly FencedRing[];
@@ -74,20 +74,20 @@ export interface Configuration {
   readonly warnings: readonly string[];
 }
 
-export function configure(target: Target, options: SidecarOptions): Configuration | Unknown {
+export function buildConfiguration(target: InjectionTarget, options: SidecarOptions): SidecarConfiguration | Failure {
   if (target.values['config-map'] !== undefined) return byConfigMap(target);
   const rings = planRings(target, options, target.pod.namespace);
   if ('why' in rings) return rings;
-  const written = planRings(target, options, OWN_NAMESPACE);
-  if ('why' in written) return written;
-  const text = stringify(fileOf(target, written), { lineWidth: 0, aliasDuplicateObjects: false });
-  const why = findMistake(target, rings) ?? whyInvalid(text, target);
+  const templated = planRings(target, options, OWN_NAMESPACE);
+  if ('why' in templated) return templated;
+  const text = stringify(configFileOf(target, templated), { lineWidth: 0, aliasDuplicateObjects: false });
+  const why = findMisconfiguration(target, rings) ?? whyInvalid(text, target);
   if (why !== undefined) return { why };
   const readsPods = rings.some(({ admit }) => admit?.pods !== undefined);
   return { text, rings, readsPods, warnings: findWarnings(target, rings) };
 }
 
-function byConfigMap({ values }: Target): Configuration {
+function byConfigMap({ values }: InjectionTarget): SidecarConfiguration {
   const unused = FILE_ANNOTATIONS.filter((name) => name in values).map((name) => `${ANNOTATION_PREFIX}${name}`);
   const warnings = unused.length === 0 ? [] : [`takes its settings from a ConfigMap, and ignores ${unused.join(', ')}`];
   return { text: undefined, rings: [], readsPods: Boolean(values['admit-pods']), warnings };
@@ -99,14 +99,18 @@ export function serviceDnsName(service: string, namespace: string = OWN_NAMESPAC
 }
 
 /** Returns the pod's rings, with `namespace` substituted for the pod's namespace. */
-function planRings(target: Target, options: SidecarOptions, namespace: string): readonly FencedRing[] | Unknown {
+function planRings(
+  target: InjectionTarget,
+  options: SidecarOptions,
+  namespace: string,
+): readonly FencedRing[] | Failure {
   const moved = { ...target, pod: { ...target.pod, namespace } };
-  const [real, written] = [ringsOf(target), ringsOf(moved)];
+  const [real, templated] = [membershipsOf(target), membershipsOf(moved)];
   if ('why' in real) return real;
-  if ('why' in written) return written;
+  if ('why' in templated) return templated;
   const rings: FencedRing[] = [];
-  for (const [i, { port, cluster, isExtra }] of written.entries()) {
-    const admit = admissionOf(moved, real[i] as Membership, options);
+  for (const [i, { port, cluster, isExtra }] of templated.entries()) {
+    const admit = allowlistOf(moved, real[i] as Membership, options);
     if (admit !== undefined && 'why' in admit) return admit;
     rings.push({ port, cluster, admit, ...(isExtra && { isExtra }) });
   }
@@ -117,12 +121,12 @@ function planRings(target: Target, options: SidecarOptions, namespace: string): 
  * Returns the ring's allowlist. It comes from the annotations if there are any, otherwise from the ring's Service, and
  * otherwise from its pods.
  */
-function admissionOf(target: Target, ring: Membership, options: SidecarOptions): Admit | Unknown | undefined {
-  const { pod, around } = target;
+function allowlistOf(target: InjectionTarget, ring: Membership, options: SidecarOptions): Admit | Failure | undefined {
+  const { pod, context } = target;
   const values = ring.isExtra ? valuesOfExtraRing(target) : target.values;
   const { 'admit-cidrs': cidrs, 'admit-dns': names, 'admit-pods': byPods } = values;
-  const { service, selectors } = around.identify?.(ring.cluster) ?? {};
-  const labels = ringLabels(target, ring);
+  const { service, selectors } = context.identify?.(ring.cluster) ?? {};
+  const labels = ringSelectorLabels(target, ring);
   const selector = typeof byPods === 'string' ? [byPods] : (selectors ?? (labels && [selectorOf(labels)]));
   const pods = selector && byPods !== false ? { selector } : undefined;
   if (cidrs === undefined && names === undefined && !byPods) {
@@ -135,13 +139,13 @@ function admissionOf(target: Target, ring: Membership, options: SidecarOptions):
       why: `has no pod label in its ring's name to select pods by: set a selector in ${ANNOTATION_PREFIX}admit-pods`,
     };
   }
-  const dns = names?.map((name) => fillIn(name, pod, ring.port));
+  const dns = names?.map((name) => expandTemplate(name, pod, ring.port));
   if (dns === undefined || dns.every((name) => typeof name === 'string'))
     return { cidrs, dns, pods: byPods ? pods : undefined };
   return { why: `lacks a pod label that ${ANNOTATION_PREFIX}admit-dns uses in braces: use the full DNS name` };
 }
 
-function fileOf(target: Target, rings: readonly FencedRing[]): Fields {
+function configFileOf(target: InjectionTarget, rings: readonly FencedRing[]): Fields {
   const { shield, quarantine, 'app-port': appPorts } = target.values;
   const { 'when-down': whenDown, 'dscp-marks': dscpMarks, 'kernel-path': kernelPath } = target.values;
   const proxyPorts = freePorts(target, rings);
@@ -170,7 +174,7 @@ function fileOf(target: Target, rings: readonly FencedRing[]): Fields {
  * and label mode apply only to the first ring. The same goes for a DNS name or a selector: they list pods that never
  * join the extra ring, and those pods would block its stage changes.
  */
-function valuesOfExtraRing({ values }: Target): AnnotationValues {
+function valuesOfExtraRing({ values }: InjectionTarget): AnnotationValues {
   const { wire, sends, takes, transport, 'admit-dns': names, 'admit-pods': byPods, ...shared } = values;
   return withoutFixedStage(byPods === undefined ? shared : { ...shared, 'admit-pods': byPods !== false });
 }
@@ -183,17 +187,17 @@ function podEndpoint(port: number | undefined): string {
   return `[\${POD_IP}]:${port}`;
 }
 
-function certificateFiles(folder: string): Fields {
-  return { certFile: `${folder}/tls.crt`, keyFile: `${folder}/tls.key`, caFile: `${folder}/ca.crt` };
+function certificateFiles(directory: string): Fields {
+  return { certFile: `${directory}/tls.crt`, keyFile: `${directory}/tls.key`, caFile: `${directory}/ca.crt` };
 }
 
-function drainSeconds({ spec: { terminationGracePeriodSeconds: grace } }: Target): number {
+function drainSeconds({ spec: { terminationGracePeriodSeconds: grace } }: InjectionTarget): number {
   const seconds = (typeof grace === 'number' ? grace : 30) - DRAIN_MARGIN_SECONDS;
   return Math.min(Math.max(seconds, 0), DRAIN_MAX_SECONDS);
 }
 
 /** Returns one free proxy port for each ring. */
-function freePorts(target: Target, rings: readonly FencedRing[]): number[] {
+function freePorts(target: InjectionTarget, rings: readonly FencedRing[]): number[] {
   const listed = [...target.pod.containers.flatMap(({ ports }) => ports), ...rings].map(({ port }) => port);
   const taken = new Set([...listed, adminPortOf(target)]);
   const free: number[] = [];
@@ -201,7 +205,7 @@ function freePorts(target: Target, rings: readonly FencedRing[]): number[] {
   return free;
 }
 
-function findMistake({ values }: Target, rings: readonly FencedRing[]): string | undefined {
+function findMisconfiguration({ values }: InjectionTarget, rings: readonly FencedRing[]): string | undefined {
   const { transport, secret, 'app-port': appPorts } = values;
   const ports = rings.map(({ port }) => port);
   if (JSON.stringify(rings).includes('${')) {
@@ -216,7 +220,7 @@ function findMistake({ values }: Target, rings: readonly FencedRing[]): string |
   return undefined;
 }
 
-function whyInvalid(text: string, { pod }: Target): string | undefined {
+function whyInvalid(text: string, { pod }: InjectionTarget): string | undefined {
   try {
     parseConfig(text, '', { NAMESPACE: pod.namespace, POD_IP: '192.0.2.1' });
     return undefined;
@@ -226,7 +230,7 @@ function whyInvalid(text: string, { pod }: Target): string | undefined {
   }
 }
 
-function findWarnings(target: Target, rings: readonly FencedRing[]): string[] {
+function findWarnings(target: InjectionTarget, rings: readonly FencedRing[]): string[] {
   const warnings = rings.flatMap(({ cluster }) => {
     const causes = suspectLabel(cluster, {}, 'gateway')?.causes.join('; ');
     return causes === undefined
@@ -247,19 +251,19 @@ function findWarnings(target: Target, rings: readonly FencedRing[]): string[] {
     ...warnings,
     ...uncoveredPortWarnings(target, rings),
     ...hostPortWarnings(target, rings),
-    ...strayKeyWarnings(target),
+    ...misplacedKeyWarnings(target),
   ];
 }
 
-function uncoveredPortWarnings(target: Target, rings: readonly FencedRing[]): string[] {
+function uncoveredPortWarnings(target: InjectionTarget, rings: readonly FencedRing[]): string[] {
   const listed = uncoveredPorts(withoutAppPorts(target), rings).filter(({ isListed }) => isListed);
   return listed.map(
     (one) =>
-      `gets no fence on its gossip port ${one.port}. ${adviceOn(one, target.values['extra-ports'], onPodTemplate)}`,
+      `gets no fence on its gossip port ${one.port}. ${uncoveredPortAdvice(one, target.values['extra-ports'], podTemplateInstruction)}`,
   );
 }
 
-function hostPortWarnings({ containers }: Target, rings: readonly FencedRing[]): string[] {
+function hostPortWarnings({ containers }: InjectionTarget, rings: readonly FencedRing[]): string[] {
   const onHost = containers.flatMap(({ ports }) => listOf(ports).map(fieldsOf)).filter(({ hostPort }) => hostPort);
   return rings
     .filter(({ port, admit }) => admit && !admit.cidrs && onHost.some(({ containerPort }) => containerPort === port))
@@ -270,10 +274,10 @@ function hostPortWarnings({ containers }: Target, rings: readonly FencedRing[]):
 }
 
 /** Warns about settings that were mistakenly set as Kubernetes labels, or as annotations with the wrong prefix. */
-function strayKeyWarnings({ object, pod }: Target): string[] {
+function misplacedKeyWarnings({ object, pod }: InjectionTarget): string[] {
   const isLikeOurs = (key: string) => /^ringfence(\.\w+)?\//.test(key);
   const annotations = Object.keys(fieldsOf(valueAt(object, ['metadata', 'annotations'])));
-  const [stray] = [
+  const [misplaced] = [
     ...Object.keys(pod.labels)
       .filter(isLikeOurs)
       .map((key) => `label ${key}`),
@@ -281,6 +285,6 @@ function strayKeyWarnings({ object, pod }: Target): string[] {
       .filter((key) => isLikeOurs(key) && !key.startsWith(ANNOTATION_PREFIX))
       .map((key) => `annotation ${key}`),
   ];
-  if (stray === undefined) return [];
-  return [`has the ${stray}, which has no effect: settings are annotations that begin with ${ANNOTATION_PREFIX}`];
+  if (misplaced === undefined) return [];
+  return [`has the ${misplaced}, which has no effect: settings are annotations that begin with ${ANNOTATION_PREFIX}`];
 }

@@ -5,7 +5,14 @@ import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from '../gateway/known-apps.ts';
 import { FENCE_CONTAINER } from '../gateway/plan.ts';
 import type { Fields } from './changes.ts';
-import { adminPortOf, hasDefaultName, isListenMode, type SidecarOptions, type Target, uidOf } from './target.ts';
+import {
+  adminPortOf,
+  hasDefaultName,
+  type InjectionTarget,
+  isListenMode,
+  type SidecarOptions,
+  uidOf,
+} from './target.ts';
 
 const RULES_CONTAINER = 'ringfence-rules';
 export const CONTAINER_NAMES: readonly unknown[] = [RULES_CONTAINER, FENCE_CONTAINER];
@@ -32,7 +39,7 @@ export interface SidecarParts {
   readonly volumes: readonly Fields[];
 }
 
-export function sidecarParts(target: Target, options: SidecarOptions, readsPods: boolean): SidecarParts {
+export function sidecarParts(target: InjectionTarget, options: SidecarOptions, readsPods: boolean): SidecarParts {
   const volumes = volumesOf(target, readsPods);
   const volumeMounts = Object.values(MOUNTS).filter(({ name }) => volumes.some((one) => one['name'] === name));
   return {
@@ -42,7 +49,7 @@ export function sidecarParts(target: Target, options: SidecarOptions, readsPods:
   };
 }
 
-function container(name: string, command: string, target: Target, { image }: SidecarOptions): Fields {
+function container(name: string, command: string, target: InjectionTarget, { image }: SidecarOptions): Fields {
   return {
     name,
     image,
@@ -54,7 +61,7 @@ function container(name: string, command: string, target: Target, { image }: Sid
   };
 }
 
-function rulesContainer(target: Target, options: SidecarOptions): Fields {
+function rulesContainer(target: InjectionTarget, options: SidecarOptions): Fields {
   return {
     ...container(RULES_CONTAINER, 'intercept', target, options),
     securityContext: securityContext(0, ['NET_ADMIN', 'NET_RAW']),
@@ -66,7 +73,7 @@ function rulesContainer(target: Target, options: SidecarOptions): Fields {
  * None of the probes uses /readyz. That endpoint checks the app's gossip port, so it would take a pod out of service
  * whose app works without gossip.
  */
-function fenceContainer(target: Target, options: SidecarOptions): Fields {
+function fenceContainer(target: InjectionTarget, options: SidecarOptions): Fields {
   const port = adminPortOf(target);
   const probe = (path: string, periodSeconds: number, failureThreshold: number) => ({
     httpGet: { path, port },
@@ -88,7 +95,7 @@ function fenceContainer(target: Target, options: SidecarOptions): Fields {
   };
 }
 
-function fenceCapabilities(target: Target, { netAdmin }: SidecarOptions): readonly string[] {
+function fenceCapabilities(target: InjectionTarget, { netAdmin }: SidecarOptions): readonly string[] {
   if (isListenMode(target)) return [];
   return netAdmin ? ['NET_ADMIN', 'NET_RAW'] : ['NET_RAW'];
 }
@@ -119,7 +126,7 @@ function securityContext(uid: number, add: readonly string[]): Fields {
  * Returns the container's environment. It uses only references, because Kubernetes would expand `$(NAME)` in a literal
  * value.
  */
-function environmentOf(target: Target): Fields[] {
+function environmentOf(target: InjectionTarget): Fields[] {
   const { 'config-map': configMap, 'token-secret': secret } = target.values;
   const field = (name: string, fieldPath: string) => ({ name, valueFrom: { fieldRef: { fieldPath } } });
   const env: Fields[] = [field('NAMESPACE', 'metadata.namespace')];
@@ -132,22 +139,28 @@ function environmentOf(target: Target): Fields[] {
   return env;
 }
 
-type Amounts = { readonly cpu?: string; readonly memory?: string };
+type ResourceQuantities = { readonly cpu?: string; readonly memory?: string };
 
 /**
  * Returns the sidecar's resources. A pod with pod-level resources gets no defaults, because the defaults could exceed
  * them.
  */
-export function resourcesOf({ values, spec }: Target): { readonly requests: Amounts; readonly limits: Amounts } {
-  const usual = (amount: string) => (spec['resources'] ? undefined : amount);
+export function resourcesOf({ values, spec }: InjectionTarget): {
+  readonly requests: ResourceQuantities;
+  readonly limits: ResourceQuantities;
+} {
+  const defaultAmount = (amount: string) => (spec['resources'] ? undefined : amount);
   const amounts = (cpu?: string, memory?: string) => ({ ...(cpu && { cpu }), ...(memory && { memory }) });
   return {
-    requests: amounts(values['cpu-request'] ?? usual('50m'), values['memory-request'] ?? usual('128Mi')),
-    limits: amounts(values['cpu-limit'], values['memory-limit'] ?? usual('512Mi')),
+    requests: amounts(
+      values['cpu-request'] ?? defaultAmount('50m'),
+      values['memory-request'] ?? defaultAmount('128Mi'),
+    ),
+    limits: amounts(values['cpu-limit'], values['memory-limit'] ?? defaultAmount('512Mi')),
   };
 }
 
-function volumesOf({ values: { 'config-map': configMap, secret } }: Target, readsPods: boolean): Fields[] {
+function volumesOf({ values: { 'config-map': configMap, secret } }: InjectionTarget, readsPods: boolean): Fields[] {
   const config =
     configMap === undefined
       ? downwardFile(CONFIG_KEY, `metadata.annotations['${CONFIG_ANNOTATION}']`)

@@ -3,13 +3,13 @@
  * module. No I/O.
  */
 import { jsonPatch, type PatchOperation } from './changes.ts';
-import { type Configuration, configure } from './configuration.ts';
+import { buildConfiguration, type SidecarConfiguration } from './configuration.ts';
 import { sidecarParts } from './containers.ts';
 import { findObstacle } from './obstacles.ts';
-import { isInjected, withoutSidecar, withSidecar } from './placement.ts';
-import { optOut, readTarget, type SidecarOptions, type Surroundings, whyNoMember } from './target.ts';
+import { isInjected, withoutSidecar, withSidecar } from './pod-parts.ts';
+import { type InjectionContext, optOutAnnotation, readTarget, type SidecarOptions, whyNotMember } from './target.ts';
 
-export interface Patched extends Omit<Configuration, 'text'> {
+export interface Patched extends Omit<SidecarConfiguration, 'text'> {
   readonly kind: 'patched';
   readonly patch: readonly PatchOperation[];
   /** The pod with the patch applied. */
@@ -23,17 +23,17 @@ export type Injection =
   /** `unfit` is a member that cannot have a sidecar. The caller denies or skips it. */
   | { readonly kind: 'opted-out' | 'no-member' | 'unfit'; readonly why: string };
 
-export function injectPod(object: unknown, options: SidecarOptions, around: Surroundings = {}): Injection {
+export function injectPod(object: unknown, options: SidecarOptions, context: InjectionContext = {}): Injection {
   if (isInjected(object)) return { kind: 'already-injected' };
   // A copy of an injected pod may still contain parts of the sidecar, so remove them first.
-  const target = readTarget(withoutSidecar(object), around);
-  const annotation = optOut(target);
+  const target = readTarget(withoutSidecar(object), context);
+  const annotation = optOutAnnotation(target);
   if (annotation !== undefined) return { kind: 'opted-out', why: `has opted out (${annotation})` };
-  const notMember = whyNoMember(target);
+  const notMember = whyNotMember(target);
   if (notMember !== undefined) return { kind: 'no-member', why: notMember };
   const obstacle = findObstacle(target, options);
   if (obstacle !== undefined) return { kind: 'unfit', why: obstacle };
-  const configuration = configure(target, options);
+  const configuration = buildConfiguration(target, options);
   if ('why' in configuration) return { kind: 'unfit', why: configuration.why };
   const { text, ...facts } = configuration;
   const pod = withSidecar(target, sidecarParts(target, options, facts.readsPods), text);

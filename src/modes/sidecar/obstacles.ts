@@ -9,13 +9,21 @@ import { ANNOTATION_PREFIX, listOf } from '../../inputs/kubernetes/pod.ts';
 import { parseQuantity } from '../../inputs/kubernetes/quantity.ts';
 import { isFields } from './changes.ts';
 import { CONTAINER_NAMES, resourcesOf, VOLUME_NAMES } from './containers.ts';
-import { adminPortOf, appUids, isListenMode, ringsOf, type SidecarOptions, type Target, uidOf } from './target.ts';
+import {
+  adminPortOf,
+  appUids,
+  type InjectionTarget,
+  isListenMode,
+  membershipsOf,
+  type SidecarOptions,
+  uidOf,
+} from './target.ts';
 
 export const POD_SECURITY_LABEL = 'pod-security.kubernetes.io/enforce';
 
-type Check = (target: Target, options: SidecarOptions) => string | undefined;
+type Check = (target: InjectionTarget, options: SidecarOptions) => string | undefined;
 
-export function findObstacle(target: Target, options: SidecarOptions): string | undefined {
+export function findObstacle(target: InjectionTarget, options: SidecarOptions): string | undefined {
   const checks: Check[] = [
     shape,
     host,
@@ -31,7 +39,7 @@ export function findObstacle(target: Target, options: SidecarOptions): string | 
   return checks.map((check) => check(target, options)).find((why) => why !== undefined);
 }
 
-function shape({ object, spec }: Target): string | undefined {
+function shape({ object, spec }: InjectionTarget): string | undefined {
   const list = ['containers', 'initContainers', 'volumes'].find((key) => !Array.isArray(spec[key] ?? []));
   if (list !== undefined) return `is not a valid pod: spec.${list} must be a list`;
   const map = [['metadata'], ['metadata', 'annotations']].find((path) => !isFields(valueAt(object, path) ?? {}));
@@ -39,7 +47,7 @@ function shape({ object, spec }: Target): string | undefined {
   return listOf(spec['containers']).length === 0 ? 'has no containers: inject the complete manifest' : undefined;
 }
 
-function host({ pod, spec }: Target): string | undefined {
+function host({ pod, spec }: InjectionTarget): string | undefined {
   if (pod.hostNetwork) {
     return "uses hostNetwork, so a fence would intercept the whole node's gossip: turn hostNetwork off, or run a fence on the node (docs/install/hosts.md)";
   }
@@ -49,22 +57,22 @@ function host({ pod, spec }: Target): string | undefined {
     : undefined;
 }
 
-export function meshObstacle(target: Target): string | undefined {
-  const { pod, around } = target;
-  const rings = ringsOf(target);
+export function meshObstacle(target: InjectionTarget): string | undefined {
+  const { pod, context } = target;
+  const rings = membershipsOf(target);
   const ports = 'why' in rings ? [] : rings.map(({ port }) => port);
-  return whyMeshTakes(ports, pod.mesh, { ...around.namespaceLabels, ...around.namespaceMesh });
+  return whyMeshTakes(ports, pod.mesh, { ...context.namespaceLabels, ...context.namespaceMesh });
 }
 
 /**
  * Any invalid annotation prevents injection. Its value is not guessed, because a sidecar keeps its settings for the
  * life of the pod.
  */
-function annotations({ faults }: Target): string | undefined {
-  return [...faults.values()][0];
+function annotations({ errors }: InjectionTarget): string | undefined {
+  return [...errors.values()][0];
 }
 
-function otherFence({ containers, spec, values }: Target): string | undefined {
+function otherFence({ containers, spec, values }: InjectionTarget): string | undefined {
   const container = containers.find(({ name }) => CONTAINER_NAMES.includes(name));
   if (container !== undefined) {
     return `has a container named ${container['name']} that was not injected: remove it, or annotate the pod with ${ANNOTATION_PREFIX}inject: disabled`;
@@ -77,8 +85,8 @@ function otherFence({ containers, spec, values }: Target): string | undefined {
   return `requests a gateway's fence (${ANNOTATION_PREFIX}fence: on): set ${ANNOTATION_PREFIX}inject to enabled for a sidecar, or to disabled for the gateway`;
 }
 
-function podSecurity(target: Target): string | undefined {
-  const level = target.around.namespaceLabels?.[POD_SECURITY_LABEL] ?? 'privileged';
+function podSecurity(target: InjectionTarget): string | undefined {
+  const level = target.context.namespaceLabels?.[POD_SECURITY_LABEL] ?? 'privileged';
   if (level === 'privileged' || isListenMode(target)) return undefined;
   return [
     `is under Pod Security ${level}, which forbids the sidecar's NET_ADMIN and NET_RAW (the error appears only in the events of its ReplicaSet or other owner):`,
@@ -86,15 +94,15 @@ function podSecurity(target: Target): string | undefined {
   ].join(' ');
 }
 
-function adminPort(target: Target): string | undefined {
+function adminPort(target: InjectionTarget): string | undefined {
   const wanted = adminPortOf(target);
-  const holder = target.pod.containers.find(({ ports }) => ports.some(({ port }) => port === wanted));
-  if (holder === undefined && !target.values['app-port']?.includes(wanted)) return undefined;
-  const by = holder === undefined ? 'the app' : `its container ${holder.name}`;
+  const portOwner = target.pod.containers.find(({ ports }) => ports.some(({ port }) => port === wanted));
+  if (portOwner === undefined && !target.values['app-port']?.includes(wanted)) return undefined;
+  const by = portOwner === undefined ? 'the app' : `its container ${portOwner.name}`;
   return `uses port ${wanted} for ${by}, but the fence's admin API needs it: give the whole ring another admin port with ${ANNOTATION_PREFIX}admin-port`;
 }
 
-function uid(target: Target): string | undefined {
+function uid(target: InjectionTarget): string | undefined {
   const own = uidOf(target);
   if (isListenMode(target) || !appUids(target).includes(own)) return undefined;
   const also =
@@ -102,13 +110,13 @@ function uid(target: Target): string | undefined {
   return `runs as user ${own}, the same as the fence, so its gossip would bypass the fence: set another user ID with ${ANNOTATION_PREFIX}uid${also}`;
 }
 
-function plainContainer({ spec }: Target, options: SidecarOptions): string | undefined {
+function plainContainer({ spec }: InjectionTarget, options: SidecarOptions): string | undefined {
   const policy = spec['restartPolicy'];
   if (!options.plainContainer || (policy !== 'Never' && policy !== 'OnFailure')) return undefined;
   return `runs to completion (restartPolicy: ${policy}), and would never finish with the fence as a plain container: remove --plain-container`;
 }
 
-function resources(target: Target): string | undefined {
+function resources(target: InjectionTarget): string | undefined {
   const { requests, limits } = resourcesOf(target);
   const kind = (['cpu', 'memory'] as const).find((one) => parseQuantity(requests[one]) > parseQuantity(limits[one]));
   if (kind === undefined) return undefined;

@@ -5,10 +5,10 @@ import { valueAt } from '../../inputs/config/file/fields.ts';
 import { gatewaySchema } from '../../inputs/config/gateway-schema.ts';
 import type { MeshSettings } from '../../inputs/kubernetes/mesh.ts';
 import { ANNOTATION_PREFIX, fieldsOf, listOf, type Pod, readPod, textOf } from '../../inputs/kubernetes/pod.ts';
-import { type AnnotationValues, type PodAnnotations, readAnnotated } from '../gateway/annotations.ts';
+import { type AnnotationValues, type PodAnnotations, parseAnnotations } from '../gateway/annotations.ts';
 import { extraRings } from '../gateway/extra-ports.ts';
 import {
-  APP_LABEL,
+  APP_NAME_LABEL,
   COMPONENT_LABEL,
   hasMemberLabel,
   type KnownApp,
@@ -16,10 +16,10 @@ import {
   MEMBER_LABEL,
   RELEASE_LABEL,
 } from '../gateway/known-apps.ts';
-import { findMemberships, listedPorts, type Membership, type Unknown } from '../gateway/membership.ts';
+import { type Failure, findMemberships, listedPorts, type Membership } from '../gateway/membership.ts';
 import type { Fields } from './changes.ts';
 
-export type Texts = Readonly<Record<string, string>>;
+export type StringMap = Readonly<Record<string, string>>;
 
 /** The options that apply to all pods. They come from the flags of `ringfence inject` and `ringfence webhook`. */
 export interface SidecarOptions {
@@ -33,19 +33,19 @@ export interface SidecarOptions {
 }
 
 /** The context that the caller has in addition to the pod. */
-export interface Surroundings {
+export interface InjectionContext {
   /** Undefined if the manifest specifies no namespace. */
   readonly namespace?: string | undefined;
   /** The namespace's Kubernetes labels, which show its Pod Security level and its service mesh. */
-  readonly namespaceLabels?: Texts;
+  readonly namespaceLabels?: StringMap;
   /** The namespace's Ringfence annotations, without their prefix. */
-  readonly namespaceAnnotations?: Texts;
+  readonly namespaceAnnotations?: StringMap;
   readonly namespaceMesh?: MeshSettings | undefined;
   /**
    * Annotations from the command line, without their prefix. They override the namespace's annotations, and are stored
    * in the pod for later runs.
    */
-  readonly settings?: Texts;
+  readonly settings?: StringMap;
   /**
    * Which pods are members without an annotation:
    * - `labelled` (the default): pods with MEMBER_LABEL.
@@ -64,14 +64,14 @@ export interface RingIdentity {
   readonly selectors?: readonly string[] | undefined;
 }
 
-export interface Target extends PodAnnotations {
+export interface InjectionTarget extends PodAnnotations {
   /** The pod or template as it was given. */
   readonly object: unknown;
   readonly spec: Fields;
   /** All containers, including init containers. */
   readonly containers: readonly Fields[];
   readonly pod: Pod;
-  readonly around: Surroundings;
+  readonly context: InjectionContext;
   /** Set if the pod's membership or its ring's name comes only from the table of known apps. */
   readonly app?: KnownApp | undefined;
 }
@@ -80,37 +80,42 @@ export interface Target extends PodAnnotations {
  * A gateway's default settings. Sidecars find ports and name rings in the same way, so that one ring can have both
  * sidecars and gateways.
  */
-const GATEWAY = gatewaySchema(fenceSchema.shape).parse({});
+const GATEWAY_DEFAULTS = gatewaySchema(fenceSchema.shape).parse({});
 
 /** The placeholder for an unknown namespace. It cannot collide with a real one, because those are lower case. */
-export const SOME_NAMESPACE = 'NAMESPACE';
+export const UNKNOWN_NAMESPACE = 'NAMESPACE';
 
-export function readTarget(object: unknown, around: Surroundings): Target {
+export function readTarget(object: unknown, context: InjectionContext): InjectionTarget {
   const { metadata, spec } = fieldsOf(object);
-  const identity = { uid: '', name: '', namespace: around.namespace ?? SOME_NAMESPACE };
+  const identity = { uid: '', name: '', namespace: context.namespace ?? UNKNOWN_NAMESPACE };
   const pod = readPod({ metadata: { ...fieldsOf(metadata), ...identity }, spec }) as Pod;
   const containers = ['initContainers', 'containers'].flatMap((key) => listOf(valueAt(spec, [key]))).map(fieldsOf);
-  const read = (ofNamespace: Texts = {}) => readAnnotated(pod.annotations, { ...ofNamespace, ...around.settings });
-  const written = read(around.namespaceAnnotations);
-  const app = appOf(pod, written.values);
-  const general = Object.entries(around.namespaceAnnotations ?? {}).filter(([name]) => !OF_ONE_RING.includes(name));
-  const { values, faults } =
-    app === undefined || around.members === 'all' ? written : read(Object.fromEntries(general));
-  const allFaults = new Map([...faults, ...unquotedAnnotations(metadata)]);
+  const read = (namespaceAnnotations: StringMap = {}) =>
+    parseAnnotations(pod.annotations, { ...namespaceAnnotations, ...context.settings });
+  const configured = read(context.namespaceAnnotations);
+  const app = knownAppFor(pod, configured.values);
+  const general = Object.entries(context.namespaceAnnotations ?? {}).filter(
+    ([name]) => !RING_SPECIFIC_ANNOTATIONS.includes(name),
+  );
+  const { values, errors } =
+    app === undefined || context.members === 'all' ? configured : read(Object.fromEntries(general));
+  const allErrors = new Map([...errors, ...unquotedAnnotations(metadata)]);
   const safe = app === undefined ? values : withoutFixedStage(values);
-  return { object, spec: fieldsOf(spec), containers, pod, around, app, values: safe, faults: allFaults };
+  return { object, spec: fieldsOf(spec), containers, pod, context, app, values: safe, errors: allErrors };
 }
 
 /** Namespace annotations that are ignored for a known app, because they may be intended for another ring. */
-const OF_ONE_RING = ['cluster', 'port', 'app-port', 'config-map', 'sends', 'takes', 'wire'];
+const RING_SPECIFIC_ANNOTATIONS = ['cluster', 'port', 'app-port', 'config-map', 'sends', 'takes', 'wire'];
 
 /**
  * Returns the pod's row in the table of known apps. Undefined for a pod that qualifies for a sidecar without the table,
  * so that it keeps its existing ports and cluster label.
  */
-function appOf(pod: Pod, values: AnnotationValues): KnownApp | undefined {
+function knownAppFor(pod: Pod, values: AnnotationValues): KnownApp | undefined {
   const isMember =
-    'inject' in pod.annotations || hasMemberLabel(pod) || listedPorts(pod, values.port ?? GATEWAY.ports).length > 0;
+    'inject' in pod.annotations ||
+    hasMemberLabel(pod) ||
+    listedPorts(pod, values.port ?? GATEWAY_DEFAULTS.ports).length > 0;
   const hasName = values.cluster !== undefined || RELEASE_LABEL in pod.labels;
   if (isMember && hasName) return undefined;
   const app = knownAppOf(pod);
@@ -130,9 +135,9 @@ export function withoutFixedStage({ stage, ...values }: AnnotationValues): Annot
 }
 
 /** Returns the gossip ports and the template for the ring's name that apply if no annotation sets them. */
-function defaultsOf({ app, pod }: Target): Pick<KnownApp, 'ports' | 'cluster'> {
-  if (app === undefined) return GATEWAY;
-  return { ports: app.ports, cluster: RELEASE_LABEL in pod.labels ? GATEWAY.cluster : app.cluster };
+function defaultsOf({ app, pod }: InjectionTarget): Pick<KnownApp, 'ports' | 'cluster'> {
+  if (app === undefined) return GATEWAY_DEFAULTS;
+  return { ports: app.ports, cluster: RELEASE_LABEL in pod.labels ? GATEWAY_DEFAULTS.cluster : app.cluster };
 }
 
 function unquotedAnnotations(metadata: unknown): [name: string, fault: string][] {
@@ -145,7 +150,7 @@ function unquotedAnnotations(metadata: unknown): [name: string, fault: string][]
 }
 
 /** Returns the annotation with which the pod opts out, if it has one. */
-export function optOut({ values }: Target): string | undefined {
+export function optOutAnnotation({ values }: InjectionTarget): string | undefined {
   if (values.inject === false) return `${ANNOTATION_PREFIX}inject: disabled`;
   return values.fence === false && values.inject === undefined ? `${ANNOTATION_PREFIX}fence: off` : undefined;
 }
@@ -154,19 +159,19 @@ export function optOut({ values }: Target): string | undefined {
  * Returns why the pod is not a member, or undefined if it is one. A listed port alone is weak evidence, because charts
  * also list it on pods that never gossip.
  */
-export function whyNoMember({ object, pod, values, around, app }: Target): string | undefined {
+export function whyNotMember({ object, pod, values, context, app }: InjectionTarget): string | undefined {
   // Only the `inject` annotation counts. Charts put other annotations on all their pods.
   const isAnnotated = valueAt(object, ['metadata', 'annotations', `${ANNOTATION_PREFIX}inject`]) !== undefined;
-  if (isAnnotated || hasMemberLabel(pod) || around.members === 'all') return undefined;
-  if (app !== undefined && (around.members === 'listing' || values.inject === true)) return undefined;
-  const [port] = listedPorts(pod, values.port ?? GATEWAY.ports);
+  if (isAnnotated || hasMemberLabel(pod) || context.members === 'all') return undefined;
+  if (app !== undefined && (context.members === 'listing' || values.inject === true)) return undefined;
+  const [port] = listedPorts(pod, values.port ?? GATEWAY_DEFAULTS.ports);
   if (port === undefined) return 'declares no gossip port';
-  if (around.members === 'listing' || values.inject === true) return undefined;
+  if (context.members === 'listing' || values.inject === true) return undefined;
   const label = `${MEMBER_LABEL.key}=${MEMBER_LABEL.value}`;
   return `declares port ${port} but lacks the label ${label}: if it gossips, annotate it with ${ANNOTATION_PREFIX}inject: enabled`;
 }
 
-export function ringsOf(target: Target): readonly Membership[] | Unknown {
+export function membershipsOf(target: InjectionTarget): readonly Membership[] | Failure {
   const pod = withoutAppPorts(target);
   const settings = { cluster: `${ANNOTATION_PREFIX}cluster`, ports: `${ANNOTATION_PREFIX}port` };
   const own = findMemberships(pod, target, { ...defaultsOf(target), rings: [] }, settings);
@@ -177,7 +182,7 @@ export function ringsOf(target: Target): readonly Membership[] | Unknown {
  * Returns the pod without the ports in `app-port`. In listen mode, the port that the app binds is not a separate ring,
  * whatever its name.
  */
-export function withoutAppPorts({ pod, values }: Target): Pod {
+export function withoutAppPorts({ pod, values }: InjectionTarget): Pod {
   const containers = pod.containers.map(({ name, ports }) => ({
     name,
     ports: ports.filter(({ port }) => !values['app-port']?.includes(port)),
@@ -189,11 +194,14 @@ export function withoutAppPorts({ pod, values }: Target): Pod {
  * Returns the Kubernetes labels that all members of the pod's ring share. Undefined if the ring's name is not derived
  * from any. An extra ring contains only the pods of one component.
  */
-export function ringLabels(target: Target, { isExtra }: Pick<Membership, 'isExtra'>): Texts | undefined {
+export function ringSelectorLabels(
+  target: InjectionTarget,
+  { isExtra }: Pick<Membership, 'isExtra'>,
+): StringMap | undefined {
   const { pod, values, app } = target;
   const template = values.cluster ?? defaultsOf(target).cluster;
   const isOfApp = (key: string, value: string) =>
-    app !== undefined && (key === APP_LABEL || app.selector.split(',').includes(`${key}=${value}`));
+    app !== undefined && (key === APP_NAME_LABEL || app.selector.split(',').includes(`${key}=${value}`));
   const used = Object.entries(pod.labels).filter(
     ([key, value]) => (key !== 'namespace' && key !== 'port' && template.includes(`{${key}}`)) || isOfApp(key, value),
   );
@@ -203,7 +211,7 @@ export function ringLabels(target: Target, { isExtra }: Pick<Membership, 'isExtr
   return { ...Object.fromEntries(used), ...member, ...(component && { [COMPONENT_LABEL]: component }) };
 }
 
-export function selectorOf(labels: Texts): string {
+export function selectorOf(labels: StringMap): string {
   return Object.entries(labels)
     .map(([key, value]) => `${key}=${value}`)
     .sort()
@@ -211,23 +219,23 @@ export function selectorOf(labels: Texts): string {
 }
 
 /** The images of the pod's containers, without registry, path and version. */
-export function imageNames({ spec }: Target): readonly string[] {
+export function imageNames({ spec }: InjectionTarget): readonly string[] {
   return listOf(spec['containers']).map(
     (one) => /([^/:@]*)(:[^/@]*)?(@.*)?$/.exec(textOf(valueAt(one, ['image'])))?.[1] ?? '',
   );
 }
 
 /** Whether the pod's ring has no explicit name, so that it may adopt its apps' cluster label. */
-export function hasDefaultName({ values }: Pick<Target, 'values'>): boolean {
+export function hasDefaultName({ values }: Pick<InjectionTarget, 'values'>): boolean {
   return values.cluster === undefined && values['config-map'] === undefined;
 }
 
-export function isListenMode({ values }: Target): boolean {
+export function isListenMode({ values }: InjectionTarget): boolean {
   return values['app-port'] !== undefined;
 }
 
 /** Returns why the member cannot gossip without a fence, if its annotations show that. */
-export function whyFenceIsNeeded(target: Target): string | undefined {
+export function whyFenceIsNeeded(target: InjectionTarget): string | undefined {
   const { stage, wire, sends } = target.values;
   if (isListenMode(target)) return 'its app advertises a port that only the fence listens on';
   if (sends === 'own') return undefined;
@@ -238,12 +246,12 @@ export function whyFenceIsNeeded(target: Target): string | undefined {
     : undefined;
 }
 
-export function adminPortOf({ values }: Target): number {
+export function adminPortOf({ values }: InjectionTarget): number {
   return values['admin-port'] ?? 9746;
 }
 
 /** Returns the user IDs in the pod's spec. Those that its images set are not visible here. */
-export function appUids({ spec, containers }: Target): readonly unknown[] {
+export function appUids({ spec, containers }: InjectionTarget): readonly unknown[] {
   return [spec, ...containers].map((one) => valueAt(one, ['securityContext', 'runAsUser']));
 }
 
@@ -251,7 +259,7 @@ export function appUids({ spec, containers }: Target): readonly unknown[] {
  * Returns the fence's user ID. It must differ from the app's, because the nftables rules do not redirect that user's
  * traffic.
  */
-export function uidOf(target: Target): number {
+export function uidOf(target: InjectionTarget): number {
   let uid = target.values.uid ?? 7946;
   if (target.values.uid !== undefined || target.values['config-map'] !== undefined) return uid;
   const taken = new Set(appUids(target));

@@ -12,7 +12,7 @@ import type { NewPod } from './review.ts';
  * After this timeout the app starts without a fence, so that a missing gateway does not block it. A gateway needs about
  * ten seconds after a node boots.
  */
-const WAIT_MAX = '60s';
+const WAIT_TIMEOUT = '60s';
 
 /**
  * The command needs about 40 MB of its own memory and maps 50 MB of files. An init container that runs out of memory
@@ -58,7 +58,7 @@ function containerOf(image: string, app: unknown, spec: unknown): object {
     image,
     // The gateway has already pulled the image to the node, and this pod may lack the pull secret.
     imagePullPolicy: 'IfNotPresent',
-    command: ['sh', '-c', `ringfence await --timeout ${WAIT_MAX} || echo 'The app starts without a fence.'`],
+    command: ['sh', '-c', `ringfence await --timeout ${WAIT_TIMEOUT} || echo 'The app starts without a fence.'`],
     // An init container's resources are not added to the app's, so the pod keeps its totals and its QoS class.
     resources: { requests: amounts('requests'), limits: amounts('limits') },
     securityContext: {

@@ -8,22 +8,28 @@ import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import { meshOf } from '../../inputs/kubernetes/mesh.ts';
 import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
 import { ANNOTATION_PREFIX, type Pod } from '../../inputs/kubernetes/pod.ts';
-import { ANNOTATIONS, readAnnotated } from '../gateway/annotations.ts';
-import { APP_LABEL, hasMemberLabel, KNOWN_NAMES, knownAppOf } from '../gateway/known-apps.ts';
+import { ANNOTATIONS, parseAnnotations } from '../gateway/annotations.ts';
+import { APP_NAME_LABEL, hasMemberLabel, KNOWN_NAMES, knownAppOf } from '../gateway/known-apps.ts';
 import { forecastPod, type PodPlan } from '../gateway/plan.ts';
 import { isSelected as isSelectedPod } from '../gateway/selection.ts';
 import { jsonPatch, withValue } from '../sidecar/changes.ts';
 import { type Injection, injectPod, type Patched, uninjectPod } from '../sidecar/inject.ts';
 import { meshObstacle } from '../sidecar/obstacles.ts';
-import { imageNames, readTarget, type SidecarOptions, type Surroundings, whyFenceIsNeeded } from '../sidecar/target.ts';
+import {
+  type InjectionContext,
+  imageNames,
+  readTarget,
+  type SidecarOptions,
+  whyFenceIsNeeded,
+} from '../sidecar/target.ts';
 import type { Decision, NewPod } from './review.ts';
 
 /** This key is a Kubernetes label on a namespace, and an annotation on a pod. */
 const INJECT = `${ANNOTATION_PREFIX}inject`;
 /** Controllers discard a webhook's warnings, so the reason for skipping is stored in an annotation on the pod. */
-const SKIPPED = ['metadata', 'annotations', `${ANNOTATION_PREFIX}skipped`];
+const SKIPPED_ANNOTATION_PATH = ['metadata', 'annotations', `${ANNOTATION_PREFIX}skipped`];
 /** A placeholder address. A new pod has none yet, and a gateway plans no fence for a pod without an address. */
-const SOME_ADDRESS = '192.0.2.1';
+const PLACEHOLDER_ADDRESS = '192.0.2.1';
 
 export interface Policy extends SidecarOptions {
   /** What to do with a member that cannot have a sidecar. */
@@ -36,34 +42,34 @@ export interface Policy extends SidecarOptions {
  * Whether the pod has opted in. The chart configures the API server to select pods in the same way. Any value of the
  * annotation counts, so that a misspelled value is reported.
  */
-export function isSelected({ summary }: NewPod, { labels }: Namespace): boolean {
+export function hasOptedIn({ summary }: NewPod, { labels }: Namespace): boolean {
   return 'inject' in summary.annotations || ANNOTATIONS.inject.safeParse(labels[INJECT]).data === true;
 }
 
 export function decide(pod: NewPod, namespace: Namespace, policy: Policy): Decision {
-  if (!isSelected(pod, namespace)) return { outcome: 'ignored', why: sentence('did not opt in') };
-  const injection = injectPod(pod.object, policy, surroundingsOf(namespace));
-  if (injection.kind === 'already-injected') return reconsider(pod, namespace, policy);
-  if (injection.kind === 'opted-out') return { outcome: 'ignored', why: sentence(injection.why) };
+  if (!hasOptedIn(pod, namespace)) return { outcome: 'ignored', why: podMessage('did not opt in') };
+  const injection = injectPod(pod.object, policy, injectionContextOf(namespace));
+  if (injection.kind === 'already-injected') return recheckInjected(pod, namespace, policy);
+  if (injection.kind === 'opted-out') return { outcome: 'ignored', why: podMessage(injection.why) };
   if (injection.kind === 'no-member')
-    return { outcome: 'ignored', why: sentence(injection.why), ...leftOutWarning(pod) };
+    return { outcome: 'ignored', why: podMessage(injection.why), ...siblingWarning(pod) };
   const conflict = gatewayConflict(pod.summary, namespace, injection, policy.gateway);
-  if (conflict !== undefined) return refuse(pod, conflict, policy);
-  if (injection.kind !== 'patched') return refuseUnfit(pod, namespace, injection.why, policy);
+  if (conflict !== undefined) return denyOrSkip(pod, conflict, policy);
+  if (injection.kind !== 'patched') return denyOrSkipIneligible(pod, namespace, injection.why, policy);
   // Remove the `skipped` annotation, which the pod has if it is a copy of a skipped pod.
-  const patch = jsonPatch(pod.object, withValue(injection.pod, SKIPPED, undefined));
-  const warnings = [...injection.warnings, ...leavesGateway(pod.summary, namespace, injection, policy)];
-  return { outcome: 'injected', patch, warnings: warnings.map(sentence) };
+  const patch = jsonPatch(pod.object, withValue(injection.pod, SKIPPED_ANNOTATION_PATH, undefined));
+  const warnings = [...injection.warnings, ...leavesGatewayRingWarning(pod.summary, namespace, injection, policy)];
+  return { outcome: 'injected', patch, warnings: warnings.map(podMessage) };
 }
 
 /**
  * Warns about a likely sibling. The webhook sees one pod at a time, so it can only recognise siblings of known apps.
  */
-function leftOutWarning({ object, summary }: NewPod): Pick<Decision, 'warnings'> {
-  const name = summary.labels[APP_LABEL] ?? '';
+function siblingWarning({ object, summary }: NewPod): Pick<Decision, 'warnings'> {
+  const name = summary.labels[APP_NAME_LABEL] ?? '';
   if (!KNOWN_NAMES.includes(name) || !imageNames(readTarget(object, {})).includes(name)) return {};
   return {
-    warnings: [sentence(`gets no fence, but runs ${name}: if it gossips, annotate it with ${INJECT}: enabled`)],
+    warnings: [podMessage(`gets no fence, but runs ${name}: if it gossips, annotate it with ${INJECT}: enabled`)],
   };
 }
 
@@ -71,7 +77,7 @@ function leftOutWarning({ object, summary }: NewPod): Pick<Decision, 'warnings'>
  * Returns the context for injection. Listing a gossip port is enough to count as a member, because an unfenced member
  * would be cut off once its ring advances.
  */
-function surroundingsOf({ name, labels, annotations, mesh }: Namespace): Surroundings {
+function injectionContextOf({ name, labels, annotations, mesh }: Namespace): InjectionContext {
   return {
     namespace: name,
     namespaceLabels: labels,
@@ -85,26 +91,30 @@ function surroundingsOf({ name, labels, annotations, mesh }: Namespace): Surroun
  * Handles a pod that already has a sidecar. The sidecar stays, unless another webhook has since added the pod to a
  * service mesh that intercepts its gossip port.
  */
-function reconsider(pod: NewPod, namespace: Namespace, policy: Policy): Decision {
+function recheckInjected(pod: NewPod, namespace: Namespace, policy: Policy): Decision {
   const why =
-    meshOf(pod.summary.mesh) && meshObstacle(readTarget(uninjectPod(pod.object).pod, surroundingsOf(namespace)));
-  return why === undefined ? { outcome: 'present' } : refuseUnfit(pod, namespace, why, policy);
+    meshOf(pod.summary.mesh) && meshObstacle(readTarget(uninjectPod(pod.object).pod, injectionContextOf(namespace)));
+  return why === undefined ? { outcome: 'present' } : denyOrSkipIneligible(pod, namespace, why, policy);
 }
 
 /** Denies or skips the pod. If skipping cuts the pod off, the message says so. */
-function refuseUnfit(pod: NewPod, namespace: Namespace, why: string, policy: Policy): Decision {
-  const target = readTarget(pod.object, surroundingsOf(namespace));
+function denyOrSkipIneligible(pod: NewPod, namespace: Namespace, why: string, policy: Policy): Decision {
+  const target = readTarget(pod.object, injectionContextOf(namespace));
   // Pods of known apps are never denied. Otherwise a webhook upgrade that adds an app to the table could block that
   // app's pods.
   const unfit = target.app === undefined ? policy.unfit : 'skip';
   const need = policy.unfit === 'skip' && target.app === undefined && whyFenceIsNeeded(target);
-  return refuse(pod, need ? `IS CUT OFF without a fence: ${need}. It ${why}` : why, { ...policy, unfit });
+  return denyOrSkip(pod, need ? `IS CUT OFF without a fence: ${need}. It ${why}` : why, { ...policy, unfit });
 }
 
-function refuse({ object }: NewPod, words: string, { unfit }: Policy): Decision {
-  const why = sentence(words);
+function denyOrSkip({ object }: NewPod, reason: string, { unfit }: Policy): Decision {
+  const why = podMessage(reason);
   if (unfit === 'deny') return { outcome: 'denied', why };
-  return { outcome: 'skipped', why, patch: jsonPatch(object, withValue(uninjectPod(object).pod, SKIPPED, why)) };
+  return {
+    outcome: 'skipped',
+    why,
+    patch: jsonPatch(object, withValue(uninjectPod(object).pod, SKIPPED_ANNOTATION_PATH, why)),
+  };
 }
 
 /**
@@ -121,7 +131,7 @@ function gatewayConflict(
   // it.
   const rings = gateway && isSelectedPod(pod, gateway) ? gatewayRingsOf(pod, namespace, gateway) : undefined;
   if (rings === undefined) return undefined;
-  if (readAnnotated(pod.annotations, namespace.annotations).values.inject === undefined) {
+  if (parseAnnotations(pod.annotations, namespace.annotations).values.inject === undefined) {
     return `is already protected by the gateway: annotate it with ${INJECT}: enabled to use a sidecar instead, or with disabled to keep the gateway`;
   }
   const own = injection.kind === 'patched' ? injection.rings : [];
@@ -140,16 +150,25 @@ export function gatewayRingsOf(
     return undefined;
   const app = gateway.selector === undefined && !hasMemberLabel(pod) ? knownAppOf(pod) : undefined;
   if (app === undefined && !isSelectedPod(pod, gateway)) return undefined;
-  const known = { pod: { ...pod, addresses: [SOME_ADDRESS] }, ofNamespace: annotations, origin: app ? { app } : {} };
-  const { rings, alone } = forecastPod({ ...known, namespaceMesh: mesh }, gateway);
-  return alone === undefined ? rings : undefined;
+  const known = {
+    pod: { ...pod, addresses: [PLACEHOLDER_ADDRESS] },
+    namespaceAnnotations: annotations,
+    origin: app ? { app } : {},
+  };
+  const { rings, skipped } = forecastPod({ ...known, namespaceMesh: mesh }, gateway);
+  return skipped === undefined ? rings : undefined;
 }
 
 /**
  * Warns if the sidecar takes a pod of a known app out of a ring that a gateway may be fencing under another cluster
  * label.
  */
-function leavesGateway(pod: Pod, namespace: Namespace, { rings }: Patched, { gateway }: Policy): readonly string[] {
+function leavesGatewayRingWarning(
+  pod: Pod,
+  namespace: Namespace,
+  { rings }: Patched,
+  { gateway }: Policy,
+): readonly string[] {
   const left = gatewayRingsOf(pod, namespace, gateway)?.find(({ port, cluster }) =>
     rings.some((ring) => ring.port === port && ring.cluster !== cluster),
   );
@@ -159,6 +178,6 @@ function leavesGateway(pod: Pod, namespace: Namespace, { rings }: Patched, { gat
   ];
 }
 
-function sentence(words: string): string {
-  return oneLine(`the pod ${words}`);
+function podMessage(reason: string): string {
+  return oneLine(`the pod ${reason}`);
 }

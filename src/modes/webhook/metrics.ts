@@ -15,13 +15,13 @@ import { OUTCOMES, type Outcome } from './review.ts';
 export interface WebhookState {
   readonly reviews: Map<Outcome, number>;
   failures: number;
-  certificateEndMs(): number;
+  certificateExpiryMs(): number;
   /** When the namespace watch last got a response from the API server, or 0 if it never has. */
   lastAnswerMs(): number;
 }
 
 /** A certificate that expires within this time is reported as a finding. cert-manager renews it earlier. */
-const RENEW_WITHIN_MS = 7 * 24 * 3_600_000;
+const EXPIRY_WARNING_MS = 7 * 24 * 3_600_000;
 
 export const WEBHOOK_METRICS: readonly MetricSpec<WebhookState>[] = [
   {
@@ -40,7 +40,7 @@ export const WEBHOOK_METRICS: readonly MetricSpec<WebhookState>[] = [
     name: 'ringfence_webhook_certificate_expiry_timestamp_seconds',
     type: 'gauge',
     help: 'When the certificate in use expires.',
-    read: (state) => [one(state.certificateEndMs() / 1_000)],
+    read: (state) => [one(state.certificateExpiryMs() / 1_000)],
   },
   {
     name: 'ringfence_webhook_namespaces_last_answer_timestamp_seconds',
@@ -54,8 +54,8 @@ export function createWebhookMetrics(state: WebhookState): MetricsPage {
   const page = createPage();
   for (const metric of WEBHOOK_METRICS) page.add(metric, () => [...metric.read(state)]);
   page.add(FINDING_METRIC, () => {
-    const endMs = state.certificateEndMs();
-    const isDue = endMs - Date.now() < RENEW_WITHIN_MS;
+    const endMs = state.certificateExpiryMs();
+    const isDue = endMs - Date.now() < EXPIRY_WARNING_MS;
     return seriesOf(isDue ? [found('webhook_certificate_expires', new Date(endMs).toISOString())] : []);
   });
   addProcessMetrics(page, VERSION);

@@ -9,9 +9,9 @@ import {
 import type { WatchOptions } from '../../inputs/kubernetes/watch.ts';
 
 /** The timeout of one request to the API server. It is well below the 10 s that the API server waits for the review. */
-export const LOOKUP_MAX_MS = 3_000;
+export const LOOKUP_TIMEOUT_MS = 3_000;
 
-export interface Namespaces extends Omit<NamespaceWatch, 'namespaces'> {
+export interface NamespaceLookup extends Omit<NamespaceWatch, 'namespaces'> {
   /**
    * Looks up a namespace. Namespaces are often created or labelled just before their pods, and the watch may lag. So
    * this queries the API server unless the watch has the namespace and `isCurrent` accepts it. Rejects with an
@@ -20,7 +20,7 @@ export interface Namespaces extends Omit<NamespaceWatch, 'namespaces'> {
   find(name: string, isCurrent: (known: Namespace) => boolean): Promise<Namespace>;
 }
 
-export function followNamespaces(options: Omit<WatchOptions, 'onChange'>): Namespaces {
+export function createNamespaceLookup(options: Omit<WatchOptions, 'onChange'>): NamespaceLookup {
   const { namespaces, ...watch } = createNamespaceWatch({ ...options, namespaces: [], onChange() {} });
   return {
     ...watch,
@@ -28,8 +28,8 @@ export function followNamespaces(options: Omit<WatchOptions, 'onChange'>): Names
       const known = namespaces().find((one) => one.name === name);
       if (known !== undefined && isCurrent(known)) return known;
       const limit = new AbortController();
-      const late = `the API server did not return the namespace ${name} within ${LOOKUP_MAX_MS / 1_000} s`;
-      const cancel = options.clock.after(LOOKUP_MAX_MS, () => limit.abort(new ApiError(late)));
+      const timeoutMessage = `the API server did not return the namespace ${name} within ${LOOKUP_TIMEOUT_MS / 1_000} s`;
+      const cancel = options.clock.after(LOOKUP_TIMEOUT_MS, () => limit.abort(new ApiError(timeoutMessage)));
       const [found] = await listNamespaces(options.api, [name], limit.signal).finally(cancel);
       if (found === undefined) throw new ApiError(`the namespace ${name} does not exist`);
       return found;

@@ -5,11 +5,11 @@ import { fieldsOf, type Pod, textOf } from '../../inputs/kubernetes/pod.ts';
 import { isFields, type PatchOperation } from '../sidecar/changes.ts';
 import { readTarget } from '../sidecar/target.ts';
 
-const HEAD = { apiVersion: 'admission.k8s.io/v1', kind: 'AdmissionReview' } as const;
+const TYPE_META = { apiVersion: 'admission.k8s.io/v1', kind: 'AdmissionReview' } as const;
 
 const reviewSchema = z.object({
-  apiVersion: z.literal(HEAD.apiVersion),
-  kind: z.literal(HEAD.kind),
+  apiVersion: z.literal(TYPE_META.apiVersion),
+  kind: z.literal(TYPE_META.kind),
   request: z.object({
     uid: z.string().min(1).max(256),
     kind: z.object({ group: z.string(), kind: z.string() }),
@@ -65,7 +65,7 @@ export function readReview(body: string): Review | string {
   const { data, error } = reviewSchema.safeParse(value);
   if (data === undefined) {
     const path = error.issues[0]?.path.map(String) ?? [];
-    return `the body is not an ${HEAD.kind} of ${HEAD.apiVersion}${path.length === 0 ? '' : `: ${formatPath(path)} is missing or invalid`}`;
+    return `the body is not an ${TYPE_META.kind} of ${TYPE_META.apiVersion}${path.length === 0 ? '' : `: ${formatPath(path)} is missing or invalid`}`;
   }
   const { uid, kind, operation, namespace, dryRun: isDryRun, object } = data.request;
   if (kind.group !== '' || kind.kind !== 'Pod' || operation !== 'CREATE') return { uid, isDryRun, pod: undefined };
@@ -75,16 +75,19 @@ export function readReview(body: string): Review | string {
   return { uid, isDryRun, pod: { object, summary } };
 }
 
-export function answerReview(uid: string, { outcome, patch = [], why, warnings = [] }: Decision): object {
+export function reviewResponse(uid: string, { outcome, patch = [], why, warnings = [] }: Decision): object {
   if (outcome === 'denied') {
-    return { ...HEAD, response: { uid, allowed: false, status: { code: 403, reason: 'Forbidden', message: why } } };
+    return {
+      ...TYPE_META,
+      response: { uid, allowed: false, status: { code: 403, reason: 'Forbidden', message: why } },
+    };
   }
-  const told = outcome === 'skipped' ? [`no sidecar was injected: ${why}`] : warnings;
+  const messages = outcome === 'skipped' ? [`no sidecar was injected: ${why}`] : warnings;
   const response = {
     uid,
     allowed: true,
     ...(patch.length > 0 && { patchType: 'JSONPatch', patch: Buffer.from(JSON.stringify(patch)).toString('base64') }),
-    ...(told.length > 0 && { warnings: told.map((warning) => `ringfence: ${warning}`) }),
+    ...(messages.length > 0 && { warnings: messages.map((warning) => `ringfence: ${warning}`) }),
   };
-  return { ...HEAD, response };
+  return { ...TYPE_META, response };
 }

@@ -8,8 +8,8 @@ import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Certificates } from '../../inputs/config/secrets/certificates.ts';
 import type { Endpoint } from '../../proxy/contract.ts';
+import { boundConnections, ConnectionLimiter } from '../../report/admin/connection-limiter.ts';
 import { type AdminResponse, failure } from '../../report/admin/http.ts';
-import { boundConnections, Room } from '../../report/admin/room.ts';
 import { listen, readBody } from '../../report/admin/server.ts';
 
 /** The API server accepts objects of up to 3 MiB, and a review adds little to that. */
@@ -124,7 +124,7 @@ function createRotatingServer(certificates: () => Certificates, onFailure: (why:
 
 function createRouter(routes: Routes): (request: IncomingMessage) => Promise<AdminResponse> {
   const tooLong = () => new HttpError(413, `the body must not exceed ${REVIEW_MAX_BYTES} bytes`);
-  const arriving = new Room(BODIES_MAX_BYTES);
+  const arriving = new ConnectionLimiter(BODIES_MAX_BYTES);
   let reservedBytes = 0;
   return async (request) => {
     const { method, url = '', headers } = request;

@@ -8,12 +8,12 @@ import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
 import type { Endpoint } from '../../proxy/contract.ts';
 import { type AdminResponse, json, text } from '../../report/admin/http.ts';
 import type { MetricsPage } from '../../report/metrics/metrics-page.ts';
-import { sayProblem } from '../gateway/cluster.ts';
+import { createProblemLogger } from '../gateway/cluster-watch.ts';
 import { awaitGatewayPatch } from './await-gateway.ts';
-import { decide, isSelected, type Policy } from './decide.ts';
+import { decide, hasOptedIn, type Policy } from './decide.ts';
 import { createWebhookMetrics, type WebhookState } from './metrics.ts';
-import { followNamespaces, type Namespaces } from './namespaces.ts';
-import { answerReview, type Decision, type NewPod, readReview } from './review.ts';
+import { createNamespaceLookup, type NamespaceLookup } from './namespaces.ts';
+import { type Decision, type NewPod, readReview, reviewResponse } from './review.ts';
 import { HttpError, type Listener, type Routes, startListener } from './server.ts';
 
 export interface WebhookOptions {
@@ -36,11 +36,15 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
   const certificates = await watchCertificates({ certFile, keyFile, caFile: '' }, Date.now, ({ code, message }) =>
     log[code === 'tls_files_bad' ? 'warn' : 'info']({ code }, message),
   );
-  const namespaces = followNamespaces({ api, clock: SYSTEM_CLOCK, onProblem: sayProblem(log, 'namespaces') });
+  const namespaces = createNamespaceLookup({
+    api,
+    clock: SYSTEM_CLOCK,
+    onProblem: createProblemLogger(log, 'namespaces'),
+  });
   const state: WebhookState = {
     reviews: new Map(),
     failures: 0,
-    certificateEndMs: () => notAfter(certificates.value().certificate),
+    certificateExpiryMs: () => notAfter(certificates.value().certificate),
     lastAnswerMs: namespaces.lastAnswerMs,
   };
   const reviews = await startListener({
@@ -50,7 +54,8 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
     routes: {
       'POST /inject': (body) =>
         review(body, (pod, isDryRun) => decideSidecar(pod, isDryRun, namespaces, state, options)),
-      'POST /await-gateway': (body) => review(body, (pod, isDryRun) => decideWait(pod, isDryRun, namespaces, options)),
+      'POST /await-gateway': (body) =>
+        review(body, (pod, isDryRun) => decideAwaitGateway(pod, isDryRun, namespaces, options)),
     },
     onFailure(why) {
       state.failures++;
@@ -81,7 +86,7 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
  * Only the initial sync affects readiness. A later failure of the watch would affect all replicas at once, so the
  * webhook stays ready.
  */
-function whyNotSynced({ synced, problem }: Namespaces): string | undefined {
+function whyNotSynced({ synced, problem }: NamespaceLookup): string | undefined {
   return synced() ? undefined : (problem() ?? 'the namespaces have not been listed yet');
 }
 
@@ -104,18 +109,18 @@ async function review(
   const request = readReview(body);
   if (typeof request === 'string') throw new HttpError(400, request);
   const { uid, pod, isDryRun } = request;
-  return json(200, answerReview(uid, pod === undefined ? { outcome: 'ignored' } : await decidePod(pod, isDryRun)));
+  return json(200, reviewResponse(uid, pod === undefined ? { outcome: 'ignored' } : await decidePod(pod, isDryRun)));
 }
 
 async function decideSidecar(
   pod: NewPod,
   isDryRun: boolean,
-  namespaces: Namespaces,
+  namespaces: NamespaceLookup,
   { reviews }: WebhookState,
   { policy, log }: WebhookOptions,
 ): Promise<Decision> {
   // The API server sends only selected pods, so a cached namespace that does not select this pod is stale.
-  const namespace = await namespaces.find(pod.summary.namespace, (known) => isSelected(pod, known));
+  const namespace = await namespaces.find(pod.summary.namespace, (known) => hasOptedIn(pod, known));
   const decision = decide(pod, namespace, policy);
   if (!isDryRun) {
     reviews.set(decision.outcome, (reviews.get(decision.outcome) ?? 0) + 1);
@@ -128,16 +133,16 @@ async function decideSidecar(
  * Decides whether to add the init container that waits for the gateway. It never denies a pod, because the container
  * only avoids a few seconds without a fence.
  */
-async function decideWait(
+async function decideAwaitGateway(
   pod: NewPod,
   isDryRun: boolean,
-  namespaces: Namespaces,
+  namespaces: NamespaceLookup,
   { policy, log }: WebhookOptions,
 ): Promise<Decision> {
   const { namespace, name } = pod.summary;
   const patch = awaitGatewayPatch(pod, await namespaces.find(namespace, () => true), policy);
-  const who = oneLine(`${namespace}/${name}`);
-  if (patch.length > 0 && !isDryRun) log.info({ pod: who }, `the app of ${who} will wait for its fence`);
+  const podName = oneLine(`${namespace}/${name}`);
+  if (patch.length > 0 && !isDryRun) log.info({ pod: podName }, `the app of ${podName} will wait for its fence`);
   return { outcome: patch.length > 0 ? 'injected' : 'ignored', patch };
 }
 

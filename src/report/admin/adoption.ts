@@ -8,12 +8,12 @@ import { groups } from '../../base/process/group-by.ts';
 import { type Evidence, hasOutdatedFence, type ProbeLeg } from '../../control/adoption/readiness/evidence.ts';
 import { unusedFenceOf } from '../../control/adoption/readiness/idle.ts';
 import { marksOf } from '../../control/adoption/readiness/marks.ts';
+import type { Belonging } from '../../control/adoption/readiness/ownership.ts';
 import type { Step } from '../../control/adoption/readiness/readiness.ts';
-import type { Belonging } from '../../control/adoption/readiness/standing.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { labelledSenders, natEndpointOf, nextStage, readyToAdvance, wantedLabelOf } from '../../control/fence/state.ts';
 import { REFUSALS_MAX } from '../../control/probe/fleet.ts';
-import { judgedMembers } from '../../control/ring/members.ts';
+import { classifiedMembers } from '../../control/ring/members.ts';
 import { sourceText } from '../../core/policy/source.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../../core/policy/stage.ts';
 import { escapeBytes, escapeText, hexOf } from '../../core/protocol/codec/text.ts';
@@ -90,7 +90,7 @@ function briefOf(fence: FenceState) {
     auto: machine.auto(),
     waitsFor: machine.waitsFor() ?? null,
     starting: machine.starting(),
-    ...(adoption.loneApp.isAlone() && { isAppAlone: true }),
+    ...(adoption.loneApp.isIsolated() && { isAppAlone: true }),
     ...(adoption.unusedPort.isUnused() && { isUnused: true }),
     ...(refusals.length > 0 && { refusals: refusals.slice(0, REFUSALS_MAX) }),
   };
@@ -102,7 +102,7 @@ function fullOf(fence: FenceState, gateway: ProcessState['gateway']) {
   const situation = evidence.situation();
   const idle = new Set(situation.idle);
   const rows = [...evidence.evidence(), ...idle].sort(livingFirst);
-  const judged = new Map<string | undefined, Belonging>(judgedMembers(fence).map((one) => [one.member.name, one]));
+  const judged = new Map<string | undefined, Belonging>(classifiedMembers(fence).map((one) => [one.member.name, one]));
   const { arriving = [], missing = [] } = marksOf(situation) ?? {};
   const marks = new Map([
     ...arriving.map((row) => [row.address, 'arrive'] as const),
@@ -156,7 +156,7 @@ function showStep({ to, readiness, againstTotal, against, notes }: Step) {
 /** Lists up to `limit` fallbacks of a fence: peers that sent the label before, and now send unlabelled frames. */
 export function showFallbacks({ adoption, env: { clock } }: FenceState, limit: number) {
   return adoption.evidence
-    .fallbacks()
+    .labelRegressions()
     .slice(0, limit)
     .map(({ name, address, lastMs }) => ({
       name: name === undefined ? null : escapeText(name),

@@ -12,8 +12,8 @@ import type { RejectionRow } from '../../control/telemetry/recent-rejections.ts'
 import { alarmText, warningText } from '../../core/gossip/merge/texts.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import { problemsOf } from '../findings/of-fence.ts';
-import { awayStatus, marksStatus } from './hold.ts';
 import { time } from './http.ts';
+import { downtimeStatus, marksStatus } from './kernel-fallback.ts';
 import { type StepOverCluster, stepOverCluster } from './overview/cluster.ts';
 import type { ProcessState } from './state.ts';
 
@@ -37,7 +37,7 @@ export async function gatewayStatus(gateway: GatewayState, state: ProcessState) 
       lastAnswer: lastAnswerMs > 0 ? new Date(lastAnswerMs).toISOString() : null,
       problem: problem ?? null,
     },
-    away: awayStatus(state.fences),
+    away: downtimeStatus(state.fences),
   };
 }
 

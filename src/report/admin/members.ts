@@ -3,7 +3,7 @@
 import type { Clock } from '../../base/process/clock.ts';
 import { mergeAlarmsOf, mergeWarningsOf } from '../../control/fence/merge-findings.ts';
 import type { FenceState } from '../../control/fence/state.ts';
-import { type JudgedMember, judgedMembers } from '../../control/ring/members.ts';
+import { type ClassifiedMember, classifiedMembers } from '../../control/ring/members.ts';
 import type { KvInstance, KvKey } from '../../core/gossip/instances.ts';
 import type { MemberView } from '../../core/gossip/members.ts';
 import type { MergeAlarm } from '../../core/gossip/merge/alarms.ts';
@@ -36,7 +36,7 @@ function ringOf(fence: FenceState, limit: number): unknown {
   return {
     canTellMerges: gossip.canTellMerges(),
     warmingUp: gossip.warmingUp(nowMs),
-    members: list(judgedMembers(fence).sort(liveFirst), showMember),
+    members: list(classifiedMembers(fence).sort(liveFirst), showMember),
     foreign: list(
       gossip.foreignTuples(nowMs).sort((a, b) => b.lastMs - a.lastMs),
       showForeign,
@@ -52,12 +52,12 @@ function isGone({ state }: MemberView): boolean {
   return state === 'dead' || state === 'left';
 }
 
-function liveFirst({ member: a }: JudgedMember, { member: b }: JudgedMember): number {
+function liveFirst({ member: a }: ClassifiedMember, { member: b }: ClassifiedMember): number {
   if (isGone(a) !== isGone(b)) return isGone(a) ? 1 : -1;
   return a.name < b.name ? -1 : a.name > b.name ? 1 : 0;
 }
 
-function showMember({ member, shown, belongs, evidence }: JudgedMember, clock: Clock): unknown {
+function showMember({ member, shown, belongs, evidence }: ClassifiedMember, clock: Clock): unknown {
   const { protocol, delegate, meta, labelState, sealForm, fenced, outside, foreignLabel } = member;
   const nodeMeta = decodeNodeMeta(meta);
   return {

@@ -70,7 +70,7 @@ export function showSealed(peer: SealedPeer | undefined) {
 export function rejectionsOf(fences: readonly FenceState[], limit: number, peerText?: PeerText): unknown {
   const rows = fences.map(({ config, rejections, env: { clock } }) => ({
     name: config.name,
-    leftOut: rejections.leftOut(),
+    leftOut: rejections.skippedCount(),
     rejections: rejections.rejections(limit).map(({ peer, firstMs, lastMs, unlisted, ...row }) => ({
       ...row,
       peer: formatEndpoint(peer),

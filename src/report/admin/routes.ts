@@ -186,7 +186,7 @@ async function overview(feed: OverviewFeed): Promise<AdminResponse> {
 }
 
 function events(feed: OverviewFeed, { remoteAddress }: AdminRequest): AdminResponse {
-  if (!feed.hasRoom(remoteAddress)) {
+  if (!feed.hasCapacity(remoteAddress)) {
     const why = `too many listeners: at most ${LISTENERS_MAX}, and ${LISTENERS_PER_CLIENT_MAX} per address`;
     return failure(503, why, { 'retry-after': '10', connection: 'close' });
   }

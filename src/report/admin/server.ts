@@ -7,11 +7,11 @@ import { type Clock, SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import type { Endpoint } from '../../proxy/contract.ts';
 import { hasToken, type WriteToken } from './auth.ts';
+import { boundConnections, ConnectionLimiter } from './connection-limiter.ts';
 import { type AdminResponse, failure, QUESTION_MAX_BYTES, REPORT_PATH } from './http.ts';
 import { OverviewFeed } from './overview/feed.ts';
 import type { Story } from './overview/model.ts';
 import { overviewOf } from './overview/overview.ts';
-import { boundConnections, Room } from './room.ts';
 import { PEER_PATHS, route } from './routes.ts';
 import type { ProcessState } from './state.ts';
 
@@ -22,7 +22,7 @@ export const BODY_MAX_BYTES = 4 * 1024;
  * reading, so anyone could otherwise fill the memory with them.
  */
 export const QUESTIONS_MAX = 8;
-const questions = new Room(QUESTIONS_MAX);
+const questions = new ConnectionLimiter(QUESTIONS_MAX);
 const HEADER_MAX_BYTES = 8 * 1024;
 const HEADERS_TIMEOUT_MS = 5_000;
 const REQUEST_TIMEOUT_MS = 10_000;

@@ -17,8 +17,8 @@ import { fencesFindings } from '../findings/of-fence.ts';
 import { showDns, showFallbacks } from './adoption.ts';
 import { encryptionStatus } from './encryption.ts';
 import { gatewayStatus } from './gateway-status.ts';
-import { awayStatus, marksStatus } from './hold.ts';
 import { time } from './http.ts';
+import { downtimeStatus, marksStatus } from './kernel-fallback.ts';
 import { showFinding } from './overview/findings.ts';
 import type { ProcessState } from './state.ts';
 
@@ -91,7 +91,7 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
     tls: tlsStatus(fence),
     adoption: adoptionStatus(fence),
     notes: findings.filter(({ isListed }) => isListed).map(({ text }) => text),
-    away: awayStatus([fence]),
+    away: downtimeStatus([fence]),
     marks: marksStatus(marks, 1),
     findings,
   };

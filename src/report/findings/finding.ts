@@ -3,12 +3,12 @@
  * release, so the code of its finding may have no row here.
  */
 import { groups } from '../../base/process/group-by.ts';
-import type { ToldFinding } from '../../control/telemetry/gateway-state.ts';
+import type { ReportedFinding } from '../../control/telemetry/gateway-state.ts';
 import { type FindingRow, type Headline, VERDICT_KINDS, type VerdictKind } from './row.ts';
 import { type FactsOf, FINDING_CODES, FINDINGS, type FindingCode } from './table.ts';
 import { nameList, sentences } from './words.ts';
 
-export interface Finding extends ToldFinding {
+export interface Finding extends ReportedFinding {
   readonly headline?: Headline & { readonly kind: VerdictKind };
   /** The names of the fences that have this problem. */
   readonly fences?: readonly string[];
@@ -53,7 +53,7 @@ export function worstFirst(a: Coded & { readonly kind: string }, b: typeof a): n
 }
 
 /** Returns a key that stays the same while the finding is active. */
-export function keyOf({ code, subject, text }: ToldFinding): string {
+export function keyOf({ code, subject, text }: ReportedFinding): string {
   return `${code} ${subject ?? text}`;
 }
 
@@ -67,17 +67,17 @@ export function ranked(all: readonly (Finding | false | undefined)[]): Finding[]
     .sort((a, b) => rankOf(a) - rankOf(b));
 }
 
-export function oneOfEachCode<One extends ToldFinding>(findings: readonly One[]): One[] {
+export function oneOfEachCode<One extends ReportedFinding>(findings: readonly One[]): One[] {
   return groups(findings, ({ code }) => code).map(([first]) => first);
 }
 
 /** Whether the finding belongs in the metrics and in the GossipRing. Plain notes do not. */
-export function isNotable(finding: ToldFinding): boolean {
+export function isNotable(finding: ReportedFinding): boolean {
   return finding.level !== 'note' || rowOf(finding).verdict !== undefined;
 }
 
 /** Converts a finding for use outside its fences' context, by prefixing its text with the fences' names. */
-export function told({ code, level, subject, text, fences }: Finding): ToldFinding {
+export function withFenceNames({ code, level, subject, text, fences }: Finding): ReportedFinding {
   return {
     code,
     level,

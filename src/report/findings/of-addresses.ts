@@ -5,10 +5,12 @@ import type { WrongAddress } from '../../core/gossip/wrong-addresses.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found } from './finding.ts';
-import { foreignersIn, type RingReading } from './reading.ts';
+import { foreignMembersIn, type RingReading } from './reading.ts';
 
 export function wrongAddressesIn({ fences }: RingReading): readonly WrongAddress[] {
-  return fences.filter(({ isAppUp }) => isAppUp !== false).flatMap(({ ailments }) => ailments.wrongAddresses);
+  return fences
+    .filter(({ isAppUp }) => isAppUp !== false)
+    .flatMap(({ healthProblems }) => healthProblems.wrongAddresses);
 }
 
 export function addressFindings(reading: RingReading): (Finding | false)[] {
@@ -16,9 +18,9 @@ export function addressFindings(reading: RingReading): (Finding | false)[] {
   const members = groups(wrongAddressesIn(reading), ({ name }) => name).map(
     ([{ name, advertised }]) => `${escapeText(name)} (${advertised})`,
   );
-  const instances = reading.oddInstances.filter(({ kind }) => kind === 'wrong_address');
+  const instances = reading.suspectInstances.filter(({ kind }) => kind === 'wrong_address');
   // Merged clusters often have the same instance IDs, and renaming the instances would not help.
-  const mayBeMerged = reading.warnings.length + foreignersIn(reading).length > 0;
+  const mayBeMerged = reading.warnings.length + foreignMembersIn(reading).length > 0;
   const [duplicate, ...more] = mayBeMerged ? [] : reading.duplicateIds;
   return [
     members.length > 0 && found('wrong_address', { ring, who: members.sort() }),

@@ -2,7 +2,7 @@
 
 import { type Clock, wallTime } from '../../base/process/clock.ts';
 import type { FenceState } from '../../control/fence/state.ts';
-import { KNOCKS_WINDOW_MS } from '../../control/telemetry/knock-counts.ts';
+import { FOREIGN_TRAFFIC_WINDOW_MS } from '../../control/telemetry/foreign-traffic-counts.ts';
 import { dnsText, type PeerText } from '../../control/telemetry/peer-text.ts';
 import { NOT_LISTED_YET } from '../../core/policy/reason.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -36,7 +36,7 @@ function namesakes({ config, rejections, context, env }: FenceState): Finding[] 
     .filter(({ kind, wouldRejectAt }) => kind === 'stream' && wouldRejectAt === undefined)
     .filter(
       ({ firstMs, lastMs }) =>
-        context.now() - firstMs >= LISTED_WITHIN_MS && context.now() - lastMs <= KNOCKS_WINDOW_MS,
+        context.now() - firstMs >= LISTED_WITHIN_MS && context.now() - lastMs <= FOREIGN_TRAFFIC_WINDOW_MS,
     )
     .map(({ peer }) => peer.address)
     .filter((address) => !context.admission().admits(address));

@@ -2,16 +2,16 @@
 import { groups } from '../../base/process/group-by.ts';
 import type { Evidence } from '../../control/adoption/readiness/evidence.ts';
 import type { Marks } from '../../control/adoption/readiness/marks.ts';
-import { isForeigner } from '../../control/adoption/readiness/standing.ts';
+import { isForeignMember } from '../../control/adoption/readiness/ownership.ts';
 import { whoText } from '../../control/adoption/readiness/texts.ts';
 import { mergeAlarmsOf } from '../../control/fence/merge-findings.ts';
 import { type FenceState, guardsOutbound, otherPortsNote } from '../../control/fence/state.ts';
-import { hasOddApp } from '../../control/ring/deviations.ts';
+import { hasWrongAppKey } from '../../control/ring/deviations.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { peerTextOf } from '../../control/telemetry/peer-text.ts';
 import { appLabelMismatch } from '../../core/gossip/app-label.ts';
 import { mismatchText } from '../../core/gossip/key-fit.ts';
-import { isLiving } from '../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import { PART_RINGS_TEXT } from '../../core/gossip/merge/texts.ts';
 import { whyText } from '../../core/gossip/seals.ts';
 import { readCounters } from '../../core/policy/counters.ts';
@@ -19,7 +19,7 @@ import { listingOf } from '../../core/policy/source.ts';
 import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found, ranked } from './finding.ts';
 import { admissionFindings } from './of-admission.ts';
-import { awayFinding, marksFinding } from './of-hold.ts';
+import { downtimeFinding, marksFinding } from './of-kernel-fallback.ts';
 import { stateSizeFinding } from './of-state-size.ts';
 
 /** The maximum number of peers that get their own finding. The last finding also counts the remaining peers. */
@@ -58,7 +58,7 @@ export function fencesFindings(
     ),
     ...active.flatMap((fence) => warningsOf(fence, surroundings)),
     ...groups(sorted, ({ adoption }) => adoption.machine.stage()).flatMap(([fence]) => notesOf(fence)),
-    awayFinding(fences),
+    downtimeFinding(fences),
     marksFinding(marks, fences.length),
   ]);
 }
@@ -108,19 +108,19 @@ function warningsOf(fence: FenceState, { gateway }: FenceSurroundings): Candidat
     config.labelWarning !== undefined && found('suspicious_label', config.labelWarning),
     ...(stage === 'enforce' ? keptOut(fence) : [found('not_protected', stage), halfLabelled(fence)]),
     ...admissionFindings(fence, gateway?.peerText ?? peerTextOf(config.sources)),
-    ...firstPeers(adoption.evidence.leftListing(), (row, more) =>
+    ...firstPeers(adoption.evidence.staleDestinations(), (row, more) =>
       found('stale_destination', { who: whoText(row), left, agoMs: context.now() - row.leftMs, more }, row.address),
     ),
   ];
 }
 
 function ownMembers({ evidence }: FenceState['adoption']): readonly Evidence[] {
-  return evidence.evidence().filter((row) => !isForeigner(row));
+  return evidence.evidence().filter((row) => !isForeignMember(row));
 }
 
 function halfLabelled({ adoption }: FenceState): Finding | false {
   const { nowMs, windowMs } = adoption.evidence.situation();
-  const living = ownMembers(adoption).filter(isLiving);
+  const living = ownMembers(adoption).filter(isAliveOrSuspect);
   const labelled = living.filter(({ ownMs }) => ownMs > 0 && nowMs - ownMs <= windowMs).length;
   return (
     labelled > 0 &&
@@ -202,7 +202,7 @@ function encryptionNotes(fence: FenceState): Candidates {
   const why = whyText({ keys, reseal: config.encryption.reseal });
   return [
     // If the app has the wrong key, its peers are not to blame.
-    apart > 0 && !hasOddApp(fence) && found('peers_undecryptable', { peers: apart, why }),
+    apart > 0 && !hasWrongAppKey(fence) && found('peers_undecryptable', { peers: apart, why }),
     keys === 0 && unknown > 0 && found('peer_keys_unknown', unknown),
   ];
 }

@@ -1,5 +1,5 @@
 /** The findings about a ring's own health: problems that it would also have without fences. */
-import type { Orphan } from '../../control/ring/ailments.ts';
+import type { Orphan } from '../../control/ring/health-problems.ts';
 import { gracePeriodS, percentEncoded } from '../../control/ring/orphans.ts';
 import { pagesOf } from '../../core/gossip/hash-ring-table.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -33,7 +33,7 @@ export function healthFindings(reading: RingReading): (Finding | false)[] {
 
 function otherFindings(reading: RingReading): (Finding | false)[] {
   const { cluster: ring, fences, doubt } = reading;
-  const all = fences.filter(({ isAppUp }) => isAppUp !== false).map(({ ailments }) => ailments);
+  const all = fences.filter(({ isAppUp }) => isAppUp !== false).map(({ healthProblems }) => healthProblems);
   const [protocol] = all.flatMap(({ otherProtocol }) => otherProtocol ?? []);
   if (protocol !== undefined) return [found('not_gossip', { ring, protocol })];
   // A member on the other side of a split leaves its instance behind, which would look dead.
@@ -49,7 +49,7 @@ function otherFindings(reading: RingReading): (Finding | false)[] {
 /** The port may be blocked at either end, so the finding lists both. */
 function blockedUdp(reading: RingReading): Finding | false {
   const fences = reading.fences.filter(
-    ({ isAppUp, ailments }) => isAppUp !== false && ailments.withoutDatagrams.length > 0,
+    ({ isAppUp, healthProblems }) => isAppUp !== false && healthProblems.withoutDatagrams.length > 0,
   );
   if (fences.length === 0) return false;
   return found('udp_blocked', {
@@ -57,20 +57,20 @@ function blockedUdp(reading: RingReading): Finding | false {
     from: fences.map(({ app, config }) => escapeText(app ?? config.name)).sort(),
     who: whoAt(
       reading,
-      fences.flatMap(({ ailments }) => ailments.withoutDatagrams),
+      fences.flatMap(({ healthProblems }) => healthProblems.withoutDatagrams),
     ),
     port: reading.lowest.port,
   });
 }
 
 function deadInstances(reading: RingReading): Finding | false {
-  const { orphans, missing, oddInstances } = reading;
+  const { orphans, missing, suspectInstances } = reading;
   if (orphans.length === 0) return false;
   // Skip the instances of pods that are still listed, which may be starting or unreachable. Also skip foreign
   // instances, which have their own finding.
   const spared = new Set([
     ...missing.map(({ address }) => address),
-    ...oddInstances.flatMap(({ kind, ip }) => (kind === 'foreign' ? ip : [])),
+    ...suspectInstances.flatMap(({ kind, ip }) => (kind === 'foreign' ? ip : [])),
   ]);
   const pods = reading.pods();
   const candidates = orphans.filter(({ ip }) => !spared.has(ip));

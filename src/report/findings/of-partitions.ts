@@ -2,7 +2,7 @@
 
 import { wallTime } from '../../base/process/clock.ts';
 import { isPresent } from '../../control/ring/members.ts';
-import { judgePartitions, type PartitionProblems, type UnownedPartition } from '../../control/ring/partitions.ts';
+import { checkPartitions, type PartitionProblems, type UnownedPartition } from '../../control/ring/partitions.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found } from './finding.ts';
 import type { RingReading } from './reading.ts';
@@ -39,7 +39,7 @@ export function partitionFindings(reading: RingReading): (Finding | false)[] {
 
 function judge({ partitions: { rings, instances }, members, pods, clock, nowMs }: RingReading): PartitionProblems {
   if (rings.length === 0) return { unowned: [], foreignOwners: [] };
-  return judgePartitions(rings, {
+  return checkPartitions(rings, {
     instances,
     members: members
       .filter(isPresent)

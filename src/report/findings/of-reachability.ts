@@ -21,7 +21,7 @@ export function reachabilityFindings(reading: RingReading, explained: ReadonlySe
   const unreachable = unreachableMembers(reading).filter(({ name }) => !skipped.has(name));
   // A member that receives nothing misses the acks to its own pings, so it also suspects healthy members.
   const causes = new Set([...explained, ...unreachable.map(({ name }) => name)]);
-  const reported = fences.flatMap(({ ailments }) => ailments.flapping);
+  const reported = fences.flatMap(({ healthProblems }) => healthProblems.flapping);
   const flapping = withoutFenceCause(reading, reported)
     .filter(({ name }) => !skipped.has(name) && !causes.has(name))
     .filter(({ accusers }) => causes.size === 0 || (accusers.length > 0 && !accusers.some((one) => causes.has(one))));
@@ -51,14 +51,14 @@ function withoutFenceCause({ fences, members }: RingReading, reports: readonly F
   return reports.filter(({ lastMs }) => lastMs - causedMs >= REPEATED_SUSPICIONS.spanMs);
 }
 
-type Unreachable = RingReading['lowest']['ailments']['unreachable'][number] & { readonly from: string };
+type Unreachable = RingReading['lowest']['healthProblems']['unreachable'][number] & { readonly from: string };
 
 /** Returns one entry for each pair of a running app and a member that it cannot connect to. */
 export function unreachableMembers({ fences }: RingReading): Unreachable[] {
   return fences
     .filter(({ isAppUp }) => isAppUp !== false)
-    .flatMap(({ ailments, app, config }) =>
-      ailments.unreachable.map((member) => ({ ...member, from: app ?? config.name })),
+    .flatMap(({ healthProblems, app, config }) =>
+      healthProblems.unreachable.map((member) => ({ ...member, from: app ?? config.name })),
     );
 }
 

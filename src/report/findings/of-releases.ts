@@ -2,7 +2,7 @@
  * The finding about another Helm release in a ring's namespace whose joins are rejected. In a migration between charts,
  * the two releases are meant to be one ring.
  */
-import { KNOCK_REASONS, KNOCKS_WINDOW_MS } from '../../control/telemetry/knock-counts.ts';
+import { FOREIGN_TRAFFIC_REASONS, FOREIGN_TRAFFIC_WINDOW_MS } from '../../control/telemetry/foreign-traffic-counts.ts';
 import { type Finding, found } from './finding.ts';
 import type { RingReading } from './reading.ts';
 import { NAMED_MAX } from './words.ts';
@@ -14,8 +14,10 @@ export function refusedReleases({ id, fences, members, neighbourAt, nowMs }: Rin
   const known = new Set(members.map(({ member }) => member.address));
   const refused = fences
     .flatMap(({ rejections }) => rejections)
-    .filter(({ lastMs }) => nowMs - lastMs <= KNOCKS_WINDOW_MS)
-    .filter(({ kind, reason, wouldRejectAt }) => kind === 'stream' && KNOCK_REASONS.has(reason) && !wouldRejectAt);
+    .filter(({ lastMs }) => nowMs - lastMs <= FOREIGN_TRAFFIC_WINDOW_MS)
+    .filter(
+      ({ kind, reason, wouldRejectAt }) => kind === 'stream' && FOREIGN_TRAFFIC_REASONS.has(reason) && !wouldRejectAt,
+    );
   const findings = new Map<string, Finding>();
   for (const { peer, direction } of refused) {
     const other = known.has(peer.address) ? undefined : neighbourAt(peer.address);

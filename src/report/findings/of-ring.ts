@@ -1,5 +1,5 @@
-import { foreignAmong, type OddInstance } from '../../control/ring/deviations.ts';
-import { isBehindOtherFence, isPresent, type JudgedMember } from '../../control/ring/members.ts';
+import { foreignAmong, type SuspectInstance } from '../../control/ring/deviations.ts';
+import { type ClassifiedMember, isBehindOtherFence, isPresent } from '../../control/ring/members.ts';
 import { whyText } from '../../core/gossip/seals.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -7,12 +7,12 @@ import { type Finding, found, ranked } from './finding.ts';
 import { natFinding, unexplainedSplit } from './of-addresses.ts';
 import { cutOffFacts } from './of-cut-off.ts';
 import { healthFindings } from './of-health.ts';
-import { clustersOf, clustersOfInstances, foreignersIn, type RingReading, whoAt } from './reading.ts';
+import { clustersOf, clustersOfInstances, foreignMembersIn, type RingReading, whoAt } from './reading.ts';
 
 /** How long a new member usually takes to be confirmed by its label or its fence. */
 const NEWCOMER_MS = 10_000;
 
-type Living = readonly JudgedMember[];
+type Living = readonly ClassifiedMember[];
 
 /**
  * Returns the findings about a ring's gossip, and always at least one. Missing information is reported only if no fault
@@ -40,9 +40,9 @@ export function gossipFindings(reading: RingReading): Finding[] {
   const nat = natFinding(reading);
   const gap = blind(reading, living) ?? outsideRules(reading, living) ?? unproven(reading, living);
   if (gap !== undefined || nat?.headline !== undefined) return ranked([gap, nat]);
-  const { missing, oddInstances } = reading;
+  const { missing, suspectInstances } = reading;
   const unused = inUnusedKeys(reading);
-  const withoutMember = oddInstances.filter(
+  const withoutMember = suspectInstances.filter(
     (one) => one.kind === 'no_member' || (one.kind === 'unused_key' && !unused.has(one)),
   );
   const unusedKeys = Array.from(unused, ({ key }) => escapeText(key));
@@ -60,15 +60,15 @@ export function gossipFindings(reading: RingReading): Finding[] {
  * Returns the instances in unused hash rings. A key without heartbeats still counts as used if a pod has the name of
  * one of its instances, because that component is then merely down.
  */
-function inUnusedKeys({ oddInstances, pods }: RingReading): ReadonlySet<OddInstance> {
-  const silent = oddInstances.filter(({ kind }) => kind === 'unused_key');
+function inUnusedKeys({ suspectInstances, pods }: RingReading): ReadonlySet<SuspectInstance> {
+  const silent = suspectInstances.filter(({ kind }) => kind === 'unused_key');
   const podNames = new Set(silent.length === 0 ? [] : pods().map(({ name }) => name));
   const keysWithPods = new Set(silent.filter(({ id }) => podNames.has(id)).map(({ key }) => key));
   return new Set(silent.filter(({ key }) => !keysWithPods.has(key)));
 }
 
 function merged(reading: RingReading, living: Living): Finding | undefined {
-  const foreigners = foreignersIn(reading);
+  const foreigners = foreignMembersIn(reading);
   if (foreigners.length === 0) return undefined;
   const counts = { foreign: foreigners.length, living: living.length };
   return found('merged', { ring: reading.cluster, others: clustersOf(foreigners), ...counts });
@@ -76,7 +76,7 @@ function merged(reading: RingReading, living: Living): Finding | undefined {
 
 /** Foreign instances stay in the hash rings after their members have left, and the apps keep routing data to them. */
 function foreignInstances(reading: RingReading): Finding | undefined {
-  const instances = foreignAmong(reading.oddInstances);
+  const instances = foreignAmong(reading.suspectInstances);
   if (instances.length === 0) return undefined;
   return found('foreign_instances', {
     ring: reading.cluster,
@@ -112,7 +112,7 @@ function split(reading: RingReading): Finding | undefined {
 /** Reports members that cannot decrypt each other's gossip. */
 function otherKeys(reading: RingReading): (Finding | false)[] {
   const ring = reading.cluster;
-  const fences = reading.fences.filter(({ hasOddApp }) => hasOddApp).map(({ config }) => config.name);
+  const fences = reading.fences.filter(({ hasWrongAppKey }) => hasWrongAppKey).map(({ config }) => config.name);
   const { keyFiles, reseal } = reading.lowest.config.encryption;
   const peers = reading.otherKeys.map((address) => ({ address }));
   const why = whyText({ keys: keyFiles.length, reseal });
@@ -134,12 +134,12 @@ function blind(reading: RingReading, living: Living): Finding | undefined {
 }
 
 /** Reports members or hash ring instances that are not on the allowlist, before they cause a merge warning. */
-function outsideRules({ cluster: ring, oddInstances }: RingReading, living: Living): Finding | undefined {
+function outsideRules({ cluster: ring, suspectInstances }: RingReading, living: Living): Finding | undefined {
   const members = living.filter(
     ({ standing }) => standing.is === 'outside' || (standing.is === 'foreign' && standing.by === 'pod'),
   );
   if (members.length > 0) return found('outside_rules', { ring, what: 'members', who: namesOf(members) });
-  const instances = oddInstances.filter(({ kind }) => kind === 'outside');
+  const instances = suspectInstances.filter(({ kind }) => kind === 'outside');
   return instances.length > 0 ? found('outside_rules', { ring, what: 'instances', who: idsOf(instances) }) : undefined;
 }
 
@@ -157,10 +157,10 @@ function unproven({ cluster, fences, lowest, nowMs }: RingReading, living: Livin
   return found('members_unproven', { ...facts, areJoining });
 }
 
-function namesOf(members: readonly JudgedMember[]): string[] {
+function namesOf(members: readonly ClassifiedMember[]): string[] {
   return members.map(({ member }) => escapeText(member.name)).sort();
 }
 
-function idsOf(instances: readonly OddInstance[]): string[] {
+function idsOf(instances: readonly SuspectInstance[]): string[] {
   return instances.map(({ id }) => escapeText(id)).sort();
 }

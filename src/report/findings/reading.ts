@@ -1,12 +1,12 @@
 /** A ring's report, with what a gateway knows about the addresses in it. */
 
-import type { OddInstance } from '../../control/ring/deviations.ts';
-import type { JudgedMember } from '../../control/ring/members.ts';
+import type { SuspectInstance } from '../../control/ring/deviations.ts';
+import type { ClassifiedMember } from '../../control/ring/members.ts';
 import type { RingPod } from '../../control/ring/orphans.ts';
 import { foreignNameKey, type RingReport } from '../../control/ring/report.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { type PeerText, peerTextOf } from '../../control/telemetry/peer-text.ts';
-import { isLiving } from '../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
 import { nameList, shortName } from './words.ts';
 
@@ -62,18 +62,18 @@ export function readingOf(report: RingReport, gateway: GatewayState | undefined)
 }
 
 /** Members of other clusters that are alive in the ring. */
-export function foreignersIn({ members }: RingReading): readonly JudgedMember[] {
-  return members.filter(({ member, belongs }) => belongs === 'foreign' && isLiving(member));
+export function foreignMembersIn({ members }: RingReading): readonly ClassifiedMember[] {
+  return members.filter(({ member, belongs }) => belongs === 'foreign' && isAliveOrSuspect(member));
 }
 
 /** Lists the clusters of the foreign members, such as "tempo.dev and tempo.staging". */
-export function clustersOf(foreigners: readonly JudgedMember[]): string {
+export function clustersOf(foreigners: readonly ClassifiedMember[]): string {
   return nameList(
     foreigners.flatMap(({ member }) => (member.foreignLabel ? escapeBytes(member.foreignLabel) : [])).sort(),
   );
 }
 
-export function clustersOfInstances({ otherRingAt }: RingReading, instances: readonly OddInstance[]): string {
+export function clustersOfInstances({ otherRingAt }: RingReading, instances: readonly SuspectInstance[]): string {
   const names = instances.map(({ label, ip = '' }) =>
     label ? escapeBytes(label) : (otherRingAt(ip) ?? 'another ring'),
   );

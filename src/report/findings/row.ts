@@ -1,5 +1,5 @@
 /** The types for a row in the table of findings (table.ts). */
-import type { ToldFinding } from '../../control/telemetry/gateway-state.ts';
+import type { ReportedFinding } from '../../control/telemetry/gateway-state.ts';
 
 /** The verdict kinds, worst first. `Verdict` in admin/overview/model.ts explains each. */
 export const VERDICT_KINDS = ['cut_off', 'merged', 'split', 'unsure', 'no_merge_seen', 'own'] as const;
@@ -14,7 +14,7 @@ export function isBroken(kind: string): boolean {
  * A `problem` needs action now, and a `warning` should be checked. A `note` needs no action, so only `--verbose` and
  * the web UI's details show it.
  */
-export type Level = ToldFinding['level'];
+export type Level = ReportedFinding['level'];
 
 export interface Headline {
   /** A heading, without a full stop. */

@@ -4,7 +4,7 @@
  * of the API.
  */
 import { spanText, trafficText } from '../../control/adoption/readiness/texts.ts';
-import type { VetoedJoin } from '../../control/identity/late-joins.ts';
+import type { VetoedJoin } from '../../control/identity/join-retries.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import { escapeText, shellWord } from '../../core/protocol/codec/text.ts';
 import type { FindingAlert, FindingRow, Headline } from './row.ts';

@@ -4,8 +4,8 @@
  */
 
 import type { FenceState } from '../../control/fence/state.ts';
-import { shareAnswers } from '../../control/probe/shared-answers.ts';
-import { joinFences } from '../../control/ring/report.ts';
+import { createSingleFlight } from '../../control/probe/shared-answers.ts';
+import { mergeFences } from '../../control/ring/report.ts';
 import { ForeignLabelCounters } from '../../control/telemetry/foreign-labels.ts';
 import { readCounters } from '../../core/policy/counters.ts';
 import type { LastReload } from '../../inputs/config/reload.ts';
@@ -49,7 +49,7 @@ export function createMetrics(state: MeasuredProcess, lastReload?: () => LastRel
     });
   };
   // Concurrent scrapes share one result, so that they cannot pile up work or see counters decrease.
-  const once = shareAnswers<string>();
+  const once = createSingleFlight<string>();
   return { contentType: page.contentType, render: () => once('', render) };
 }
 
@@ -72,7 +72,7 @@ async function scrapeFences(
   // The list is copied, because a fence that is replaced meanwhile would otherwise be read twice.
   for (const fence of [...state.fences]) {
     const states = [fence];
-    const joined = await joinFences({ fences: states });
+    const joined = await mergeFences({ fences: states });
     if (joined === undefined) continue;
     const labels = labelCounters.get(fence) ?? new ForeignLabelCounters(FOREIGN_LABEL_SERIES_MAX);
     labelCounters.set(fence, labels);

@@ -8,9 +8,9 @@ import { wallTime } from '../../base/process/clock.ts';
 import type { StageOrigin } from '../../control/adoption/stage-guard.ts';
 import { canEnter, type FenceState } from '../../control/fence/state.ts';
 import { countSuspects, foreignAmong } from '../../control/ring/deviations.ts';
-import { countLiving } from '../../control/ring/members.ts';
+import { countAlive } from '../../control/ring/members.ts';
 import type { RingReport } from '../../control/ring/report.ts';
-import { countKnocks } from '../../control/telemetry/knock-counts.ts';
+import { countForeignTraffic } from '../../control/telemetry/foreign-traffic-counts.ts';
 import type { PeerRecord } from '../../core/gossip/peers.ts';
 import { type Counts, FORWARD_BUCKETS_SECONDS, type TrafficClass } from '../../core/policy/counters.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
@@ -157,7 +157,7 @@ export const METRICS: readonly Metric[] = [
     name: 'ringfence_knocks_total',
     type: 'counter',
     help: 'Inbound packets and connections that were rejected because of their cluster label or sender, or allowed only because the stage was observe.',
-    read: ({ id, counters }) => [one(countKnocks(counters), { ring: id })],
+    read: ({ id, counters }) => [one(countForeignTraffic(counters), { ring: id })],
   },
   {
     name: 'ringfence_foreign_frames_total',
@@ -406,7 +406,7 @@ export const METRICS: readonly Metric[] = [
     name: 'ringfence_left_dns_peers',
     type: 'gauge',
     help: 'Addresses that the app still sends to, although they were removed from DNS or admit.pods within memory.window.',
-    ofFence: ({ fence }) => [one(fence.adoption.evidence.leftListing().length)],
+    ofFence: ({ fence }) => [one(fence.adoption.evidence.staleDestinations().length)],
     ofRing: DETAIL,
   },
   // Results of inspection. These series are absent while inspection is off.
@@ -414,7 +414,7 @@ export const METRICS: readonly Metric[] = [
     name: 'ringfence_members_belonging',
     type: 'gauge',
     help: 'Live members by ownership: own, foreign or unknown.',
-    read: ({ inspects, members }) => (inspects ? oneEach('belongs', countLiving(members)) : []),
+    read: ({ inspects, members }) => (inspects ? oneEach('belongs', countAlive(members)) : []),
   },
   {
     name: 'ringfence_members',
@@ -445,7 +445,7 @@ export const METRICS: readonly Metric[] = [
     name: 'ringfence_foreign_instances',
     type: 'gauge',
     help: "Hash ring instances that have the name and address of another ring's member.",
-    read: ({ inspects, oddInstances }) => (inspects ? [one(foreignAmong(oddInstances).length)] : []),
+    read: ({ inspects, suspectInstances }) => (inspects ? [one(foreignAmong(suspectInstances).length)] : []),
   },
   {
     name: 'ringfence_merge_suspects',

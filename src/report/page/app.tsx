@@ -2,9 +2,9 @@
 
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
-import { WasAway } from './away.tsx';
 import { Banner } from './banner.tsx';
 import { Cluster } from './cluster.tsx';
+import { Downtime } from './downtime.tsx';
 import { Header } from './header.tsx';
 import { useLive } from './live.ts';
 import { Problems } from './parts/text.tsx';
@@ -24,7 +24,7 @@ export function App(): VNode {
       overview && (
         <div class={isLive ? undefined : 'stale'}>
           {overview.story && <DemoStory story={overview.story} />}
-          {overview.away && <WasAway away={overview.away} />}
+          {overview.away && <Downtime away={overview.away} />}
           {overview.gateway && <Problems problems={overview.gateway.problems} />}
           {overview.gateway?.cluster && (
             <Cluster

@@ -7,7 +7,10 @@ const LONG_MS = 200_000;
 
 t.test('it walks there by safe steps, but only while no gateway leads', async (t) => {
   const ring = { goal: 'label' as Stage, isLed: true };
-  const { machine, clock, applied, steps } = machineAt('observe', { goal: () => ring.goal, isLed: () => ring.isLed });
+  const { machine, clock, applied, steps } = machineAt('observe', {
+    goal: () => ring.goal,
+    hasLeader: () => ring.isLed,
+  });
   machine.start();
   const after = async (change: Partial<typeof ring>) => {
     Object.assign(ring, change);

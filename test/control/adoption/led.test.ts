@@ -7,7 +7,7 @@ const decided = (stage: Parameters<typeof wish>[0]) => wish(stage, { origin: 'ri
 
 t.test('auto waits for the leader, and goes on alone without one', async (t) => {
   let isLed = true;
-  const { clock, machine, applied } = machineAt('observe', { auto: true, isLed: () => isLed });
+  const { clock, machine, applied } = machineAt('observe', { auto: true, hasLeader: () => isLed });
   machine.start();
   await clock.pass(600_000);
   t.strictSame(applied, []);
@@ -30,5 +30,5 @@ t.test('a hold that the configuration has ended does not come back', async (t) =
   const { machine } = machineAt('accept');
   await machine.request(wish('observe', { force: true }));
   await machine.request(wish('accept', { origin: 'config' }));
-  t.equal(machine.isHeld(), false);
+  t.equal(machine.isManuallyLowered(), false);
 });

@@ -53,35 +53,35 @@ t.test('gateways that pass commands on in any order come to agree', async (t) =>
 
 t.test('a fence follows a step down that it missed, and its withdrawal moves nothing', async (t) => {
   const { machine, changes } = machineAt('enforce');
-  await machine.hear(down('observe', 1));
-  t.strictSame([machine.stage(), machine.isHeld()], ['observe', true]);
-  await machine.hear(up('enforce', 2));
-  t.strictSame([machine.stage(), machine.isHeld(), machine.isRaised()], ['observe', false, false]);
+  await machine.applyFleetStep(down('observe', 1));
+  t.strictSame([machine.stage(), machine.isManuallyLowered()], ['observe', true]);
+  await machine.applyFleetStep(up('enforce', 2));
+  t.strictSame([machine.stage(), machine.isManuallyLowered(), machine.isManuallyRaised()], ['observe', false, false]);
   await machine.request(wish('accept', { origin: 'ring' }));
-  await machine.hear(down('observe', 1));
+  await machine.applyFleetStep(down('observe', 1));
   t.equal(machine.stage(), 'accept', 'the withdrawn step does not come back');
   t.equal(changes.length, 2);
 });
 
 t.test('a step down holds the fences at its stage, and does not keep a lower one from catching up', async (t) => {
   const { machine } = machineAt('accept');
-  await machine.hear(down('label', 1));
+  await machine.applyFleetStep(down('label', 1));
   t.equal((await machine.request(wish('label', { origin: 'ring' }))).ok, true);
-  await machine.hear(down('label', 1));
+  await machine.applyFleetStep(down('label', 1));
   t.equal((await machine.request(wish('enforce', { origin: 'ring' }))).ok, false);
   await machine.request(wish('observe', { origin: 'config', force: true }));
-  await machine.hear(down('label', 1));
+  await machine.applyFleetStep(down('label', 1));
   const takes = async (stage: Stage) => (await machine.request(wish(stage, { origin: 'ring' }))).ok;
   t.strictSame([await takes('accept'), await takes('label')], [true, true], 'it comes back from a lower annotation');
-  t.strictSame([await takes('enforce'), machine.isHeld()], [false, true]);
+  t.strictSame([await takes('enforce'), machine.isManuallyLowered()], [false, true]);
 });
 
 t.test('a command at one fence is later than the commands that its process knew', async (t) => {
   const { machine } = machineAt('observe', { lastOrder: () => down('observe', 3) });
   await machine.request(wish('accept'));
-  await machine.hear(down('observe', 3));
+  await machine.applyFleetStep(down('observe', 3));
   t.equal(machine.stage(), 'accept');
-  await machine.hear(down('observe', 4));
+  await machine.applyFleetStep(down('observe', 4));
   t.equal(machine.stage(), 'observe');
 });
 
@@ -89,8 +89,8 @@ t.test('a step down at one fence is not withdrawn by a step up that the fence on
   const { machine } = machineAt('observe', {
     start: { stage: 'observe', origin: 'state_file', manualStep: manualStep('down', 'observe') },
   });
-  await machine.hear(up('accept', 7));
-  t.equal(machine.isHeld(), true);
+  await machine.applyFleetStep(up('accept', 7));
+  t.equal(machine.isManuallyLowered(), true);
 });
 
 t.test(
@@ -102,21 +102,21 @@ t.test(
     const start = { stage: 'label', origin: 'state_file', manualStep: first.manualStep() } as const;
     const { machine, clock } = machineAt('label', { start, goal: () => goal });
     machine.start();
-    await machine.hear(up('label', 2));
+    await machine.applyFleetStep(up('label', 2));
     await clock.pass(600_000);
-    t.strictSame([machine.stage(), machine.isRaised()], ['label', true]);
+    t.strictSame([machine.stage(), machine.isManuallyRaised()], ['label', true]);
     goal = 'enforce';
     await clock.pass(600_000);
     goal = 'accept';
     await clock.pass(600_000);
-    t.strictSame([machine.stage(), machine.isRaised()], ['accept', false]);
+    t.strictSame([machine.stage(), machine.isManuallyRaised()], ['accept', false]);
   },
 );
 
 t.test('a fence that does not know its stage yet stores nothing', async (t) => {
   let writes = 0;
-  const { machine } = machineAt('observe', { starting: true, keep: async () => void writes++ });
-  await machine.hear(down('observe', 1));
+  const { machine } = machineAt('observe', { starting: true, persist: async () => void writes++ });
+  await machine.applyFleetStep(down('observe', 1));
   t.strictSame([machine.starting(), writes], [true, 0]);
 });
 
@@ -124,10 +124,10 @@ t.test(
   'an emergency command at a fence that is down already outlasts a step up that the fence had missed',
   async (t) => {
     const { machine } = machineAt('enforce');
-    await machine.hear(down('observe', 1));
+    await machine.applyFleetStep(down('observe', 1));
     await machine.request(wish('observe', { force: true }));
-    await machine.hear(up('accept', 2));
-    t.equal(machine.isHeld(), true);
+    await machine.applyFleetStep(up('accept', 2));
+    t.equal(machine.isManuallyLowered(), true);
   },
 );
 

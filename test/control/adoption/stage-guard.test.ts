@@ -5,7 +5,7 @@ import {
   refusalOf,
   type StageBounds,
   type StageRequest,
-  whyNotAlone,
+  whyManualStepNeeded,
 } from '../../../src/control/adoption/stage-guard.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import { fenceAt, row } from './readiness/evidence-rows.ts';
@@ -22,7 +22,8 @@ t.test('the refusal of a jump names a way that is open to whoever asked', async 
 
 t.test('a fence steps alone if it is the first of several in a ring with living foreigners', async (t) => {
   const isAlone = (...evidence: Evidence[]) =>
-    whyNotAlone('accept', { evidence }, { quarantine: true, command: 'go' })?.endsWith('together: run go') === true;
+    whyManualStepNeeded('accept', { evidence }, { quarantine: true, command: 'go' })?.endsWith('together: run go') ===
+    true;
   const behind = row({ fence: fenceAt('observe') });
   const foreigner = row({ name: 'x', foreignLabel: Uint8Array.of(1) });
   t.equal(isAlone(behind, foreigner), true);
@@ -33,7 +34,7 @@ t.test('a fence steps alone if it is the first of several in a ring with living 
   t.equal(isAlone(foreigner), false, 'it is the whole ring');
   const isJoined = (to: 'accept' | 'label', one: Evidence) =>
     /To keep them as one ring, .* To separate them, .* run go/.test(
-      whyNotAlone(to, { evidence: [one] }, { quarantine: false, command: 'go' }) ?? '',
+      whyManualStepNeeded(to, { evidence: [one] }, { quarantine: false, command: 'go' }) ?? '',
     );
   t.equal(isJoined('accept', foreigner), true, 'it may have been joined with another release on purpose');
   t.equal(isJoined('accept', { ...foreigner, state: 'dead' }), false, 'no longer joined');

@@ -1,9 +1,9 @@
 /** Every change of a stage goes through one guard. */
 import t from 'tap';
-import { LOOK_INTERVAL_MS, SAY_INTERVAL_MS } from '../../../src/control/adoption/auto.ts';
+import { CHECK_INTERVAL_MS, LOG_INTERVAL_MS } from '../../../src/control/adoption/auto.ts';
 import type { ManualStep } from '../../../src/control/adoption/manual-step.ts';
 import type { Readiness } from '../../../src/control/adoption/readiness/readiness.ts';
-import { LOOK_GAP_MAX_MS } from '../../../src/control/adoption/settling.ts';
+import { CHECK_GAP_MAX_MS } from '../../../src/control/adoption/settling.ts';
 import { changeText, type StageMachineOptions } from '../../../src/control/adoption/stages.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../../../src/core/policy/stage.ts';
 import { settle } from '../../base/process/fake-clock.ts';
@@ -76,14 +76,14 @@ t.test('who is told that a stage is taken may end the process: it is kept by the
       written = resolve;
     });
   };
-  const { machine } = machineAt('accept', { keep });
+  const { machine } = machineAt('accept', { persist: keep });
   const answer = machine.request(wish('label')).then(({ ok }) => said.push(`answer ${ok}`));
   await settle();
   t.strictSame([said, machine.stage()], [['keep label'], 'label']);
   written();
   await answer;
   t.strictSame(said, ['keep label', 'answer true']);
-  const starting = machineAt('observe', { keep: () => new Promise(() => {}), starting: true });
+  const starting = machineAt('observe', { persist: () => new Promise(() => {}), starting: true });
   await starting.machine.begin('accept', 'peers', 'peers');
   t.equal(starting.machine.stage(), 'accept', 'frames that wait for it do not wait for the disk');
 });
@@ -259,7 +259,7 @@ t.test(
     for (const [i, stage] of (['accept', 'label', 'enforce'] as const).entries()) {
       let tookMs = 0;
       for (; applied.length === i && tookMs < 60_000; tookMs += 500) await clock.pass(500);
-      t.ok(tookMs > 37_500 && tookMs <= 37_500 + 2 * LOOK_INTERVAL_MS, `${stage} after ${tookMs} ms`);
+      t.ok(tookMs > 37_500 && tookMs <= 37_500 + 2 * CHECK_INTERVAL_MS, `${stage} after ${tookMs} ms`);
       t.equal(applied.length, i + 1);
       t.equal(machine.stage(), stage);
     }
@@ -280,7 +280,7 @@ t.test('never on unsafe or unknown, and a break begins anew', async (t) => {
     steps.delete('label');
     await clock.pass(30_000);
     steps.set('label', stepTo('label', 'unknown'));
-    await clock.pass(LOOK_INTERVAL_MS);
+    await clock.pass(CHECK_INTERVAL_MS);
     steps.delete('label');
     await clock.pass(30_000);
     t.equal(machine.stage(), 'accept', 'a break of one look: the wait begins anew');
@@ -312,8 +312,8 @@ t.test('looks that came too late prove nothing', async (t) => {
   });
   late.machine.start();
   await clock.pass(30_000);
-  nowMs += LOOK_GAP_MAX_MS + 30_000;
-  await clock.pass(LOOK_INTERVAL_MS);
+  nowMs += CHECK_GAP_MAX_MS + 30_000;
+  await clock.pass(CHECK_INTERVAL_MS);
   t.equal(late.machine.stage(), 'accept', 'nobody saw whether it was safe in between');
   t.equal(machine.stage(), 'label', 'while this one looked all the time');
 });
@@ -335,16 +335,16 @@ t.test(
     const clockwork = () => steps.set('label', stepTo('label', 'unsafe', against('a', `sent ${count++} packets`)));
     for (let i = 0; i < 60; i++) {
       clockwork();
-      await clock.pass(LOOK_INTERVAL_MS);
+      await clock.pass(CHECK_INTERVAL_MS);
     }
     t.equal(waits.length, 1, 'a figure that moves is no news');
     for (let i = 0; i < 60; i++) {
       steps.set('label', stepTo('label', 'unsafe', against(`m${i}`)));
-      await clock.pass(LOOK_INTERVAL_MS);
+      await clock.pass(CHECK_INTERVAL_MS);
     }
-    t.ok(waits.length <= 2 + 60_000 / SAY_INTERVAL_MS, `${waits.length} lines for 60 changes in a minute`);
+    t.ok(waits.length <= 2 + 60_000 / LOG_INTERVAL_MS, `${waits.length} lines for 60 changes in a minute`);
     steps.set('label', stepTo('label', 'unsafe', against('last')));
-    await clock.pass(SAY_INTERVAL_MS + LOOK_INTERVAL_MS);
+    await clock.pass(LOG_INTERVAL_MS + CHECK_INTERVAL_MS);
     matches(t, waits.at(-1), /^label: not safe: last/, 'the last one is said, if late');
   },
 );
@@ -410,10 +410,10 @@ t.test('a hold is stored with the stage, and outranks auto and the leader after 
   const kept: string[] = [];
   const keep = async (stage: Stage, step: ManualStep | undefined) =>
     void kept.push(`${stage}: ${step?.kind} from ${step?.from}`);
-  await autoAt('label', { keep }).machine.request(wish('observe', { force: true }));
-  await autoAt('observe', { keep }).machine.request(wish('observe', { force: true }));
+  await autoAt('label', { persist: keep }).machine.request(wish('observe', { force: true }));
+  await autoAt('observe', { persist: keep }).machine.request(wish('observe', { force: true }));
   const { clock, machine } = autoAt('observe', {
-    keep,
+    persist: keep,
     start: { stage: 'observe', origin: 'default', manualStep: manualStep('down', 'observe') },
   });
   await clock.pass(3_600_000);
@@ -435,7 +435,7 @@ t.test('a hold is stored with the stage, and outranks auto and the leader after 
 t.test('auto leaves the step of a merged ring to a command, and goes on once the merge is over', async (t) => {
   let isMerged = true;
   const { clock, machine } = autoAt('observe', {
-    whyNotAlone: (to) => (isMerged ? `the ring has merged: run go to ${to}` : undefined),
+    whyManualStepNeeded: (to) => (isMerged ? `the ring has merged: run go to ${to}` : undefined),
   });
   await clock.pass(3_600_000);
   t.equal(machine.stage(), 'observe');

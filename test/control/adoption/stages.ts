@@ -48,8 +48,8 @@ export function machineAt(stage: Stage, change: Partial<StageMachineOptions> = {
     refresh: async () => {},
     apply: async (to) => void applied.push(to),
     onChange: (made) => changes.push(made),
-    keep: async () => {},
-    onWaits: (text) => waits.push(text),
+    persist: async () => {},
+    onWaitReason: (text) => waits.push(text),
     ...change,
   });
   return { clock, machine, applied, changes, waits, steps };

@@ -3,11 +3,11 @@ import t from 'tap';
 import { firstStage } from '../../../src/control/adoption/first-stage.ts';
 import type { StageBounds } from '../../../src/control/adoption/stage-guard.ts';
 import {
-  ASKED_BY_DNS_MAX,
-  ASKED_MAX,
   createStarter,
-  LATE_EVERY_MS,
-  LATE_MAX,
+  QUERIED_FROM_DNS_MAX,
+  QUERIED_MAX,
+  RETRIES_MAX,
+  RETRY_INTERVAL_MS,
   startFrom,
 } from '../../../src/control/adoption/starter.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../../../src/core/policy/stage.ts';
@@ -41,8 +41,8 @@ function starterWith(
     foundRunning: change.foundRunning ?? false,
     ...within(change.bounds ?? OPEN),
     listed: change.listed ?? (() => []),
-    mayAsk: (address) => !(change.refused ?? []).includes(address),
-    async first(addresses, onAnswer) {
+    mayQuery: (address) => !(change.refused ?? []).includes(address),
+    async queryStages(addresses, onAnswer) {
       asked.push(...addresses);
       const found = addresses.map((address) => stages[address]).filter((stage) => stage !== undefined);
       const late = found.includes('late');
@@ -54,7 +54,7 @@ function starterWith(
       begun.push([stage, origin, by]);
     },
   });
-  const seen = (address: string, reached = true) => starter.seen({ address, reached });
+  const seen = (address: string, reached = true) => starter.noteWaitingFrame({ address, reached });
   return { clock, starter, begun, asked, seen };
 }
 
@@ -116,21 +116,21 @@ t.test('who is asked: DNS-listed ones and those that were reached, admitted, eac
     seen(`10.0.2.${i}`);
   }
   await clock.pass(2_000);
-  t.equal(asked.length, ASKED_MAX);
-  t.equal(new Set(asked).size, ASKED_MAX);
-  t.strictSame(asked.slice(0, ASKED_BY_DNS_MAX), many.slice(1, ASKED_BY_DNS_MAX + 1));
+  t.equal(asked.length, QUERIED_MAX);
+  t.equal(new Set(asked).size, QUERIED_MAX);
+  t.strictSame(asked.slice(0, QUERIED_FROM_DNS_MAX), many.slice(1, QUERIED_FROM_DNS_MAX + 1));
   t.notOk(asked.includes('10.9.9.9') || asked.includes('10.0.1.0'), 'who is not admitted, or ourselves, is not asked');
 });
 
 t.test('DNS that answers while frames wait is asked from then on', async (t) => {
   let listed: readonly string[] = [];
   const { clock, asked, begun, starter, seen } = starterWith({ '10.0.0.5': 'enforce' }, { listed: () => listed });
-  starter.look();
+  starter.querySources();
   await clock.pass(1_000);
   t.strictSame(asked, [], 'not before a frame waits');
   seen('10.0.0.1', false);
   listed = ['10.0.0.5'];
-  starter.look();
+  starter.querySources();
   await clock.pass(100);
   t.strictSame(asked, ['10.0.0.5']);
   matches(t, begun, [['enforce', 'peers', "based on the peers' fences: 1 at enforce"]]);
@@ -168,15 +168,15 @@ t.test('a fence that answers after the start is still heard, once, and the askin
   seen('10.0.0.1');
   await clock.pass(1_800);
   t.equal(begun.length, 1);
-  await clock.pass(3 * LATE_EVERY_MS);
+  await clock.pass(3 * RETRY_INTERVAL_MS);
   t.equal(begun.length, 1, 'nobody answers yet');
   stages['10.0.0.1'] = 'enforce';
-  await clock.pass(LATE_EVERY_MS + 200);
+  await clock.pass(RETRY_INTERVAL_MS + 200);
   t.strictSame(begun.slice(1), [
     ['enforce', 'peers', "based on the peers' fences: 1 at enforce (queried again after startup)"],
   ]);
   stages['10.0.0.1'] = 'label';
-  await clock.pass(10 * LATE_EVERY_MS);
+  await clock.pass(10 * RETRY_INTERVAL_MS);
   t.equal(begun.length, 2, "what they say later is nobody's start");
   t.equal(clock.planned(), 0);
 });
@@ -185,25 +185,25 @@ t.test('who was heard while the app was still on its way is asked late', async (
   const { clock, begun, asked, seen } = starterWith({ '10.0.0.1': 'enforce' }, { refused: ['10.0.0.3'] });
   seen('10.0.0.1', false);
   seen('10.0.0.3', false);
-  for (let i = 0; i < 2 * ASKED_MAX; i++) seen(`10.0.1.${i}`, false);
+  for (let i = 0; i < 2 * QUERIED_MAX; i++) seen(`10.0.1.${i}`, false);
   await clock.pass(1_800);
   t.strictSame(asked, [], 'not while frames wait: whoever the app dials comes first');
   matches(t, begun, [['observe', 'default', /no peers to query/]]);
-  await clock.pass(LATE_EVERY_MS + 200);
+  await clock.pass(RETRY_INTERVAL_MS + 200);
   t.strictSame(begun.slice(1), [
     ['enforce', 'peers', "based on the peers' fences: 1 at enforce (queried again after startup)"],
   ]);
-  t.equal(asked.length, ASKED_MAX);
+  t.equal(asked.length, QUERIED_MAX);
   t.notOk(asked.includes('10.0.0.3'), 'nobody who may not be asked');
 });
 
 t.test('nobody whose datagrams can be made up takes the place of one that DNS lists', async (t) => {
   const listed: string[] = [];
   const { clock, begun, seen } = starterWith({ '10.0.2.1': 'label' }, { listed: () => listed });
-  for (let i = 0; i < ASKED_MAX; i++) seen(`10.0.1.${i}`, false);
+  for (let i = 0; i < QUERIED_MAX; i++) seen(`10.0.1.${i}`, false);
   await clock.pass(1_800);
   listed.push('10.0.2.1');
-  await clock.pass(LATE_EVERY_MS + 200);
+  await clock.pass(RETRY_INTERVAL_MS + 200);
   t.strictSame(begun.slice(1), [
     ['label', 'peers', "based on the peers' fences: 1 at label (queried again after startup)"],
   ]);
@@ -212,14 +212,14 @@ t.test('nobody whose datagrams can be made up takes the place of one that DNS li
 t.test('the late asking is bounded, and ends with the starter', async (t) => {
   const lonely = starterWith({});
   lonely.seen('10.0.0.1');
-  await lonely.clock.pass(1_800 + (LATE_MAX + 2) * (LATE_EVERY_MS + 100));
-  t.equal(lonely.asked.length, 1 + LATE_MAX);
+  await lonely.clock.pass(1_800 + (RETRIES_MAX + 2) * (RETRY_INTERVAL_MS + 100));
+  t.equal(lonely.asked.length, 1 + RETRIES_MAX);
   t.equal(lonely.clock.planned(), 0);
   const stopped = starterWith({});
   stopped.seen('10.0.0.1');
   await stopped.clock.pass(1_800);
   stopped.starter.stop();
-  await stopped.clock.pass(3 * LATE_EVERY_MS);
+  await stopped.clock.pass(3 * RETRY_INTERVAL_MS);
   t.equal(stopped.asked.length, 1);
 });
 

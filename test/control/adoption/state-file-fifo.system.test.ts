@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { createReadStream } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { openStateFile, temporaryOf, WRITE_WAIT_MS } from '../../../src/control/adoption/state-file.ts';
+import { openStateFile, temporaryPathOf, WRITE_WAIT_MS } from '../../../src/control/adoption/state-file.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
 
@@ -18,7 +18,7 @@ async function opened(file: string) {
 
 t.test('a disk that hangs holds nobody up for long', async (t) => {
   const dir = t.testdir({});
-  const next = temporaryOf(join(dir, 'state.json'));
+  const next = temporaryPathOf(join(dir, 'state.json'));
   execFileSync('mkfifo', [next]);
   const { state, clock } = await opened(join(dir, 'state.json'));
   let isOver = false;

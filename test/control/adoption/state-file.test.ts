@@ -36,7 +36,7 @@ t.test('a learned label is kept, and a release that cannot learn finds observe',
   const { state } = await opened(file);
   const app = { label: Uint8Array.from(BLUE), wire: 'own' } as const;
   await state.save('traces', BLUE, 'enforce');
-  await state.remember('traces', BLUE, { transport: 'dskit', addresses: [], app });
+  await state.saveRing('traces', BLUE, { transport: 'dskit', addresses: [], app });
   const next = (await opened(file)).state;
   t.strictSame([next.stageOf('traces', BLUE), next.ringOf('traces', BLUE).app], ['enforce', app]);
   matches(t, JSON.parse(readFileSync(file, 'utf8')), { version: 2, fences: { traces: { stage: 'observe' } } });
@@ -179,10 +179,10 @@ t.test('what is remembered of a ring keeps its times, whatever the clocks of bot
   const first = await opened(file);
   const nowMs = first.clock.now();
   const ring = { transport: 'dskit', addresses: [member(1, { atMs: nowMs - 7_000, ownMs: nowMs - 60_000 })] } as const;
-  await first.state.remember('traces', BLUE, ring);
+  await first.state.saveRing('traces', BLUE, ring);
   t.strictSame(readdirSync(join(file, '..')), [], 'not before its stage is known');
   await first.state.save('traces', BLUE, 'accept');
-  await first.state.remember('traces', BLUE, ring);
+  await first.state.saveRing('traces', BLUE, ring);
   await first.state.save('traces', BLUE, 'label');
   const kept = JSON.parse(readFileSync(file, 'utf8')) as { fences: { traces: { ring: object } } };
   matches(t, kept.fences.traces.ring, {
@@ -204,7 +204,7 @@ t.test('no remembered time lies in the future after the wall clock was set back'
   const first = await openStateFile({ file, clock, onProblem() {} });
   const addresses = [member(1, { atMs: clock.now(), ownMs: clock.now() })];
   await first.save('traces', BLUE, 'accept');
-  await first.remember('traces', BLUE, { transport: undefined, addresses });
+  await first.saveRing('traces', BLUE, { transport: undefined, addresses });
   clock.stepWall(-3_600_000);
   const second = await openStateFile({ file, clock, onProblem() {} });
   t.strictSame(second.ringOf('traces', BLUE).addresses, addresses);
@@ -249,7 +249,7 @@ t.test('rings of thousands: the latest of each, and never more than can be read 
   const addresses = Array.from({ length: 40_000 }, (_, i) => member(i, { atMs: clock.now() + i }));
   for (const fence of ['traces', 'logs']) {
     await state.save(fence, BLUE, 'accept');
-    await state.remember(fence, BLUE, { transport: undefined, addresses });
+    await state.saveRing(fence, BLUE, { transport: undefined, addresses });
   }
   t.ok(readFileSync(file).length <= STATE_FILE_MAX_BYTES);
   const again = await opened(file);
@@ -307,7 +307,7 @@ t.test('joins are kept in a file of the same version, and damaged ones are repor
     { address: '10.0.1.254', direction: 'outbound', hasLabel: false, members: [{ name: 'a', address: '10.0.0.1' }] },
   ] as const;
   await state.save('traces', BLUE, 'observe');
-  await state.remember('traces', BLUE, { transport: undefined, addresses: [], joins });
+  await state.saveRing('traces', BLUE, { transport: undefined, addresses: [], joins });
   t.strictSame((await opened(file)).state.ringOf('traces', BLUE).joins, joins);
   t.equal(JSON.parse(readFileSync(file, 'utf8')).version, 2);
   writeFileSync(file, readFileSync(file, 'utf8').replace('10.0.1.254', 'x'));

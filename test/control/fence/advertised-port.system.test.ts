@@ -5,8 +5,8 @@ import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { SILENCE_MS } from '../../../src/control/adoption/readiness/alone.ts';
-import { AdvertisedPortCheck, ASK_WAIT_MS } from '../../../src/control/fence/advertised-port.ts';
+import { SILENCE_MS } from '../../../src/control/adoption/readiness/single-member.ts';
+import { AdvertisedPortCheck, REQUEST_INTERVAL_MS } from '../../../src/control/fence/advertised-port.ts';
 import { otherPortsNote } from '../../../src/control/fence/state.ts';
 import { FIRST_PACKET_MS } from '../../../src/core/gossip/advertised-port.ts';
 import { createKeyring, openSealedStream, sealStream } from '../../../src/core/protocol/encryption.ts';
@@ -120,7 +120,7 @@ async function unreached(t: Test, setup: Setup) {
   const check = new AdvertisedPortCheck(parts);
   const lookAfter = async (ms: number) => {
     state.nowMs += ms;
-    await check.look();
+    await check.tick();
     return app.requests;
   };
   await lookAfter(0);
@@ -142,7 +142,7 @@ for (const [name, setup] of Object.entries(ASKED)) {
     matches(t, notes(), [new RegExp(`advertises 127.0.0.1:${where.appPort},`)]);
     t.equal(gossip?.tableMs(), 0, 'the answer is no evidence for a step');
     app.advertises = where.port;
-    t.equal(await lookAfter(ASK_WAIT_MS.min), first + 1, 'the transport is remembered');
+    t.equal(await lookAfter(REQUEST_INTERVAL_MS.min), first + 1, 'the transport is remembered');
     t.strictSame(notes(), []);
   });
 }
@@ -150,9 +150,9 @@ for (const [name, setup] of Object.entries(ASKED)) {
 t.test('an app that cannot read the question is asked ever more rarely', async (t) => {
   const { lookAfter, notes } = await unreached(t, { isEncrypted: true });
   t.equal(await lookAfter(SILENCE_MS + 1), 2, 'once on each transport');
-  t.equal(await lookAfter(ASK_WAIT_MS.min + 1), 2);
-  t.equal(await lookAfter(ASK_WAIT_MS.min), 4);
-  t.equal(await lookAfter(3 * ASK_WAIT_MS.min), 4);
+  t.equal(await lookAfter(REQUEST_INTERVAL_MS.min + 1), 2);
+  t.equal(await lookAfter(REQUEST_INTERVAL_MS.min), 4);
+  t.equal(await lookAfter(3 * REQUEST_INTERVAL_MS.min), 4);
   t.strictSame(notes(), []);
 });
 
@@ -161,7 +161,7 @@ t.test('the app is not asked while gossip reaches the fence, or while it is down
   gossip?.frame(frame({ atMs: state.nowMs }), undefined);
   t.equal(await lookAfter(2 * SILENCE_MS), 0);
   state.isUp = false;
-  t.equal(await lookAfter(ASK_WAIT_MS.max), 0);
+  t.equal(await lookAfter(REQUEST_INTERVAL_MS.max), 0);
   state.isUp = true;
   t.equal(await lookAfter(1), 0, 'a new app has time to join');
   t.equal(await lookAfter(SILENCE_MS + 1), 1);

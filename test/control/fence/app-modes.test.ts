@@ -45,22 +45,22 @@ async function scene(t: Test, stage: string, hasKeys = true) {
 for (const stage of ['observe', 'enforce']) {
   t.test(`the label is learned at ${stage}, and no other one`, async (t) => {
     const { fence } = await scene(t, stage);
-    await fence.appLabel.ask(Buffer.from('of-a-neighbour'), CONTACT);
+    await fence.appLabel.verifyLabel(Buffer.from('of-a-neighbour'), CONTACT);
     t.equal(fence.app.learned, undefined);
-    await fence.appLabel.ask(LABEL, CONTACT);
+    await fence.appLabel.verifyLabel(LABEL, CONTACT);
     t.strictSame([fence.app.learned?.label, fence.adoption.machine.stage()], [LABEL, stage]);
   });
 }
 
 t.test('without the keys the app is not asked', async (t) => {
   const { app, fence } = await scene(t, 'enforce', false);
-  await fence.appLabel.ask(LABEL, CONTACT);
+  await fence.appLabel.verifyLabel(LABEL, CONTACT);
   t.strictSame([fence.app.learned, app.connections.length], [undefined, 0]);
 });
 
 t.test('inspection decrypts the answers of both sides while the label is replaced', async (t) => {
   const { fence } = await scene(t, 'enforce');
-  await fence.appLabel.ask(LABEL, CONTACT);
+  await fence.appLabel.verifyLabel(LABEL, CONTACT);
   const ring = fence.config.label;
   for (const [direction, request, aad, member] of [
     ['outbound', LABEL, ring, 'told-by-the-peer'],

@@ -26,7 +26,7 @@ function scene(pushPullNodes = 2, kind = 'transparent') {
     },
   };
   const fenceApp = new FenceApp(fence as never, () => ['10.0.0.1']);
-  fenceApp.tell = async () => {
+  fenceApp.pushRows = async () => {
     app.asked++;
     return { outcome: 'table', rows: [row(1), row(2)] };
   };

@@ -53,7 +53,7 @@ function compose(change: Partial<EvidenceParts> = {}) {
       return address === '10.0.0.1' ? probe({ ...LEG.answered, answeredMs: nowMs }) : undefined;
     },
     fence: ({ name }) => (name === 'b-1' ? fenceAt('observe') : undefined),
-    fenceAsked: () => true,
+    wasFenceQueried: () => true,
     local: { has: isLocal, port: 7946 },
     sealedWithoutKeys: () => false,
     ...change,
@@ -89,7 +89,7 @@ t.test('every source is in it, at most a second old, and never of another stage'
   const label = evidence.step('label');
   t.equal(evidence.step('label'), label, 'kept');
   t.equal(evidence.removable(), evidence.removable(), 'as are the others');
-  t.equal(evidence.fallbacks(), evidence.fallbacks());
+  t.equal(evidence.labelRegressions(), evidence.labelRegressions());
   const before = asked.length;
   at(999);
   t.equal(evidence.step('label'), label);
@@ -159,7 +159,7 @@ t.test('nobody is pinged before its fence was asked, and what it said then count
   const answers = new Map<string, ReturnType<typeof fenceAt> | undefined>();
   const { ring, evidence } = compose({
     fence: ({ address }) => answers.get(address),
-    fenceAsked: (address) => answers.has(address),
+    wasFenceQueried: (address) => answers.has(address),
   });
   ring.message(frame(), alive('a-1'));
   ring.message(frame(), alive('b-1', '10.0.0.2'));
@@ -211,7 +211,7 @@ t.test('fall-backs, shared addresses and whether the fence could go', async (t) 
   ring.message(frame(), alive('d', '10.0.0.4', { Port: 7947 }));
   peers.learn(bytes('10.0.0.1'), 'own', START_MS - 500);
   peers.learn(bytes('10.0.0.1'), 'none', START_MS - 100);
-  t.strictSame(evidence.fallbacks(), [{ name: 'a-1', address: '10.0.0.1', lastMs: START_MS - 100 }]);
+  t.strictSame(evidence.labelRegressions(), [{ name: 'a-1', address: '10.0.0.1', lastMs: START_MS - 100 }]);
   t.equal(evidence.ambiguous(), 1);
   matches(t, evidence.removable(), { yes: false, why: /app\.sends/ });
 });
@@ -221,14 +221,14 @@ t.test('whom the app sends to although DNS dropped them', async (t) => {
   const dns = { listed: () => listed, hosts: () => [], isLeaving: () => false, sources: () => [] };
   const { ring, peers, evidence, at } = compose({ dns });
   ring.message(frame(), alive('a-1'));
-  t.strictSame(evidence.leftListing(), []);
+  t.strictSame(evidence.staleDestinations(), []);
   listed = ['10.0.0.9'];
   at(2_000);
-  t.strictSame(evidence.leftListing(), []);
+  t.strictSame(evidence.staleDestinations(), []);
   peers.sent(bytes('10.0.0.1'), 7946, START_MS + 2_500);
   at(3_500);
   const times = { leftMs: START_MS + 2_000, lastMs: START_MS + 2_500 };
-  t.strictSame(evidence.leftListing(), [{ name: 'a-1', address: '10.0.0.1', ...times }]);
+  t.strictSame(evidence.staleDestinations(), [{ name: 'a-1', address: '10.0.0.1', ...times }]);
 });
 
 t.test('rules that were just taken are judged by what they say, not by what was said before', async (t) => {
@@ -275,7 +275,7 @@ t.test('a ring of pods counts as such only on one port, and its fences label sin
   const evidence = known();
   t.equal(evidence.situation().admitsOnlyPods, true);
   atMs = 9;
-  evidence.renew();
+  evidence.invalidate();
   t.equal(evidence.situation().labellingSinceMs?.get('10.0.0.1'), 5);
   t.equal(known({ local: { has: () => false, port: 7947 } }).situation().admitsOnlyPods, false);
   const service = { ...EVERYONE, services: [{ port: 80 }] } as unknown as typeof EVERYONE;

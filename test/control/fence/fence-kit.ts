@@ -10,7 +10,7 @@ import { InspectionScheduler } from '../../../src/proxy/inspection/scheduler.ts'
 import { OWN_NETWORK } from '../../../src/proxy/network.ts';
 
 export const ENV: FenceEnv = {
-  sink: { rejection() {}, fault() {}, say() {}, findings() {}, absence() {} },
+  sink: { rejection() {}, fault() {}, log() {}, findings() {}, absence() {} },
   scheduler: new InspectionScheduler(),
   clock: SYSTEM_CLOCK,
   engines: createEngines(),

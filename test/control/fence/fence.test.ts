@@ -31,7 +31,7 @@ t.test('a kept stage that the fence cannot be any more means the nearest one', a
     manualStepOf: () => undefined,
     ringOf: () => NO_RING,
     save: async () => {},
-    remember: async () => {},
+    saveRing: async () => {},
     discard: async () => {},
     problem: () => undefined,
     stop: async () => {},
@@ -44,7 +44,7 @@ t.test('a kept stage that the fence cannot be any more means the nearest one', a
   const down = manualStep('down', 'observe');
   const opened: StateFile = { ...stateFile, stageOf: () => 'observe', manualStepOf: () => down };
   const { machine } = (await createFence(t, configOf(), { stateFile: opened })).adoption;
-  t.strictSame([machine.stage(), machine.isHeld()], ['observe', true], 'a forced opening is kept');
+  t.strictSame([machine.stage(), machine.isManuallyLowered()], ['observe', true], 'a forced opening is kept');
   const starts = new Map([[configOf().cluster, { predecessor: predecessorOf(machine, configOf()) }]]);
   const next = (await createFence(t, configOf(), { stateFile, starts })).adoption.machine;
   t.strictSame([next.stage(), next.manualStep()], ['observe', down], 'also by the fence that replaces it');
@@ -74,7 +74,7 @@ t.test('the admin API of whom the rules do not name is not asked', async (t) => 
   const { port: adminPort } = server.address() as AddressInfo;
   const askFirst = async (cidr: string) => {
     const fence = await createFence(t, configOf({ admit: { cidrs: [cidr] } }), { adminPort });
-    await fence.adoption.probes.fleet.first(['127.0.0.1']);
+    await fence.adoption.probes.fleet.queryStages(['127.0.0.1']);
   };
   await askFirst('192.0.2.0/24');
   t.equal(asked, 0);
@@ -86,7 +86,7 @@ t.test('a label that turns out to be shared no longer proves an address', async 
   const fence = await createFence(t, configOf());
   const { context, proofs } = fence;
   context.peers.learn(parseAddress('10.0.0.1') as Uint8Array, 'own', context.now());
-  const proved = () => [proofs.isProven('10.0.0.1', context.now()), proofs.ownLabelMs('10.0.0.1') > 0];
+  const proved = () => [proofs.sentOwnLabelRecently('10.0.0.1', context.now()), proofs.ownLabelMs('10.0.0.1') > 0];
   t.strictSame(proved(), [true, true]);
   await fence.reconfigure({ ...fence.config, isLabelShared: true }, { onlyCheck: true });
   t.strictSame(proved(), [false, false]);

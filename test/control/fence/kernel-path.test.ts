@@ -35,17 +35,17 @@ function setUp(kernelPath = true) {
   };
   const fence = {
     ...{ ...state, config, rules, tls: { streams: config.streams } },
-    ring: { leader: { ...NO_LEADER, goal: () => world.goal } },
+    ring: { leader: { ...NO_LEADER, targetStage: () => world.goal } },
     app: { refreshView: async () => ++world.asked > 0 && world.answers },
     setRules: async (change: RulesChange) => rules.change(change),
   };
   const path = new KernelPath(fence as unknown as FenceParts, {
     evidence: { situation: () => situation([row({ listed: true })], world.change) },
-    machine: { stage: () => 'accept', auto: () => world.auto, isHeld: () => false },
+    machine: { stage: () => 'accept', auto: () => world.auto, isManuallyLowered: () => false },
   });
   /** Gives whether the rules have the path open afterwards. */
   const look = async () => {
-    path.look();
+    path.reconcile();
     await nextTurn();
     return rules.current.isKernelPathOpen === true;
   };

@@ -27,7 +27,8 @@ t.test('the usual rate is the same at every size and stage, and no answer expire
       t.equal(pace.intervalMs() / pace.quota(), INTERVAL_MS / 2);
       t.equal(pace.intervalMs(), state.members > 1_000 ? 10 * INTERVAL_MS : INTERVAL_MS);
       t.ok(
-        pace.keptMs() > (state.members / (pace.quota() / 2)) * Math.max(pace.intervalMs(), REST_FACTOR * INTERVAL_MS),
+        pace.responseTtlMs() >
+          (state.members / (pace.quota() / 2)) * Math.max(pace.intervalMs(), REST_FACTOR * INTERVAL_MS),
       );
     }
 });
@@ -59,7 +60,7 @@ t.test('a step that is blocked elsewhere costs a tenth of the rounds, at the sam
 
 t.test('the rounds of a resting fence wait, unless a step needs their answers', async (t) => {
   const { pace } = stand();
-  t.strictSame([INTERVAL_MS, REST_FACTOR * INTERVAL_MS].map(pace.canWait), [true, false]);
+  t.strictSame([INTERVAL_MS, REST_FACTOR * INTERVAL_MS].map(pace.canPostponeRound), [true, false]);
   pace.noteRequest();
-  t.notOk(pace.canWait(INTERVAL_MS));
+  t.notOk(pace.canPostponeRound(INTERVAL_MS));
 });

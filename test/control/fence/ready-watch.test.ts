@@ -1,5 +1,5 @@
 import t from 'tap';
-import { ANSWER_LIFE_MS, createReadyWatch } from '../../../src/control/fence/ready-watch.ts';
+import { CHECK_VALID_MS, createReadyWatch } from '../../../src/control/fence/ready-watch.ts';
 
 async function watch() {
   const world = { nowMs: 1_000_000, app: [] as string[], away: { count: 0, endMs: 0, ms: 0, passed: 0, dropped: 0 } };
@@ -7,7 +7,7 @@ async function watch() {
   const ready = createReadyWatch({ path } as never, () => world.nowMs);
   const lookAfter = async (ms: number) => {
     world.nowMs += ms;
-    await ready.look(true);
+    await ready.poll(true);
     return ready.sinceMs();
   };
   return { world, ready, lookAfter, startMs: await lookAfter(0) };
@@ -33,7 +33,7 @@ t.test('it does not count while the kernel passes gossip for a fence that is sho
 
 t.test('nor while the process is frozen', async (t) => {
   const { world, ready, lookAfter } = await watch();
-  world.nowMs += ANSWER_LIFE_MS + 1;
+  world.nowMs += CHECK_VALID_MS + 1;
   t.equal(ready.sinceMs(), 0);
   t.equal(await lookAfter(0), world.nowMs);
 });

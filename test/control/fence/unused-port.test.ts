@@ -24,7 +24,7 @@ function stand({ config, before, machine: options }: Setup = {}) {
       env: { clock, podUid: 'uid-2' },
       path: { appUp: () => world.isUp, isPortClosed: () => world.isClosed },
       inspection: { gossip: { appLabel: () => world.appLabel } },
-      say() {},
+      log() {},
     },
     machine,
     { gossipingStages: () => world.ring },
@@ -93,10 +93,10 @@ t.test('old answers do not undo an emergency command, and the fence advances wit
   const { clock, machine, stageBeside } = stand(UNUSED);
   await stageBeside('enforce');
   await machine.request(wish('observe', { force: true }));
-  t.strictSame([await stageBeside('enforce'), machine.isHeld()], ['observe', true]);
+  t.strictSame([await stageBeside('enforce'), machine.isManuallyLowered()], ['observe', true]);
   await clock.pass(60_000);
   t.equal(await stageBeside('observe', 'enforce'), 'observe', 'the command has missed a member');
-  t.strictSame([await stageBeside('accept'), machine.isHeld()], ['accept', false]);
+  t.strictSame([await stageBeside('accept'), machine.isManuallyLowered()], ['accept', false]);
 });
 
 t.test('auto takes no step of its own meanwhile', async (t) => {

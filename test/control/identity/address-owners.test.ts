@@ -2,10 +2,10 @@ import t from 'tap';
 import {
   type AddressOwnersOptions,
   createAddressOwners,
-  createForeignerWatch,
+  createForeignMemberWatch,
 } from '../../../src/control/identity/address-owners.ts';
 import type { Guarded } from '../../../src/control/probe/fleet.ts';
-import type { Outcome } from '../../../src/control/probe/identity-probe.ts';
+import type { IdentityOutcome } from '../../../src/control/probe/identity-probe.ts';
 import type { ProbeTarget } from '../../../src/control/probe/prober.ts';
 import { createGossipView } from '../../../src/core/gossip/view.ts';
 import { DNS_AGE_MS } from '../../../src/core/policy/admission.ts';
@@ -21,7 +21,7 @@ function stand(over: Partial<AddressOwnersOptions> = {}) {
   const changes: (readonly string[])[] = [];
   const called: (string | undefined)[] = [];
   const now = {
-    outcome: 'silent' as Outcome,
+    outcome: 'silent' as IdentityOutcome,
     ownMs: 0,
     named: false,
     members: [MEMBER],
@@ -30,12 +30,12 @@ function stand(over: Partial<AddressOwnersOptions> = {}) {
     clock,
     at: () => now.members,
     wasIdle: () => false,
-    async call(_, members) {
+    async probeIdentity(_, members) {
       called.push(...members.map(({ name }) => name));
       return now.outcome;
     },
     ownLabelMs: () => now.ownMs,
-    isNamed: () => now.named,
+    isAllowlisted: () => now.named,
     onChange: (changed) => changes.push(changed),
     ...over,
   });
@@ -45,24 +45,24 @@ function stand(over: Partial<AddressOwnersOptions> = {}) {
 t.test('a member that answers to its name is there, and nothing changes', async (t) => {
   const { tenants, changes, called, now } = stand();
   now.outcome = 'answered';
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   t.strictSame([changes, called], [[], ['blue-3']]);
 });
 
 t.test('a silent one has left its address, until it answers again', async (t) => {
   const { tenants, changes, now } = stand();
-  await tenants.ask(ADDRESS);
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
+  await tenants.check(ADDRESS);
   t.strictSame(changes, [[ADDRESS]], 'said once');
   now.outcome = 'answered';
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   t.strictSame(changes, [[ADDRESS], []]);
 });
 
 t.test('where gossip has nobody, nobody is asked', async (t) => {
   const { tenants, changes, called, now } = stand();
   now.members = [];
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   t.strictSame([changes, called], [[], []]);
 });
 
@@ -70,61 +70,61 @@ t.test("nothing is sent to an idle pod's address once its fence no longer answer
   const { tenants, changes, now } = stand({ wasIdle: () => true });
   now.members = [];
   now.outcome = 'answered';
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   t.strictSame(changes, []);
   now.outcome = 'silent';
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   t.strictSame(changes, [[ADDRESS]]);
 });
 
 t.test('a new member of ours at an old address is let in by its label', async (t) => {
   const { clock, tenants, changes, now } = stand();
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   await clock.pass(100);
   now.ownMs = clock.now();
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   t.strictSame(changes, [[ADDRESS], []]);
 });
 
 t.test('the label that its last tenant showed says nothing of the next', async (t) => {
   const { clock, tenants, changes, now } = stand();
   now.ownMs = clock.now() - 1;
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   t.strictSame(changes, [[ADDRESS]]);
 });
 
 t.test('the admission rules speak for an address once DNS has had time to drop it', async (t) => {
   const { clock, tenants, changes, now } = stand();
   now.named = true;
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   await clock.pass(DNS_AGE_MS - 1);
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   t.equal(changes.length, 1, 'not before');
   await clock.pass(1);
-  for (let i = 0; i < 3; i++) await tenants.ask(ADDRESS);
+  for (let i = 0; i < 3; i++) await tenants.check(ADDRESS);
   t.strictSame(changes, [[ADDRESS], []], 'from then on, and not for a moment');
 });
 
 t.test('what could not be asked says nothing, and keeps nobody out for longer than a minute', async (t) => {
   const { clock, tenants, changes, now } = stand();
   now.outcome = 'unable';
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   t.strictSame(changes, []);
   now.outcome = 'silent';
   now.named = true;
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   now.outcome = 'unable';
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   t.strictSame(changes, [[ADDRESS]]);
   await clock.pass(DNS_AGE_MS);
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   t.strictSame(changes, [[ADDRESS], []]);
 });
 
 t.test('nobody had time to hear an answer: news stays here', async (t) => {
   const { tenants, changes, now } = stand();
   now.outcome = 'late';
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   t.strictSame(changes, [[ADDRESS]]);
 });
 
@@ -132,34 +132,34 @@ t.test('the minute begins when somebody listens there again', async (t) => {
   const { clock, tenants, changes, now } = stand();
   now.outcome = 'nobody';
   now.named = true;
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   await clock.pass(5 * DNS_AGE_MS);
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   now.outcome = 'silent';
   await clock.pass(DNS_AGE_MS - 1);
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   t.strictSame(changes, [[ADDRESS]]);
   await clock.pass(1);
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   t.strictSame(changes, [[ADDRESS], []]);
 });
 
 t.test('an answer of DNS from before the silence says nothing of who is there now', async (t) => {
   let answeredMs = 0;
-  const { clock, tenants, changes } = stand({ isNamed: (_, sinceMs) => answeredMs >= sinceMs });
+  const { clock, tenants, changes } = stand({ isAllowlisted: (_, sinceMs) => answeredMs >= sinceMs });
   answeredMs = clock.now();
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   await clock.pass(10 * DNS_AGE_MS);
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   t.strictSame(changes, [[ADDRESS]], 'DNS is dead');
   answeredMs = clock.now();
-  await tenants.ask(ADDRESS);
+  await tenants.check(ADDRESS);
   t.strictSame(changes, [[ADDRESS], []]);
 });
 
 t.test('who asks while the members are called waits for the same answer', (t) => {
   const { tenants } = stand();
-  t.equal(tenants.ask(ADDRESS), tenants.ask(ADDRESS));
+  t.equal(tenants.check(ADDRESS), tenants.check(ADDRESS));
   t.end();
 });
 
@@ -168,7 +168,7 @@ t.test('who asks while the members are called waits for the same answer', (t) =>
 const NOW_MS = START_MS + 10;
 
 /** A ring that names `members`, each where a foreign label is spoken since. */
-function outsidersStand(members: readonly string[], answers: (name: string | undefined) => Outcome) {
+function outsidersStand(members: readonly string[], answers: (name: string | undefined) => IdentityOutcome) {
   const identity = { cidrs: [], names: [] };
   const ring = createGossipView({ startedMs: START_MS, identity, graceMs: 0, proven: () => false });
   for (const [i, name] of members.entries()) {
@@ -178,11 +178,14 @@ function outsidersStand(members: readonly string[], answers: (name: string | und
   const called: (string | undefined)[] = [];
   const met: string[][] = [];
   const guarded: Guarded[] = [];
-  const look = createForeignerWatch({
+  const look = createForeignMemberWatch({
     gossip: ring,
-    fleet: { meet: async (members) => void met.push(members.map(({ address }) => address)), guarded: () => guarded },
+    fleet: {
+      queryNewMembers: async (members) => void met.push(members.map(({ address }) => address)),
+      guarded: () => guarded,
+    },
     members: () => ring.members(NOW_MS),
-    async call(_, [member]) {
+    async probeIdentity(_, [member]) {
       called.push(member?.name);
       return answers(member?.name);
     },

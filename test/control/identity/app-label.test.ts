@@ -9,7 +9,7 @@ function scene(label: string) {
   const app = { label, asked: [] as string[], learned: [] as string[] };
   const tryLabels = createLabelTrial({
     clock,
-    async answersTo(asked) {
+    async respondsToLabel(asked) {
       app.asked.push(`${asked}`);
       return `${asked}` === app.label;
     },

@@ -24,7 +24,7 @@ const CASES: Record<string, readonly [Cause, Partial<CurrentFacts>, expected: Ca
 
 t.test('a cut-off is reported by what is known now', async (t) => {
   for (const [name, [cause, change, expected]] of Object.entries(CASES)) {
-    const cutOff = { cause, address: ADDRESS, name: 'ingester-8', isApp: false, isProven: true };
+    const cutOff = { cause, address: ADDRESS, name: 'ingester-8', isApp: false, hasLastingProof: true };
     const facts: CurrentFacts = {
       stage: 'enforce',
       isAlive: false,

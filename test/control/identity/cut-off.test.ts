@@ -1,35 +1,47 @@
 import t from 'tap';
 import { CutOffWatch } from '../../../src/control/identity/cut-off.ts';
-import { type Answers, diagnose, type Refusal, type Suspicion } from '../../../src/control/identity/cut-off-cause.ts';
+import {
+  type AddressFacts,
+  diagnose,
+  type ExaminationResult,
+  type RejectedSpan,
+} from '../../../src/control/identity/cut-off-cause.ts';
 import type { RejectionRow } from '../../../src/control/telemetry/recent-rejections.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 
 const ADDRESS = '10.0.0.8';
-const POD: Suspicion = {
-  ...{ address: ADDRESS, isListed: true, isAdmitted: true, isLiving: false, isAppAlone: false, hasLostJoin: false },
+const POD: AddressFacts = {
+  ...{
+    address: ADDRESS,
+    isListed: true,
+    isAdmitted: true,
+    hasAliveMember: false,
+    isAppIsolated: false,
+    hasLostJoin: false,
+  },
   stage: 'enforce',
   isVetoed: false,
   ...{ refusal: undefined, guarded: undefined, podName: 'ingester-8', areNamedAsPods: true },
 };
 const BY_DNS = { podName: undefined, areNamedAsPods: false };
 const UNLISTED = { ...BY_DNS, isListed: false, isAdmitted: false };
-const bare = (writer: string | undefined, hasStrangers = false): Answers => ({
+const bare = (writer: string | undefined, hasStrangers = false): ExaminationResult => ({
   fence: 'none',
   reply: 'rebuffs',
-  bare: { writer, hasStrangers, endsAt: 'accept' },
+  unfencedTable: { writer, hasUnknownMembers: hasStrangers, endsAt: 'accept' },
 });
-const refused = (direction: Refusal['direction'], reason: Refusal['reason'], firstMs = 0) => ({
+const refused = (direction: RejectedSpan['direction'], reason: RejectedSpan['reason'], firstMs = 0) => ({
   refusal: { direction, reason, firstMs, lastMs: 0 },
 });
 const [KNOCK, DIAL] = [refused('inbound', 'label_missing'), refused('outbound', 'peer_not_admitted')];
-const FENCED: Answers = { fence: 'ours', member: 'ingester-8', reply: 'answers' };
-const ABSENT: Answers = { fence: 'none', reply: 'absent' };
-const MUTE: Answers = { fence: 'none', reply: 'rebuffs' };
-const LONE = { ...UNLISTED, ...DIAL, isAppAlone: true };
+const FENCED: ExaminationResult = { fence: 'ours', member: 'ingester-8', reply: 'answers' };
+const ABSENT: ExaminationResult = { fence: 'none', reply: 'absent' };
+const MUTE: ExaminationResult = { fence: 'none', reply: 'rebuffs' };
+const LONE = { ...UNLISTED, ...DIAL, isAppIsolated: true };
 
-const CASES: Record<string, readonly [Partial<Suspicion>, Answers, expected?: string]> = {
+const CASES: Record<string, readonly [Partial<AddressFacts>, ExaminationResult, expected?: string]> = {
   'a pod without a fence': [{}, bare('ingester-8-0a1b2c3d'), 'unfenced proven'],
-  'it refutes its death again and again': [{ isLiving: true }, bare('ingester-8'), 'unfenced proven'],
+  'it refutes its death again and again': [{ hasAliveMember: true }, bare('ingester-8'), 'unfenced proven'],
   'it has met another ring': [{}, bare('ingester-8', true), 'unfenced likely'],
   'a member has lost its fence': [{ ...BY_DNS, guarded: '01J' }, bare('01J'), 'unfenced proven'],
   'only DNS says that it is ours': [{ ...BY_DNS, ...KNOCK }, bare('01J'), 'unfenced likely'],
@@ -51,7 +63,7 @@ const CASES: Record<string, readonly [Partial<Suspicion>, Answers, expected?: st
     'refused proven',
   ],
   'the app has turned on TLS': [
-    { ...refused('outbound', 'tls_unterminated'), isAppAlone: true },
+    { ...refused('outbound', 'tls_unterminated'), isAppIsolated: true },
     FENCED,
     'refused proven app',
   ],
@@ -59,19 +71,19 @@ const CASES: Record<string, readonly [Partial<Suspicion>, Answers, expected?: st
   'a load balancer': [LONE, { ...MUTE, takesLabel: true }, 'refused proven app'],
   'one before members without fences': [LONE, { ...bare(undefined), reply: 'answers' }, 'refused likely app'],
   'the app has got in by another way': [
-    { ...LONE, isAppAlone: false },
+    { ...LONE, isAppIsolated: false },
     { ...MUTE, takesLabel: true },
   ],
   'a ring of one dials a recycled address': [LONE, bare('querier-1', true)],
   'the same, and the new owner tells nothing': [LONE, MUTE],
   'the rules of a dead fence drop gossip': [{ guarded: 'a' }, { fence: 'none', reply: 'hangs' }, 'fence_away likely'],
   'they drop a member that has started since': [
-    { isAppAlone: true },
+    { isAppIsolated: true },
     { fence: 'none', reply: 'hangs' },
     'fence_away likely app',
   ],
   'at observe a member that hangs need never have had a fence': [
-    { isAppAlone: true, stage: 'observe' },
+    { isAppIsolated: true, stage: 'observe' },
     { fence: 'none', reply: 'hangs' },
   ],
   'a node has lost its power': [
@@ -87,23 +99,23 @@ t.test('who is to blame', async (t) => {
   }
 });
 
-function watched(answers: Answers, failing = [ADDRESS]) {
+function watched(answers: ExaminationResult, failing = [ADDRESS]) {
   const clock = createFakeClock();
   const world = { answers, failing, known: POD, rejections: [] as RejectionRow[], asked: 0 };
   const watch = new CutOffWatch({
     clock,
     refresh() {},
-    sight: () => ({ ...world, about: (address, refusal) => ({ ...world.known, address, refusal }) }),
+    snapshot: () => ({ ...world, factsAbout: (address, refusal) => ({ ...world.known, address, refusal }) }),
     async examine({ address }) {
       world.asked++;
       return address === ADDRESS ? world.answers : ABSENT;
     },
   });
   const after = async (seconds: number) => {
-    for (let passed = 0; passed < seconds; passed += 3) await watch.look().then(() => clock.pass(3_000));
+    for (let passed = 0; passed < seconds; passed += 3) await watch.tick().then(() => clock.pass(3_000));
     return watch
       .all()
-      .map(({ cause, isProven }) => `${cause.code}${isProven ? ' proven' : ''}`)
+      .map(({ cause, hasLastingProof }) => `${cause.code}${hasLastingProof ? ' proven' : ''}`)
       .join();
   };
   const reject = (change: Partial<RejectionRow>) => {
@@ -120,7 +132,7 @@ t.test('from the first trouble to the join', async (t) => {
   t.equal(await after(12), 'unfenced proven');
   world.answers = { ...world.answers, reply: 'answers' };
   t.equal(await after(600), 'join_lost proven', 'a lower stage alone does not bring it in');
-  Object.assign(world, { known: { ...POD, isLiving: true }, failing: [] });
+  Object.assign(world, { known: { ...POD, hasAliveMember: true }, failing: [] });
   t.equal(await after(6), '');
   await after(30);
   world.asked = 0;
@@ -140,7 +152,7 @@ t.test('a proof begins anew with another member, and one lost ping ends no alarm
 
 t.test('a member that the hold keeps in the ring is suspected once', async (t) => {
   const { world, after } = watched(bare('ingester-8'));
-  world.known = { ...POD, isLiving: true };
+  world.known = { ...POD, hasAliveMember: true };
   await after(6);
   world.failing = [];
   for (let i = 0; i < 10; i++) t.equal(await after(6), '');

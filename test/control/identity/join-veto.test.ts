@@ -1,9 +1,9 @@
 /** The same two tables are given to the late join and to `ringfence rejoin`. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
-import { standingsOf } from '../../../src/control/adoption/readiness/standing.ts';
+import { ownershipLookup } from '../../../src/control/adoption/readiness/ownership.ts';
+import { createJoinRetries } from '../../../src/control/identity/join-retries.ts';
 import type { Table } from '../../../src/control/identity/join-veto.ts';
-import { createLateJoins } from '../../../src/control/identity/late-joins.ts';
 import { rejoin } from '../../../src/control/identity/rejoin.ts';
 import { createQuarantine } from '../../../src/core/gossip/merge/quarantine.ts';
 import { OPEN_JOIN_MS } from '../../../src/core/gossip/open-joins.ts';
@@ -80,7 +80,7 @@ function joins({
     isLocal: (address: string) => address === APP,
     toPeer: (_: unknown, rows: readonly PushPullNode[]) => answer([row('prod-1', 'alive', PEER), ...there], rows),
     facts: () => ({
-      standingOf: standingsOf(gossip.signs(START_MS), []),
+      ownershipOf: ownershipLookup(gossip.signs(START_MS), []),
       isListed: (address: string) => address === PEER,
       isAdmitted: (address: string) => address.startsWith('10.0.'),
     }),
@@ -90,13 +90,13 @@ function joins({
     for (let i = 0; i < 40; i++) await nextTurn().then(() => clock.pass(stepMs));
     return sent > 0;
   };
-  const late = createLateJoins({
+  const late = createJoinRetries({
     ...common,
     toApp: (_, rows) => toApp(rows),
     joins: gossip.openJoins,
     quarantine: () => (isQuarantining ? createQuarantine(gossip.quarantineRules(START_MS)) : undefined),
     listed: () => [PEER],
-    isProven: async () => cutOff === undefined,
+    probeOwnership: async () => cutOff === undefined,
     cutOffAt: () => cutOff,
     onJoined() {},
   });
@@ -112,7 +112,7 @@ function joins({
         ...common,
         toApp,
         addresses: [PEER],
-        proves: async () => true,
+        hasOwnershipProofSince: async () => true,
         stageConflict: async () => undefined,
       });
       return introduces();

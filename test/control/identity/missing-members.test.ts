@@ -1,8 +1,8 @@
 import t from 'tap';
 import type { Evidence } from '../../../src/control/adoption/readiness/evidence.ts';
 import {
-  APART_AFTER_MS,
-  LEFT_APART_AFTER_MS,
+  SPLIT_AFTER_LEAVE_MS,
+  SPLIT_AFTER_MS,
   watchMissingMembers,
 } from '../../../src/control/identity/missing-members.ts';
 import type { ProbeTarget } from '../../../src/control/probe/prober.ts';
@@ -34,7 +34,7 @@ function scene(...rows: Evidence[]) {
   });
   /** Whether any member is apart after that time. */
   const pass = async (ms: number) => {
-    for (const endMs = state.nowMs + ms; state.nowMs < endMs; state.nowMs += LOOK_MS) await watch.look();
+    for (const endMs = state.nowMs + ms; state.nowMs < endMs; state.nowMs += LOOK_MS) await watch.poll();
     return watch.all().some(({ isApart }) => isApart);
   };
   return { state, watch, pass };
@@ -44,7 +44,7 @@ t.test('a listed app that keeps answering from outside is apart, until it joins'
   const { state, watch, pass } = scene(
     dnsRow({ fence: { outcome: 'unknown', problem: 'member_unknown', member: 'm-1', atMs: NOW_MS } }),
   );
-  t.notOk(await pass(APART_AFTER_MS));
+  t.notOk(await pass(SPLIT_AFTER_MS));
   await pass(LOOK_MS);
   t.strictSame(watch.all(), [{ name: 'm-1', address: '10.0.0.1', isApart: true }]);
   state.rows = [row({ listed: true })];
@@ -57,35 +57,35 @@ t.test('an app that is down behind its fence is only missing, and its time count
   await pass(120_000);
   t.strictSame(watch.all(), [{ name: 'm-1', address: '10.0.0.1', isApart: false }]);
   state.answers = () => true;
-  t.notOk(await pass(APART_AFTER_MS));
-  t.ok(await pass(APART_AFTER_MS));
+  t.notOk(await pass(SPLIT_AFTER_MS));
+  t.ok(await pass(SPLIT_AFTER_MS));
   state.answers = () => false;
   t.notOk(await pass(LOOK_MS));
 });
 
 t.test('a member that left may take a while to end', async (t) => {
   const { pass } = scene(row({ listed: true, state: 'left' }));
-  t.notOk(await pass(LEFT_APART_AFTER_MS));
+  t.notOk(await pass(SPLIT_AFTER_LEAVE_MS));
   t.ok(await pass(LOOK_MS));
 });
 
 t.test("a new owner of a dead member's address is not taken for it while DNS may lag", async (t) => {
   const { state, pass } = scene(row({ listed: true, state: 'dead', fence: undefined }));
   state.answers = ({ name }) => name === undefined;
-  t.notOk(await pass(DNS_AGE_MS + APART_AFTER_MS));
-  t.ok(await pass(APART_AFTER_MS), 'later it is the member under a new name');
+  t.notOk(await pass(DNS_AGE_MS + SPLIT_AFTER_MS));
+  t.ok(await pass(SPLIT_AFTER_MS), 'later it is the member under a new name');
 });
 
 t.test(
   'nor is the owner of an address that gossip has never named, unless it has our fence or takes our label',
   async (t) => {
     const unfenced = scene(dnsRow({ fence: undefined }));
-    t.notOk(await unfenced.pass(DNS_AGE_MS + APART_AFTER_MS));
-    t.ok(await unfenced.pass(APART_AFTER_MS));
+    t.notOk(await unfenced.pass(DNS_AGE_MS + SPLIT_AFTER_MS));
+    t.ok(await unfenced.pass(SPLIT_AFTER_MS));
     const labelled = scene(dnsRow({ fence: undefined }));
     labelled.state.isLabelled = true;
-    t.ok(await labelled.pass(APART_AFTER_MS + LOOK_MS));
-    t.ok(await scene(dnsRow({ fence: fenceAt('enforce') })).pass(APART_AFTER_MS + LOOK_MS));
+    t.ok(await labelled.pass(SPLIT_AFTER_MS + LOOK_MS));
+    t.ok(await scene(dnsRow({ fence: fenceAt('enforce') })).pass(SPLIT_AFTER_MS + LOOK_MS));
   },
 );
 

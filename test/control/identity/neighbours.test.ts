@@ -42,7 +42,7 @@ function scene(change: Partial<NeighboursOptions>) {
       instances: () => [],
     },
     mayBeOurs: (address) => address === FORMER,
-    answers: async ({ name }) => asked.push(name) > 0 && name === 'x',
+    respondsToName: async ({ name }) => asked.push(name) > 0 && name === 'x',
     tableAt: async () =>
       ({
         outcome: 'table',
@@ -50,11 +50,11 @@ function scene(change: Partial<NeighboursOptions>) {
         instances: change.instances?.(),
       }) as unknown as PushPullAnswer,
     hasAddress: async () => true,
-    onMet: ({ name }) => met.push(name),
-    hasMet: () => met.length > 0,
+    onForeignMemberSeen: ({ name }) => met.push(name),
+    hasSeenForeignMember: () => met.length > 0,
     ...change,
   });
-  return { pods, met, asked, look: () => neighbours.look().then(() => neighbours.places()) };
+  return { pods, met, asked, look: () => neighbours.poll().then(() => neighbours.places()) };
 }
 
 t.test('it takes both the answer and the word of the node', async (t) => {
@@ -137,7 +137,7 @@ t.test('a member that starts to answer after hours is found within five minutes'
     questions++;
     return isUp;
   };
-  const { look } = scene({ clock, answers });
+  const { look } = scene({ clock, respondsToName: answers });
   const lookFor = async (minutes: number): Promise<void> => {
     for (let ms = 0; ms < minutes * 60_000; ms += 10_000) {
       await clock.pass(10_000);
@@ -154,7 +154,11 @@ t.test('a member that starts to answer after hours is found within five minutes'
 t.test('the back-off starts again once a name was proven', async (t) => {
   const clock = createFakeClock(NOW_MS);
   let [named, running] = ['x', 'nobody'];
-  const { look } = scene({ clock, members: () => [member(named)], answers: async ({ name }) => name === running });
+  const { look } = scene({
+    clock,
+    members: () => [member(named)],
+    respondsToName: async ({ name }) => name === running,
+  });
   const lookAfter = (ms: number) => clock.pass(ms).then(look);
   for (let i = 0; i < 10; i++) await lookAfter(3_600_000);
   running = 'x';

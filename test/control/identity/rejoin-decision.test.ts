@@ -1,7 +1,7 @@
 /** Every pair of halves that can be made of a few kinds of members and instances. */
 import t from 'tap';
-import { standingOf } from '../../../src/control/adoption/readiness/standing.ts';
-import type { Half, HalfInstance } from '../../../src/control/identity/join-veto.ts';
+import { ownershipOf } from '../../../src/control/adoption/readiness/ownership.ts';
+import type { HalfInstance, RingHalf } from '../../../src/control/identity/join-veto.ts';
 import { type RejoinFacts, refusalOfRejoin } from '../../../src/control/identity/rejoin-decision.ts';
 import type { Tuple } from '../../../src/core/gossip/gossip.ts';
 import { matches } from '../../matches.ts';
@@ -42,20 +42,20 @@ function halfOf(side: 'here' | 'there', other: MemberKind, instance: InstanceKin
     instances.push({ key: 'ring', id, ip });
     if (instance.isForeign) foreign.push(`${id} ${ip}`);
   }
-  const half: Half = { members: [sure, second], instances: instance === 'unreadable' ? undefined : instances };
+  const half: RingHalf = { members: [sure, second], instances: instance === 'unreadable' ? undefined : instances };
   return { half, foreign, proven: other.isProven ? [sure, second] : [sure] };
 }
 
 function factsOf(...halves: readonly Pick<ReturnType<typeof halfOf>, 'foreign' | 'proven'>[]): RejoinFacts {
   return {
-    standingOf: (name, address) =>
-      standingOf(
+    ownershipOf: (name, address) =>
+      ownershipOf(
         { foreignLabel: undefined, isOtherPod: halves.some(({ foreign }) => foreign.includes(`${name} ${address}`)) },
         undefined,
       ),
     isListed: (address) => address.startsWith(NETS.listed),
     isAdmitted: (address) => !address.startsWith(NETS.outside),
-    isProven: (one) => halves.some(({ proven }) => proven.includes(one)),
+    isVerifiedForRejoin: (one) => halves.some(({ proven }) => proven.includes(one)),
   };
 }
 
@@ -91,7 +91,7 @@ t.test('halves are joined exactly if every member and instance of both is surely
 });
 
 const [A, B, C] = [member('a', '10.0.0.1'), member('b', '10.0.0.2'), member('c', '10.0.0.3')];
-const alone = (one: Tuple, ...instances: HalfInstance[]): Half => ({ members: [one], instances });
+const alone = (one: Tuple, ...instances: HalfInstance[]): RingHalf => ({ members: [one], instances });
 
 t.test('a member of a third half explains its old instance only if it is proven', async (t) => {
   const here = alone(A, { key: 'ring', id: 'c', ip: '10.0.3.9' });

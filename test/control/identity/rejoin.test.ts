@@ -1,7 +1,7 @@
 /** The course of a rejoin, with played halves that take every row that they are sent. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
-import { standingOf } from '../../../src/control/adoption/readiness/standing.ts';
+import { ownershipOf } from '../../../src/control/adoption/readiness/ownership.ts';
 import { REJOIN_MS, type RejoinOptions, rejoin } from '../../../src/control/identity/rejoin.ts';
 import type { PushPullAnswer } from '../../../src/control/probe/push-pull.ts';
 import { tupleOf } from '../../../src/core/gossip/gossip.ts';
@@ -32,11 +32,11 @@ async function play(halves: PushPullNode[][], change: Partial<RejoinOptions> = {
     port: 7946,
     addresses: ['10.0.0.2', '10.0.0.3', '10.0.0.4', '10.0.0.5'],
     facts: () => ({
-      standingOf: () => standingOf({ foreignLabel: undefined }, undefined),
+      ownershipOf: () => ownershipOf({ foreignLabel: undefined }, undefined),
       isListed: () => true,
       isAdmitted: () => true,
     }),
-    proves: async () => true,
+    hasOwnershipProofSince: async () => true,
     stageConflict: async () => undefined,
     isLocal: (address) => address === '10.0.0.1',
     toApp: (rows) => send('10.0.0.1', rows),
@@ -66,7 +66,9 @@ t.test('each half gets the living members of the other, and every listed member 
 });
 
 t.test('a half with an unproven member is told nothing, and a third half is joined', async (t) => {
-  const { sent, said } = await play([...twoAndTwo(), [node(5)]], { proves: async ({ name }) => name !== 'm4' });
+  const { sent, said } = await play([...twoAndTwo(), [node(5)]], {
+    hasOwnershipProofSince: async ({ name }) => name !== 'm4',
+  });
   t.strictSame(sent, ['10.0.0.5: m1,m2', '10.0.0.1: m5']);
   matches(t, said, [/^m3 refused the other half has the member m4/, /^m4 refused/, /^m5 joined/]);
 });
@@ -85,7 +87,7 @@ t.test('an address that gets a new owner after its proof is not joined', async (
     there.splice(0, 2, node(3, { Name: 'new-owner' }));
     return true;
   };
-  const { sent, said } = await play([here, there], { proves });
+  const { sent, said } = await play([here, there], { hasOwnershipProofSince: proves });
   t.strictSame(sent, []);
   matches(t, said[0], /refused the other half has the member new-owner/);
 });

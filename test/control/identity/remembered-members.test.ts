@@ -1,8 +1,8 @@
 /** When a ring is written to the state file, and what is taken from it. */
 import t from 'tap';
-import type { Remembered } from '../../../src/control/adoption/readiness/remembered.ts';
+import type { RememberedAddress } from '../../../src/control/adoption/readiness/remembered.ts';
 import type { RingMemory } from '../../../src/control/adoption/state-file.ts';
-import { createRememberedMembers, LOOK_EVERY_MS } from '../../../src/control/identity/remembered-members.ts';
+import { CHECK_INTERVAL_MS, createRememberedMembers } from '../../../src/control/identity/remembered-members.ts';
 import type { IndirectJoin } from '../../../src/core/gossip/indirect-joins.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
@@ -15,7 +15,7 @@ function stand(...aged: readonly number[]) {
   const clock = createFakeClock();
   const startMs = clock.now();
   const addresses = aged.map(
-    (ageMs, i): Remembered => ({
+    (ageMs, i): RememberedAddress => ({
       address: `10.0.0.${i + 1}`,
       atMs: startMs - ageMs,
       ownMs: 0,
@@ -29,7 +29,7 @@ function stand(...aged: readonly number[]) {
     clock,
     windowMs: WINDOW_MS,
     before: { transport: 'dskit', addresses },
-    now: () => ({ evidence: now.evidence, isShared: () => false, ownMs: () => 0 }),
+    currentFacts: () => ({ evidence: now.evidence, isShared: () => false, ownMs: () => 0 }),
     answered: () => now.dns,
     transport: () => undefined,
     app: () => undefined,
@@ -43,14 +43,14 @@ t.test('written when members came or went, and a few times in the window', async
   const { clock, now, saved, remembering } = stand();
   remembering.start();
   now.evidence = [row()];
-  await clock.pass(LOOK_EVERY_MS);
+  await clock.pass(CHECK_INTERVAL_MS);
   matches(t, saved, [{ transport: 'dskit', addresses: [{ address: A, members: [{ name: 'm-1' }] }] }]);
-  await clock.pass(WINDOW_MS / 10 - LOOK_EVERY_MS);
+  await clock.pass(WINDOW_MS / 10 - CHECK_INTERVAL_MS);
   t.equal(saved.length, 1);
-  await clock.pass(LOOK_EVERY_MS);
+  await clock.pass(CHECK_INTERVAL_MS);
   t.equal(saved.length, 2, 'because its times grow old');
   now.evidence = [row(), row({ name: 'm-2', address: '10.0.0.2' })];
-  await clock.pass(LOOK_EVERY_MS);
+  await clock.pass(CHECK_INTERVAL_MS);
   t.equal(saved.length, 3);
   remembering.stop();
   t.equal(saved.length, 4, 'at the end once more');
@@ -75,7 +75,7 @@ t.test('without DNS only an answer of the member itself makes what is remembered
   remembering.start();
   remembering.confirm(A);
   remembering.confirm('10.0.0.9');
-  await clock.pass(LOOK_EVERY_MS);
+  await clock.pass(CHECK_INTERVAL_MS);
   t.strictSame(
     saved[0]?.addresses.map(({ address, atMs }) => `${address} ${startMs - atMs}`),
     [`${A} 0`, '10.0.0.2 60000'],
@@ -91,9 +91,9 @@ t.test('without DNS only an answer of the member itself makes what is remembered
 t.test('fences that started at different times write at the same moment', async (t) => {
   const counts = [1_000, 7_000].map(async (laterMs) => {
     const { clock, startMs, saved, remembering } = stand();
-    await clock.pass(LOOK_EVERY_MS - (startMs % LOOK_EVERY_MS) + laterMs);
+    await clock.pass(CHECK_INTERVAL_MS - (startMs % CHECK_INTERVAL_MS) + laterMs);
     remembering.start();
-    await clock.pass(LOOK_EVERY_MS - laterMs - 1);
+    await clock.pass(CHECK_INTERVAL_MS - laterMs - 1);
     const before = saved.length;
     await clock.pass(1);
     return [before, saved.length];
@@ -104,9 +104,9 @@ t.test('fences that started at different times write at the same moment', async 
 t.test('that the app has listened is written at the next look', async (t) => {
   const { clock, now, saved, remembering } = stand();
   remembering.start();
-  await clock.pass(LOOK_EVERY_MS);
+  await clock.pass(CHECK_INTERVAL_MS);
   now.appPort = 'used';
-  await clock.pass(LOOK_EVERY_MS);
+  await clock.pass(CHECK_INTERVAL_MS);
   t.strictSame(
     saved.map(({ appPort }) => appPort),
     [undefined, 'used'],
@@ -121,13 +121,13 @@ t.test('joins outlive a restart, and their end is written at the next look', asy
   createRememberedMembers({
     ...{ clock, windowMs: WINDOW_MS, answered: () => true, transport: () => undefined, app: () => undefined },
     before: { transport: undefined, addresses: [], joins: [join] },
-    now: () => ({ evidence: [], isShared: () => false, ownMs: () => 0 }),
+    currentFacts: () => ({ evidence: [], isShared: () => false, ownMs: () => 0 }),
     appPort: () => undefined,
     joins: { all: () => [...joins], add: (one) => joins.push(one) },
     save: (ring) => saved.push(ring.joins),
   }).start();
-  await clock.pass(LOOK_EVERY_MS);
+  await clock.pass(CHECK_INTERVAL_MS);
   joins.pop();
-  await clock.pass(LOOK_EVERY_MS);
+  await clock.pass(CHECK_INTERVAL_MS);
   t.strictSame(saved, [[join], undefined]);
 });

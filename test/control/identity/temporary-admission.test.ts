@@ -1,6 +1,6 @@
 /** Who is let in while DNS is silent or behind. */
 import t from 'tap';
-import type { Remembered } from '../../../src/control/adoption/readiness/remembered.ts';
+import type { RememberedAddress } from '../../../src/control/adoption/readiness/remembered.ts';
 import { createLabelCheck, createTemporaryAdmission } from '../../../src/control/identity/temporary-admission.ts';
 import type { PingResult, ProbeTarget } from '../../../src/control/probe/prober.ts';
 import { DNS_AGE_MS } from '../../../src/core/policy/admission.ts';
@@ -14,12 +14,12 @@ const MADE_UP = { address: ADDRESS, reached: false };
 /** One address, at which `blue-3` was before the restart; nobody answers there until a test says so. */
 function stand() {
   const clock = createFakeClock();
-  const known: Remembered = {
+  const known: RememberedAddress = {
     ...{ address: ADDRESS, atMs: clock.now() - 1_000, ownMs: 0, sharedMs: 0 },
     members: [{ name: 'blue-3', port: 7946 }],
   };
   const now = {
-    known: known as Remembered | undefined,
+    known: known as RememberedAddress | undefined,
     named: false,
     isPodListed: false,
     byListing: true,
@@ -34,12 +34,12 @@ function stand() {
   const temporary = createTemporaryAdmission({
     clock,
     windowMs: WINDOW_MS,
-    remembering: { of: () => now.known, confirm: (address) => confirmed.push(address) },
-    isNamed: () => now.named,
+    rememberedMembers: { of: () => now.known, confirm: (address) => confirmed.push(address) },
+    isAllowlisted: () => now.named,
     isListedPod: () => now.isPodListed,
     byListing: () => now.byListing,
     answeredMs: () => now.dnsMs,
-    async call(address, members) {
+    async probeIdentity(address, members) {
       asked.push(`call ${address}`, ...members.map(({ name, port }) => `${name} ${port}`));
       if (now.fenced) return 'answered';
       if (now.isLate) return 'late';
@@ -54,10 +54,10 @@ function stand() {
 
 t.test('a member from before the restart that answers to its name is let in, a new tenant is not', async (t) => {
   const it = stand();
-  t.equal(await it.ask(MADE_UP), false);
+  t.equal(await it.lookUp(MADE_UP), false);
   t.strictSame([it.letIn(), it.confirmed], [[], []]);
   it.now.outcome = 'answered';
-  t.equal(await it.ask(MADE_UP), true);
+  t.equal(await it.lookUp(MADE_UP), true);
   t.strictSame([it.letIn(), it.confirmed], [[ADDRESS], [ADDRESS]]);
   t.ok(it.asked.includes('blue-3 7946'));
 });
@@ -65,7 +65,7 @@ t.test('a member from before the restart that answers to its name is let in, a n
 t.test('it is asked for again before it is too old to be asked for by name', async (t) => {
   const it = stand();
   it.now.outcome = 'answered';
-  await it.ask(CALLED);
+  await it.lookUp(CALLED);
   await it.clock.pass(WINDOW_MS / 2 - 1);
   t.strictSame(it.letIn(), [ADDRESS]);
   await it.clock.pass(1_001);
@@ -75,14 +75,14 @@ t.test('it is asked for again before it is too old to be asked for by name', asy
 t.test('DNS has the word once its answer cannot be an old one', async (t) => {
   const it = stand();
   it.now.outcome = 'answered';
-  await it.ask(CALLED);
+  await it.lookUp(CALLED);
   it.now.dnsMs = it.clock.now();
   await it.clock.pass(DNS_AGE_MS - 1_000);
-  t.strictSame([it.letIn(), await it.ask(CALLED)], [[ADDRESS], true]);
+  t.strictSame([it.letIn(), await it.lookUp(CALLED)], [[ADDRESS], true]);
   await it.clock.pass(DNS_AGE_MS + 2_000);
-  t.strictSame([it.letIn(), await it.ask(CALLED)], [[], false]);
+  t.strictSame([it.letIn(), await it.lookUp(CALLED)], [[], false]);
   it.now.fenced = true;
-  t.equal(await it.ask(CALLED), true, 'a new member is there before DNS lists it: its fence speaks for it');
+  t.equal(await it.lookUp(CALLED), true, 'a new member is there before DNS lists it: its fence speaks for it');
   await it.clock.pass(DNS_AGE_MS + 1_000);
   t.strictSame(it.letIn(), [], 'until DNS could');
 });
@@ -91,16 +91,16 @@ t.test('without memory a fence speaks for a peer; no single datagram has it aske
   const it = stand();
   it.now.known = undefined;
   it.now.fenced = true;
-  t.equal(await it.ask(MADE_UP), false);
+  t.equal(await it.lookUp(MADE_UP), false);
   t.strictSame(it.asked, []);
-  t.equal(await it.ask(CALLED), true);
+  t.equal(await it.lookUp(CALLED), true);
   t.strictSame(it.letIn(), [ADDRESS]);
 });
 
 t.test('once a new pod is listed, the list alone admits it, so its address goes when the pod does', async (t) => {
   const it = stand();
   it.now.fenced = true;
-  await it.ask(CALLED);
+  await it.lookUp(CALLED);
   await it.clock.pass(3_000);
   t.strictSame(it.letIn(), [ADDRESS]);
   it.now.isPodListed = true;
@@ -111,20 +111,20 @@ t.test('once a new pod is listed, the list alone admits it, so its address goes 
 t.test('where DNS admits nobody, nobody is asked', async (t) => {
   const it = stand();
   it.now.byListing = false;
-  t.equal(await it.ask(CALLED), false);
+  t.equal(await it.lookUp(CALLED), false);
   t.strictSame([it.asked, it.letIn()], [[], []]);
 });
 
 t.test('who cannot be asked for is let in while it is remembered', async (t) => {
   const it = stand();
   it.now.outcome = 'unable';
-  t.equal(await it.ask(MADE_UP), true);
+  t.equal(await it.lookUp(MADE_UP), true);
   t.strictSame([it.letIn(), it.confirmed], [[ADDRESS], []]);
   await it.clock.pass(5_000);
   t.strictSame(it.letIn(), [], 'for a moment: then it may be possible');
   const nameless = stand();
   nameless.now.known = { ...nameless.known, members: [] };
-  t.equal(await nameless.ask(MADE_UP), true);
+  t.equal(await nameless.lookUp(MADE_UP), true);
   t.strictSame(nameless.asked, []);
   await nameless.clock.pass(WINDOW_MS - 1_001);
   t.strictSame(nameless.letIn(), [ADDRESS]);
@@ -135,28 +135,28 @@ t.test('who cannot be asked for is let in while it is remembered', async (t) => 
 t.test('an address that is remembered without a name gets in only until DNS has answered', async (t) => {
   const it = stand();
   it.now.known = { ...it.known, members: [] };
-  t.equal(await it.ask(MADE_UP), true);
+  t.equal(await it.lookUp(MADE_UP), true);
   it.now.dnsMs = it.clock.now();
   await it.clock.pass(1_000);
-  t.strictSame([it.letIn(), await it.ask(MADE_UP), await it.ask(CALLED)], [[], false, false]);
+  t.strictSame([it.letIn(), await it.lookUp(MADE_UP), await it.lookUp(CALLED)], [[], false, false]);
   it.now.fenced = true;
-  t.equal(await it.ask(CALLED), true, 'or if a fence speaks for it');
+  t.equal(await it.lookUp(CALLED), true, 'or if a fence speaks for it');
 });
 
 t.test('an outsider does not get in because the fence was too busy to hear an answer', async (t) => {
   const it = stand();
   it.now.known = undefined;
   it.now.isLate = true;
-  t.strictSame([await it.ask(CALLED), it.letIn()], [false, []]);
+  t.strictSame([await it.lookUp(CALLED), it.letIn()], [false, []]);
 });
 
 t.test('nobody is asked about whom the rules name, and nobody twice at once', async (t) => {
   const it = stand();
   it.now.named = true;
-  t.equal(await it.ask(CALLED), false);
+  t.equal(await it.lookUp(CALLED), false);
   t.strictSame(it.asked, []);
   it.now.named = false;
-  await Promise.all([it.ask(CALLED), it.ask(CALLED)]);
+  await Promise.all([it.lookUp(CALLED), it.lookUp(CALLED)]);
   t.equal(it.asked.length, 2);
   it.stop();
 });

@@ -12,14 +12,14 @@ import {
   ADOPTION_PATH,
   type AdminAnswer,
   type AnsweredFence,
-  createAdminAsker,
+  createAdminClient,
   createFleet,
-  FIRST_ASKED_MAX,
-  FIRST_WAIT_LED_MS,
-  FIRST_WAIT_MS,
   FLEET_IN_FLIGHT_MAX,
   RECHECK,
   readAdminAnswer,
+  STARTUP_QUERIES_MAX,
+  STARTUP_WAIT_MS,
+  STARTUP_WAIT_WITH_LEADER_MS,
   STEP_SPREAD_MS,
 } from '../../../src/control/probe/fleet.ts';
 import { REFRESH_WAIT_MS } from '../../../src/control/probe/rounds.ts';
@@ -63,7 +63,7 @@ function stand(leader: Partial<RingLeader> = NO_LEADER, isHurried = () => false)
     clock,
     intervalMs: () => INTERVAL_MS,
     quota: () => state.quota,
-    keptMs: () => 3 * INTERVAL_MS,
+    responseTtlMs: () => 3 * INTERVAL_MS,
     stage: () => state.stage,
     stageSinceMs: () => state.stageSinceMs,
     ring: () => ({ cluster: 'ours', label: LABEL, isLabelShared: state.isLabelShared }),
@@ -145,7 +145,7 @@ t.test('nobody is asked who is not admitted', async (t) => {
   state.outsider = '10.0.0.2';
   await clock.pass(INTERVAL_MS - 1);
   t.strictSame(state.asked, ['10.0.0.2', '10.0.0.1'], 'nor who ceased to be since the round began');
-  t.strictSame(await fleet.first(['10.0.0.2']), [], 'nor at a start');
+  t.strictSame(await fleet.queryStages(['10.0.0.2']), [], 'nor at a start');
   t.equal(state.asked.length, 2);
 });
 
@@ -180,30 +180,30 @@ t.test('a fence that starts asks the first', async (t) => {
     .set('10.0.0.1', fences(fence('a', { stage: 'enforce' }), fence('x', { stage: 'observe', label: OTHER })))
     .set('10.0.0.2', fences(fence(null, { stage: 'label' }), fence('b', { starting: true, stage: 'observe' })))
     .set('10.0.0.3', { outcome: 'unknown', problem: 'not_json' });
-  const asked = fleet.first(['10.0.0.1', '10.0.0.1', '10.0.0.2', '10.0.0.3', '10.0.0.4']);
+  const asked = fleet.queryStages(['10.0.0.1', '10.0.0.1', '10.0.0.2', '10.0.0.3', '10.0.0.4']);
   await clock.pass(state.askMs);
   t.strictSame((await asked).toSorted(), ['enforce', 'label'], 'of our cluster, and known');
   t.equal(clock.planned(), 0, 'nothing is waited for any more');
-  t.strictSame(await fleet.first([]), []);
+  t.strictSame(await fleet.queryStages([]), []);
   const many = Array.from({ length: 20 }, (_, i) => `10.0.2.${i}`);
-  const crowd = fleet.first(many);
+  const crowd = fleet.queryStages(many);
   await clock.pass(state.askMs);
   t.strictSame(await crowd, []);
-  t.strictSame(state.asked.slice(4), many.slice(0, FIRST_ASKED_MAX));
+  t.strictSame(state.asked.slice(4), many.slice(0, STARTUP_QUERIES_MAX));
 });
 
 t.test('a start does not wait for one that hangs', async (t) => {
   const { clock, fleet, state } = stand();
   state.answers.set('10.0.0.1', fences(fence('a', { stage: 'label' })));
-  const quick = fleet.first(['10.0.0.1']);
+  const quick = fleet.queryStages(['10.0.0.1']);
   await clock.pass(state.askMs);
   t.strictSame(await quick, ['label']);
   state.askMs = 60_000;
   let stages: unknown;
-  void fleet.first(['10.0.0.1']).then((found) => {
+  void fleet.queryStages(['10.0.0.1']).then((found) => {
     stages = found;
   });
-  await clock.pass(FIRST_WAIT_MS - 1);
+  await clock.pass(STARTUP_WAIT_MS - 1);
   t.equal(stages, undefined);
   await clock.pass(1);
   t.strictSame(stages, []);
@@ -289,11 +289,11 @@ t.test('who is new is asked at once, and whom each fence guards is known', async
   state.answers
     .set('10.0.1.1', fences(fence('a'), fence('x', { label: OTHER }), fence('a', { label: OTHER }), fence(null)))
     .set('10.0.1.2', { outcome: 'unknown', problem: 'not_json' });
-  const met = fleet.meet([...many, '10.0.1.1'].map((address) => ({ address })));
+  const met = fleet.queryNewMembers([...many, '10.0.1.1'].map((address) => ({ address })));
   await clock.pass(state.askMs);
   await met;
   t.strictSame(state.asked, many.slice(1, FLEET_IN_FLIGHT_MAX + 1), 'admitted ones, so many at a time');
-  const again = fleet.meet(many.map((address) => ({ address })));
+  const again = fleet.queryNewMembers(many.map((address) => ({ address })));
   await clock.pass(state.askMs);
   await again;
   t.strictSame(state.asked, many.slice(1), 'each once');
@@ -304,7 +304,7 @@ t.test('who is new is asked at once, and whom each fence guards is known', async
   ]);
   state.asked.length = 0;
   const changedMs = clock.now();
-  void fleet.meet([
+  void fleet.queryNewMembers([
     { address: '10.0.1.1', state: 'alive', changedMs },
     { address: '10.0.1.2', state: 'dead', changedMs },
     { address: '10.0.1.3', state: 'alive', changedMs: atMs },
@@ -401,7 +401,7 @@ async function open(t: Test, server: Server): Promise<number> {
 
 /** With more time than any answer takes, unless told: what is known before its end was no time-out. */
 const askAt = (port: number, address = '127.0.0.1', timeoutMs = PATIENCE_MS) =>
-  createAdminAsker({ network: OWN_NETWORK, port, clock: SYSTEM_CLOCK, timeoutMs })(address);
+  createAdminClient({ network: OWN_NETWORK, port, clock: SYSTEM_CLOCK, timeoutMs })(address);
 
 const http = async (t: Test, listener: RequestListener) => askAt(await open(t, createHttpServer(listener)));
 
@@ -546,7 +546,8 @@ t.test('what the leader has gathered spares the questions, and stands in for a b
     { stage: 'observe' },
     'its own answer is newer',
   );
-  const first = async () => (await Promise.all([fleet.first(['10.0.0.1']), clock.pass(FIRST_WAIT_LED_MS)]))[0];
+  const first = async () =>
+    (await Promise.all([fleet.queryStages(['10.0.0.1']), clock.pass(STARTUP_WAIT_WITH_LEADER_MS)]))[0];
   t.strictSame(await first(), ['observe']);
   state.askMs = 2_000;
   t.strictSame(await first(), ['label'], "a new fence starts at the ring's stage");
@@ -620,8 +621,8 @@ t.test('a hurried fence does not wait for a port that is blocked', async (t) => 
   const { clock, fleet, state } = stand(NO_LEADER, () => true);
   state.askMs = 2_000;
   let stages: unknown;
-  void fleet.first(['10.0.0.1']).then((found) => (stages = found));
-  await clock.pass(FIRST_WAIT_LED_MS);
+  void fleet.queryStages(['10.0.0.1']).then((found) => (stages = found));
+  await clock.pass(STARTUP_WAIT_WITH_LEADER_MS);
   t.strictSame(stages, []);
 });
 

@@ -1,8 +1,8 @@
 import t from 'tap';
 import {
   createIdentityProbe,
+  type IdentityOutcome,
   type IdentityProbeOptions,
-  type Outcome,
 } from '../../../src/control/probe/identity-probe.ts';
 import type { PingResult, ProbeTarget } from '../../../src/control/probe/prober.ts';
 import { createPacedShare } from '../../../src/control/probe/shared-answers.ts';
@@ -218,10 +218,10 @@ async function outcomeAfter(
   afterMs: number,
   waitMs: number,
   optionsOf: (clock: FakeClock) => Partial<IdentityProbeOptions>,
-): Promise<Outcome | undefined> {
+): Promise<IdentityOutcome | undefined> {
   const clock = createFakeClock();
   const { call } = stand({ clock, times: lookupTimesFor(waitMs), ...optionsOf(clock) });
-  let outcome: Outcome | undefined;
+  let outcome: IdentityOutcome | undefined;
   void call(ADDRESS, [MEMBER]).then((found) => (outcome = found));
   await clock.pass(afterMs);
   // A timeout takes effect only after the sockets were read.

@@ -2,7 +2,7 @@ import { createSocket } from 'node:dgram';
 import { Socket } from 'node:net';
 import t from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
-import { answerTimeout, PACKET_WAIT_MS, type PingerOptions } from '../../../src/control/probe/ping.ts';
+import { PACKET_WAIT_MS, type PingerOptions, responseTimeout } from '../../../src/control/probe/ping.ts';
 import { COUNTER_BYTES, createCounters, frameCells } from '../../../src/core/policy/counters.ts';
 import { decide } from '../../../src/core/policy/decide.ts';
 import { parseAddress } from '../../../src/core/protocol/address.ts';
@@ -349,7 +349,7 @@ function stand() {
   const clock = createFakeClock();
   const skew = { ms: 0 };
   const over: boolean[] = [];
-  const cancel = answerTimeout({ ...clock, now: () => clock.now() + skew.ms }, WAIT_MS, (heard) => over.push(heard));
+  const cancel = responseTimeout({ ...clock, now: () => clock.now() + skew.ms }, WAIT_MS, (heard) => over.push(heard));
   return { clock, skew, over, cancel };
 }
 

@@ -1,10 +1,10 @@
 import t from 'tap';
 import {
+  BACKOFF_ROUNDS,
   createProber,
   type Pinger,
   type PingResult,
   type ProbeTarget,
-  SELDOM_ROUNDS,
 } from '../../../src/control/probe/prober.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
@@ -57,7 +57,7 @@ function stand(datagrams = true, quota = 2) {
     targets: () => state.targets,
     isGone: ({ name }) => name !== undefined && state.gone === name,
     pinger,
-    onOwn: (address) => state.own.push(address),
+    onOwnLabel: (address) => state.own.push(address),
   });
   return { clock, prober, state, startMs: clock.now() };
 }
@@ -212,7 +212,7 @@ t.test('who drops every ping is asked seldom, until its fence promises an answer
   prober.start();
   await clock.pass(3 * INTERVAL_MS - 1);
   t.equal(rounds(), 3, 'three rounds, both legs twice in each');
-  await clock.pass((SELDOM_ROUNDS - 2) * INTERVAL_MS);
+  await clock.pass((BACKOFF_ROUNDS - 2) * INTERVAL_MS);
   t.equal(rounds(), 3, 'then it is left in peace');
   t.ok((prober.report(A)?.stream.silentSinceMs ?? 0) > 0, 'and silent all the while');
   t.equal(state.closed, state.rounds, 'no socket is left open meanwhile');
@@ -223,7 +223,7 @@ t.test('who drops every ping is asked seldom, until its fence promises an answer
   t.equal(rounds(), 6, 'in every round once its fence is known to take the label');
   state.targets = [A];
   for (const leg of ['packet', 'stream']) state.results.set(`${leg} 10.0.0.1`, [PLAIN]);
-  await clock.pass(SELDOM_ROUNDS * INTERVAL_MS);
+  await clock.pass(BACKOFF_ROUNDS * INTERVAL_MS);
   const asked = state.asked.length;
   t.equal(prober.report(A)?.stream.silentSinceMs, 0, 'it answers');
   await clock.pass(2 * INTERVAL_MS);

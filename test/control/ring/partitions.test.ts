@@ -1,7 +1,7 @@
 import t from 'tap';
 import { RESTART_MAX_S } from '../../../src/control/ring/orphans.ts';
 import {
-  judgePartitions,
+  checkPartitions,
   type OwnerInstance,
   type PartitionContext,
   type PartitionProblems,
@@ -26,7 +26,7 @@ function judge(
   ring: Partial<PartitionRing> = {},
 ): PartitionProblems {
   const { instances = [], members = [], pods = [{ name: 'store-0', ready: true }] } = context;
-  return judgePartitions(
+  return checkPartitions(
     [{ key: TEMPO, partitions: [partition(0), partition(1)], owners: [owner('store-0'), ...owners], ...ring }],
     { instances: [instance('store-0'), ...instances], members, pods, nowS: NOW_S },
   );

@@ -1,7 +1,7 @@
 /** The rings of a process: which fences are together, what they share, and what is left when they go. */
 import t from 'tap';
 import type { Objection, Step } from '../../../src/control/adoption/readiness/readiness.ts';
-import { IDLE_RINGS_MAX } from '../../../src/control/ring/rings.ts';
+import { EMPTY_RINGS_MAX } from '../../../src/control/ring/rings.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import { matches } from '../../matches.ts';
 import { adminFence } from '../../report/admin/helpers.ts';
@@ -52,7 +52,7 @@ t.test('the counters of a ring outlast its fences, for a bounded number of rings
     return (await rings.of(fence.config).report())?.counters.dropped.reduce((sum, { value }) => sum + value, 0);
   };
   comeAndGo('busy');
-  for (let i = 0; i <= IDLE_RINGS_MAX + 1; i++) comeAndGo(`ring-${i}`);
+  for (let i = 0; i <= EMPTY_RINGS_MAX + 1; i++) comeAndGo(`ring-${i}`);
   t.strictSame([await dropped('ring-2'), await dropped('ring-0'), await dropped('busy')], [1, 0, 1]);
 });
 

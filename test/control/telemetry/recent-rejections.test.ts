@@ -151,7 +151,7 @@ t.test('a flood is left out past a rate, and that is counted', async (t) => {
   const sightings = createRecentRejections({ windowMs: WINDOW_MS });
   for (let i = 0; i < REJECTIONS_PER_SECOND_MAX * 3; i++) sightings.note(rejection({ atMs: 10_000 + (i % 1_000) }));
   matches(t, sightings.rejections(1), [{ count: REJECTIONS_PER_SECOND_MAX }]);
-  t.equal(sightings.leftOut(), REJECTIONS_PER_SECOND_MAX * 2);
+  t.equal(sightings.skippedCount(), REJECTIONS_PER_SECOND_MAX * 2);
   sightings.note(rejection({ atMs: 11_000 }));
   matches(t, sightings.rejections(1), [{ count: REJECTIONS_PER_SECOND_MAX + 1 }], 'the next second counts again');
 });

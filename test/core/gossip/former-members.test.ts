@@ -1,6 +1,6 @@
 /** Our own dead members and instances raise no suspicion of a merge, and hide no foreigner. */
 import t from 'tap';
-import { oddInstancesOf } from '../../../src/control/ring/deviations.ts';
+import { suspectInstancesOf } from '../../../src/control/ring/deviations.ts';
 import { createGossipView, type GossipViewOptions } from '../../../src/core/gossip/view.ts';
 import { fenceState } from '../../control/fence/state-kit.ts';
 import { alive, dead, foreignFrame, frame, START_MS, suspect } from './frames.ts';
@@ -33,7 +33,7 @@ function scene(change: Partial<GossipViewOptions> = {}) {
     later(minutes = 2) {
       atMs += minutes * 60_000;
       const warnings = gossip.warnings(atMs).map(({ kind }) => `warning of ${kind}`);
-      return [...warnings, ...oddInstancesOf(fence).map(({ kind }) => kind)];
+      return [...warnings, ...suspectInstancesOf(fence).map(({ kind }) => kind)];
     },
   };
 }

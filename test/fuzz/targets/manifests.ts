@@ -6,14 +6,14 @@ import { stringify } from 'yaml';
 import { oneLine } from '../../../src/base/process/exit.ts';
 import { refusalLines, reportLines } from '../../../src/commands/cli/sidecar/report.ts';
 import { ManifestError } from '../../../src/modes/sidecar/manifests/documents.ts';
-import type { ManifestOptions, Rewritten } from '../../../src/modes/sidecar/manifests/manifests.ts';
+import type { ManifestOptions, RewriteResult } from '../../../src/modes/sidecar/manifests/manifests.ts';
 import { APP, KINDS, LABELS, member, OPTIONS, rewrite, workload } from '../../modes/sidecar/pods.ts';
 import { assertPrintable } from '../checks.ts';
 import { JSON_CHOICES, withOddValues } from '../json.ts';
 import { defineTarget, NO_YES } from '../target.ts';
 
 /** Undefined for a refusal. Any other error is a finding. */
-function rewritten(text: string, options: ManifestOptions): Rewritten | undefined {
+function rewritten(text: string, options: ManifestOptions): RewriteResult | undefined {
   try {
     const result = rewrite(text, options);
     const unfit = result.outcomes.filter(({ action }) => action === 'unfit');
@@ -99,7 +99,7 @@ export const target = defineTarget({
     if (actions.size > 1) return;
     deepStrictEqual(
       removed.outcomes.map(({ pod }) => pod),
-      first.outcomes.map(({ workload: { given } }) => given),
+      first.outcomes.map(({ workload: { original } }) => original),
     );
   },
 });

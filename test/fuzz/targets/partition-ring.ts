@@ -1,6 +1,6 @@
 /** dskit's partition rings: the decoder, the merge in the gossip view, and the judge. */
 import { deepStrictEqual, strictEqual } from 'node:assert';
-import { judgePartitions } from '../../../src/control/ring/partitions.ts';
+import { checkPartitions } from '../../../src/control/ring/partitions.ts';
 import { quarantinePacket } from '../../../src/core/gossip/merge/quarantine-messages.ts';
 import { PartitionRings } from '../../../src/core/gossip/partition-rings.ts';
 import { decodeSnappy, encodeSnappy } from '../../../src/core/protocol/codec/snappy.ts';
@@ -43,6 +43,6 @@ export const target = defineTarget({
     rings.note(pair, START_MS + 60_000, kind);
     deepStrictEqual(rings.all(), once, 'a repeated value changes nothing');
     const instances = [{ id: FOREIGNER.name, heartbeatS: 0, hasLeft: false, isForeign: true }];
-    judgePartitions(once, { instances, members: [], pods: [{ name: 'a-0' }], nowS: START_MS / 1_000 });
+    checkPartitions(once, { instances, members: [], pods: [{ name: 'a-0' }], nowS: START_MS / 1_000 });
   },
 });

@@ -3,7 +3,7 @@ import { deepStrictEqual, notStrictEqual, ok } from 'node:assert';
 import type { Namespace } from '../../../src/inputs/kubernetes/namespace-watch.ts';
 import { awaitGatewayPatch } from '../../../src/modes/webhook/await-gateway.ts';
 import { decide, type Policy } from '../../../src/modes/webhook/decide.ts';
-import { answerReview, readReview } from '../../../src/modes/webhook/review.ts';
+import { readReview, reviewResponse } from '../../../src/modes/webhook/review.ts';
 import { gatewayOf } from '../../commands/check/played-cluster.ts';
 import { alertmanagerPod, consulServerPod, lokiPod } from '../../modes/gateway/pods.ts';
 import { applyPatch } from '../../modes/sidecar/pods.ts';
@@ -50,7 +50,7 @@ export const target = defineTarget({
     applyPatch(pod.object, awaitGatewayPatch(pod, TRACES, policy));
     deepStrictEqual(pod.object, given, 'the pod of the review is not changed');
     assertPrintable([decision.why, ...(decision.warnings ?? [])].join('\n'));
-    JSON.stringify(answerReview(uid, decision));
+    JSON.stringify(reviewResponse(uid, decision));
 
     // The API server asks again after other webhooks.
     const patched = applyPatch(pod.object, decision.patch ?? []);

@@ -8,7 +8,7 @@ import t from 'tap';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
 import { matchesSelector } from '../../../src/inputs/kubernetes/selector.ts';
 import { awaitGatewayPatch } from '../../../src/modes/webhook/await-gateway.ts';
-import { answerReview, type NewPod, readReview } from '../../../src/modes/webhook/review.ts';
+import { type NewPod, readReview, reviewResponse } from '../../../src/modes/webhook/review.ts';
 import { createAuthority } from '../../lab/certificates.ts';
 import { requireTools } from '../../lab/tools.ts';
 import { APP, MEMBER_LABELS, member } from '../../modes/webhook/pods.ts';
@@ -38,7 +38,7 @@ t.test('the wait on an API server', { skip }, async (t) => {
     const patch = awaitGatewayPatch(pod, { uid, name: 'traces', labels: {}, annotations: {} }, POLICY);
     response
       .setHeader('content-type', 'application/json')
-      .end(JSON.stringify(answerReview(uid, { outcome: 'injected', patch })));
+      .end(JSON.stringify(reviewResponse(uid, { outcome: 'injected', patch })));
   });
   await once(webhook.listen(0, '127.0.0.1'), 'listening');
   t.teardown(() => webhook.close().closeAllConnections());

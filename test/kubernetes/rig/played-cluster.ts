@@ -20,13 +20,13 @@ import { Election } from '../../../src/inputs/kubernetes/election.ts';
 import { createRingWatch } from '../../../src/inputs/kubernetes/gossip-ring.ts';
 import {
   type NodeReport,
-  type Question,
   type ReportedRing,
+  type ReportRequest,
   SIGNATURE_HEADER,
   signReport,
 } from '../../../src/modes/leader/messages.ts';
 import { digestOf, type RingStatus } from '../../../src/modes/leader/status.ts';
-import { mustTake } from '../../../src/modes/leader/step.ts';
+import { needsStep } from '../../../src/modes/leader/step.ts';
 import { reportedFence, reportedRing } from '../../modes/leader/reports.ts';
 import { type ApiServer, startApiServer } from './api-server.ts';
 import { CHART, helm, type KubernetesObject } from './tools.ts';
@@ -199,7 +199,7 @@ async function playNode(
   const takeSteps = () => {
     for (const [ring, { stage }] of stages) {
       const step = statusOf(ring)?.step;
-      if (step !== undefined && mustTake(step, { stage, floor: 'observe' }))
+      if (step !== undefined && needsStep(step, { stage, floor: 'observe' }))
         stages.set(ring, { stage: step.to, atMs: Date.now() });
     }
   };
@@ -208,7 +208,7 @@ async function playNode(
   const election = new Election({ api, clock: SYSTEM_CLOCK, ...lease, mayLead: () => false, problem: () => undefined });
   const server = createServer(async (request, response) => {
     if (played.isSilent) return void response.destroy();
-    const { nonce, rosters } = JSON.parse(await text(request)) as Question;
+    const { nonce, rosters } = JSON.parse(await text(request)) as ReportRequest;
     const rings = [...stages].map(([ring, { stage }]) => {
       const [to, label] = [stageAbove(stage), Buffer.from(ring).toString('hex')];
       const fences = pods

@@ -1,7 +1,7 @@
 /** Real gateways follow the Secret of the write token on a real API server, with the chart's rights and variables. */
 import t from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
-import { createGatewayAsker } from '../../../src/modes/leader/gather.ts';
+import { createGatewayClient } from '../../../src/modes/leader/collect-reports.ts';
 import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
 import { lacks, matches } from '../../matches.ts';
 import { waitUntil } from './nodes/cluster.ts';
@@ -14,7 +14,7 @@ const tokenOf = (count: number) => `never-in-a-log-${count}`;
 
 function untilReports({ name, url }: RealGateway, token: string): Promise<void> {
   const { hostname, port } = new URL(url);
-  const ask = createGatewayAsker(Number(port), token, SYSTEM_CLOCK);
+  const ask = createGatewayClient(Number(port), token, SYSTEM_CLOCK);
   return waitUntil(`${name} reports`, async () => [await ask(hostname, [])].filter((one) => typeof one === 'string'));
 }
 

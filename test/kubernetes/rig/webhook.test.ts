@@ -8,7 +8,7 @@ import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
-import { answerReview } from '../../../src/modes/webhook/review.ts';
+import { reviewResponse } from '../../../src/modes/webhook/review.ts';
 import { DIST } from '../../commands/cli/fence-process.ts';
 import { createAuthority } from '../../lab/certificates.ts';
 import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
@@ -83,7 +83,7 @@ async function startLaterWebhook(t: Test, server: ApiServer): Promise<void> {
     const { uid, object } = ((await json(request)) as KubernetesObject).request;
     const value = { name: object.metadata.labels.later, image: APP.image };
     const ofIstio = { op: 'add', path: '/metadata/annotations/sidecar.istio.io~1status', value: '{}' } as const;
-    const answer = answerReview(uid, {
+    const answer = reviewResponse(uid, {
       outcome: 'injected',
       patch: [{ op: 'add', path: '/spec/containers/-', value }, ...(value.name === 'istio-proxy' ? [ofIstio] : [])],
     });

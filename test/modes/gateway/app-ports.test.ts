@@ -14,7 +14,7 @@ const HTTP2 = describeNotGossip(Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'))
 
 /** The plan of a running pod whose fence has seen one connection. */
 function planAfter({ direction = 'outbound', excerpt = HTTP2, stage = 'observe', members = 0, listens = true }) {
-  const known = { pod: podOf(tempoPod()), ofNamespace: {} };
+  const known = { pod: podOf(tempoPod()), namespaceAnnotations: {} };
   const planned = { ...known, plan: planPod(known, GATEWAY) };
   const fence = {
     config: planned.plan.fences[0],
@@ -25,11 +25,11 @@ function planAfter({ direction = 'outbound', excerpt = HTTP2, stage = 'observe',
   } as unknown as FenceState;
   const ports = new AppPorts('ns', () => listens, 0);
   for (const nowMs of [0, START_WITHIN_MS]) ports.check(planned, [fence], nowMs);
-  return ports.narrow(planned);
+  return ports.dropUnneededFences(planned);
 }
 
 t.test('an app that dials its peers with HTTP/2, and shows no gossip, is skipped', async (t) => {
-  matches(t, planAfter({}), { fences: [], alone: { why: /^uses HTTP\/2 on port 7946/, isMistake: false } });
+  matches(t, planAfter({}), { fences: [], skipped: { why: /^uses HTTP\/2 on port 7946/, isMisconfigured: false } });
 });
 
 t.test('nothing else takes a fence away', async (t) => {

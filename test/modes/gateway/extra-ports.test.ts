@@ -5,7 +5,7 @@ import { isExtraFence } from '../../../src/modes/gateway/extra-ports.ts';
 import { OPEN_PORTS_CHECK_MS } from '../../../src/modes/gateway/open-ports.ts';
 import { unfencedPortFindings } from '../../../src/report/findings/of-ports.ts';
 import { matches } from '../../matches.ts';
-import { setUp } from './played-gateway.ts';
+import { setUp } from './mock-gateway.ts';
 import { consulServerPod, cortexAlertmanagerPod, makePod, mimirPod, podOf } from './pods.ts';
 
 const RING = 'metrics.default';

@@ -1,10 +1,10 @@
 import t from 'tap';
 import type { Fence } from '../../../src/control/fence/fence.ts';
-import { fenceStarts, type PodFacts } from '../../../src/modes/gateway/fence-starts.ts';
+import { fenceStarts, type PodStartFacts } from '../../../src/modes/gateway/fence-starts.ts';
 import { configOf } from '../../control/fence/config-kit.ts';
 import { createFence } from '../../control/fence/fence-kit.ts';
 
-function podOf(former: Fence): PodFacts {
+function podOf(former: Fence): PodStartFacts {
   return {
     uid: 'uid-1',
     foundRunning: true,
@@ -12,7 +12,7 @@ function podOf(former: Fence): PodFacts {
     ranWithoutRules: false,
     wasPortTaken: false,
     wasNotAdvanced: false,
-    former: [former],
+    previousFences: [former],
     isStageAnnotated: false,
     isRingNew: () => false,
   };

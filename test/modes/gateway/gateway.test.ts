@@ -3,11 +3,11 @@ import { firstStage } from '../../../src/control/adoption/first-stage.ts';
 import type { Fence } from '../../../src/control/fence/fence.ts';
 import { START_WITHIN_MS } from '../../../src/control/fence/unused-port.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
-import { CHECK_EVERY_MS } from '../../../src/modes/gateway/app-ports.ts';
+import { CHECK_INTERVAL_MS } from '../../../src/modes/gateway/app-ports.ts';
 import { ringLabelsOf } from '../../../src/modes/gateway/ring-labels.ts';
 import { wish } from '../../control/adoption/stages.ts';
 import { matches } from '../../matches.ts';
-import { LEARNED, setUp } from './played-gateway.ts';
+import { LEARNED, setUp } from './mock-gateway.ts';
 import { alertmanagerPod, podOf, tempoPod } from './pods.ts';
 
 /** A member of the ring tempo.default. `uid`: a later pod of the same name has another. */
@@ -319,7 +319,7 @@ t.test('a pod that opens no gossip port keeps its fence, unless it is a ready po
   ]);
   await clock.pass(10 * START_WITHIN_MS);
   world.listening.add('a 7946').add('b 9094').add('c 9094');
-  await clock.pass(CHECK_EVERY_MS + 1_000);
+  await clock.pass(CHECK_INTERVAL_MS + 1_000);
   t.strictSame(done, ['remove b', 'open b alertmanager.main.default']);
   t.strictSame(states(), [
     'default/tempo-ingester-0 fenced',

@@ -9,7 +9,7 @@ import { alertmanagerPod, consulServerPod, lokiPod, podOf, tempoPod } from './po
 function policies(pods: readonly object[], settings = '') {
   const { gateway } = parseConfig(`gateway: { ${settings} }`, 'g.yaml', {});
   if (gateway === undefined) throw new TypeError('the file has no gateway');
-  const known = pods.map((pod) => ({ pod: podOf(pod), ofNamespace: {} }));
+  const known = pods.map((pod) => ({ pod: podOf(pod), namespaceAnnotations: {} }));
   return policiesFor(surveyPods(known, gateway).rings, gateway);
 }
 

@@ -2,8 +2,8 @@ import t from 'tap';
 import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
 import { type Pod, readPod } from '../../../src/inputs/kubernetes/pod.ts';
+import { isFencedFromStart } from '../../../src/modes/gateway/configured-stage.ts';
 import { planPod } from '../../../src/modes/gateway/plan.ts';
-import { isBornFenced } from '../../../src/modes/gateway/written-stage.ts';
 import { matches } from '../../matches.ts';
 import {
   alertmanagerPod,
@@ -22,8 +22,8 @@ function gateway(settings = ''): GatewayFile {
   return parsed;
 }
 
-const plan = (pod: object, settings = '', ofNamespace = {}) =>
-  planPod({ pod: podOf(pod), ofNamespace }, gateway(settings));
+const plan = (pod: object, settings = '', namespaceAnnotations = {}) =>
+  planPod({ pod: podOf(pod), namespaceAnnotations }, gateway(settings));
 
 /** What its fences guard: `NAME LABEL PORT`. */
 const guarded = (pod: object, settings = '') =>
@@ -61,7 +61,7 @@ t.test('a port that no container lists is taken by its number', async (t) => {
   t.strictSame(guarded(tempoPod(bare)), ['default/tempo-ingester-0 tempo.default 7946']);
   matches(t, plan(tempoPod(bare), 'ports: [gossip]'), {
     rings: undefined,
-    alone: { why: /^declares no port that matches gateway\.ports/, isMistake: true },
+    skipped: { why: /^declares no port that matches gateway\.ports/, isMisconfigured: true },
   });
 });
 
@@ -75,12 +75,17 @@ t.test('settings: those of the ring before those of all, the last entry first; a
   matches(t, fence?.streams.limits, { idleTimeoutMs: 300_000, headerTimeoutMs: 1_000, connectTimeoutMs: 5_000 });
 
   const annotated = { annotations: { 'ringfence.dev/stage': 'enforce', 'ringfence.dev/shield': 'on' } };
-  const ofNamespace = { stage: 'observe', 'when-down': 'open', cluster: 'all.{namespace}', port: '7946, 9094' };
-  const both = plan(tempoPod(annotated), settings, ofNamespace);
-  matches(t, both.alone, {
+  const namespaceAnnotations = {
+    stage: 'observe',
+    'when-down': 'open',
+    cluster: 'all.{namespace}',
+    port: '7946, 9094',
+  };
+  const both = plan(tempoPod(annotated), settings, namespaceAnnotations);
+  matches(t, both.skipped, {
     why: /two rings with the same name \(all\.default\), on ports 7946 and 9094: add \{port\}/,
   });
-  matches(t, plan(tempoPod(annotated), settings, { ...ofNamespace, port: '9094' }).fences, [
+  matches(t, plan(tempoPod(annotated), settings, { ...namespaceAnnotations, port: '9094' }).fences, [
     { cluster: 'all.default', stage: 'enforce', shield: true, mode: { port: 9094, whenDown: 'open' } },
   ]);
 });
@@ -108,17 +113,17 @@ t.test('a pod without a fence: why, whose mistake that is, and whether its addre
       undefined,
     ],
   ];
-  for (const [parts, why, isMistake, expected] of cases) {
+  for (const [parts, why, isMisconfigured, expected] of cases) {
     const found = plan(tempoPod(parts));
-    matches(t, found, { fences: [], alone: { why, isMistake }, rings: expected }, why.source);
+    matches(t, found, { fences: [], skipped: { why, isMisconfigured }, rings: expected }, why.source);
     t.equal(found.rings?.length, (expected as unknown[] | undefined)?.length, why.source);
   }
 });
 
 t.test('a wrong annotation that need not be guessed costs a pod no fence: its ring may have climbed', async (t) => {
   const annotations = { 'ringfence.dev/stage': 'enforec', 'ringfence.dev/stge': 'x' };
-  const { fences, alone, warnings } = plan(tempoPod({ annotations }), 'stage: enforce', { shield: 'maybe' });
-  t.equal(alone, undefined);
+  const { fences, skipped, warnings } = plan(tempoPod({ annotations }), 'stage: enforce', { shield: 'maybe' });
+  t.equal(skipped, undefined);
   matches(t, fences, [{ stage: undefined, auto: false, shield: true }], 'the stage is that of its ring');
   matches(t, warnings, [
     /^has an invalid annotation on its namespace: ringfence\.dev\/shield must be one of/,
@@ -129,24 +134,24 @@ t.test('a wrong annotation that need not be guessed costs a pod no fence: its ri
 
 t.test('an annotation of the pod stands in for a wrong one of its namespace', async (t) => {
   const annotations = { 'ringfence.dev/fence': 'on' };
-  matches(t, plan(tempoPod({ annotations }), '', { fence: 'off' }), { alone: undefined });
-  matches(t, plan(tempoPod({ annotations }), '', { fence: 'maybe' }), { alone: undefined, warnings: [] });
+  matches(t, plan(tempoPod({ annotations }), '', { fence: 'off' }), { skipped: undefined });
+  matches(t, plan(tempoPod({ annotations }), '', { fence: 'maybe' }), { skipped: undefined, warnings: [] });
 });
 
 t.test('settings that exclude each other are named', async (t) => {
   const annotations = { 'ringfence.dev/stage': 'observe', 'ringfence.dev/sends': 'own' };
-  matches(t, plan(tempoPod({ annotations })).alone, {
+  matches(t, plan(tempoPod({ annotations })).skipped, {
     why: /^has conflicting settings: stage observe is not possible: the app \(sends own/,
-    isMistake: true,
+    isMisconfigured: true,
   });
   const rings = 'rings: [{ ring: "*:8302", transparent: { peerPorts: [8301] } }]';
-  matches(t, plan(consulServerPod(), `${CONSUL}, ${rings}`).alone, {
+  matches(t, plan(consulServerPod(), `${CONSUL}, ${rings}`).skipped, {
     why: /transparent\.peerPorts 8301 is already used by the fence default\/consul-server-0:8301/,
   });
 });
 
 t.test('a label of a name that every object has is missing all the same', async (t) => {
-  matches(t, plan(tempoPod(), 'cluster: "{constructor}"').alone, { why: /^lacks the label constructor/ });
+  matches(t, plan(tempoPod(), 'cluster: "{constructor}"').skipped, { why: /^lacks the label constructor/ });
 });
 
 t.test('a pod with a suspicious label gets its fence under that label, and a warning', async (t) => {
@@ -165,7 +170,7 @@ t.test('a ring that has run in a mesh was not born behind fences', async (t) => 
   const isBorn = (annotations: Record<string, string>) => {
     const pod = { ...(readPod(tempoPod({ annotations })) as Pod), running: true };
     const planned = plan(tempoPod({ annotations }), 'stage: enforce');
-    return isBornFenced([{ pod, plan: planned }], true);
+    return isFencedFromStart([{ pod, plan: planned }], true);
   };
   t.strictSame([isBorn({}), isBorn({ 'sidecar.istio.io/status': '{}' })], [true, false]);
 });

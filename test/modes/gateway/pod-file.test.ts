@@ -2,25 +2,28 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { hasMemberLabel } from '../../../src/modes/gateway/known-apps.ts';
-import { type KnownCluster, openPodFile } from '../../../src/modes/gateway/pod-file.ts';
+import { type ClusterSnapshot, openPodFile } from '../../../src/modes/gateway/pod-file.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
 import { alertmanagerPod, podOf, tempoPod } from './pods.ts';
 
 const DAY_MS = 24 * 60 * 60 * 1_000;
 const NAME = 'state.json.pods';
-const cluster: KnownCluster = { pods: [podOf(tempoPod())], annotations: new Map([['default', { stage: 'accept' }]]) };
+const cluster: ClusterSnapshot = {
+  pods: [podOf(tempoPod())],
+  annotations: new Map([['default', { stage: 'accept' }]]),
+};
 
 function setUp(t: Test, text?: string) {
   const file = join(t.testdir(text === undefined ? {} : { [NAME]: text }), NAME);
   const clock = createFakeClock();
-  const world = { known: undefined as KnownCluster | undefined };
+  const world = { known: undefined as ClusterSnapshot | undefined };
   const problems: (string | undefined)[] = [];
   const open = () =>
     openPodFile({
       file,
       clock,
-      known: () => world.known,
+      snapshot: () => world.known,
       isSelected: hasMemberLabel,
       onProblem: (why) => problems.push(why),
     });
@@ -31,12 +34,12 @@ t.test('what was known is there after a restart', async (t) => {
   const { clock, world, problems, open, file } = setUp(t);
   const first = await open();
   t.equal(first.atStart, undefined);
-  first.changed();
+  first.scheduleWrite();
   await clock.pass(10_000);
   t.strictSame(problems, [], 'nothing is known: nothing is written');
   world.known = cluster;
-  first.changed();
-  first.changed();
+  first.scheduleWrite();
+  first.scheduleWrite();
   await first.stop();
   t.strictSame(problems, [undefined], 'written once, and before the end');
   t.strictSame((await open()).atStart, cluster);
@@ -58,7 +61,7 @@ t.test('Services are kept in a file of version 1, and one that cannot be read co
   };
   world.known = { ...cluster, services: [service] };
   const memory = await open();
-  memory.changed();
+  memory.scheduleWrite();
   await memory.stop();
   t.strictSame((await open()).atStart, world.known);
   const written = JSON.parse(readFileSync(file, 'utf8'));
@@ -73,7 +76,7 @@ t.test("the pods' previous addresses are kept, without entries that cannot be re
   const previous = [{ namespace: 'default', name: 'loki-0', addresses: ['10.0.0.3'] }];
   world.known = { ...cluster, previous };
   const memory = await open();
-  memory.changed();
+  memory.scheduleWrite();
   await memory.stop();
   const written = JSON.parse(readFileSync(file, 'utf8'));
   writeFileSync(file, JSON.stringify({ ...written, previous: [null, { name: 'x' }, ...written.previous] }));
@@ -84,7 +87,7 @@ t.test("the rings' accepted specs are kept too", async (t) => {
   const { world, open } = setUp(t);
   world.known = { ...cluster, specs: { 'tempo.default': { wire: 'own' } } };
   const memory = await open();
-  memory.changed();
+  memory.scheduleWrite();
   await memory.stop();
   t.strictSame((await open()).atStart, world.known);
 });
@@ -94,7 +97,7 @@ t.test('the pods behind Services are kept too', async (t) => {
   const pods = [{ namespace: 'logs', name: 'loki-0', addresses: ['10.0.0.3'] }];
   world.known = { ...cluster, slices: [{ uid: 's', service: 'logs/loki', pods }] };
   const first = await open();
-  first.changed();
+  first.scheduleWrite();
   await first.stop();
   t.strictSame((await open()).atStart, world.known);
 });
@@ -109,7 +112,7 @@ t.test('a file that is not ours says so and stops nothing', async (t) => {
   writeFileSync(file, 'x');
   world.known = cluster;
   const memory = await open();
-  memory.changed();
+  memory.scheduleWrite();
   await memory.stop();
   matches(t, problems, [/ignoring/, undefined], 'and it is replaced');
 });
@@ -130,7 +133,7 @@ t.test('to an earlier release, the pods that it would not select have opted out'
   const kept = [{ id: 'default/main/alertmanager', naming: 'table', isAdvanced: true }] as const;
   world.known = { ...cluster, pods, kept, otherGateways: { ofEarlierRelease: 'ringfence/old' } };
   const first = await open();
-  first.changed();
+  first.scheduleWrite();
   await first.stop();
   t.strictSame(
     JSON.parse(readFileSync(file, 'utf8')).pods.map(({ annotations }: { annotations: object }) => annotations),

@@ -51,9 +51,11 @@ t.test('a ring that may be several is said once', async (t) => {
 });
 
 t.test('a pod with a mistake in its settings does not count as skipped', async (t) => {
-  for (const isMistake of [false, true]) {
+  for (const isMisconfigured of [false, true]) {
     const { podIndex } = setUp();
-    podIndex.take([{ ...member('a', { addresses: ['10.0.0.3'] }), plan: { alone: { why: 'is odd', isMistake } } }]);
-    t.equal(podIndex.podAt('10.0.0.3')?.whySkipped, isMistake ? undefined : 'is odd');
+    podIndex.take([
+      { ...member('a', { addresses: ['10.0.0.3'] }), plan: { skipped: { why: 'is odd', isMisconfigured } } },
+    ]);
+    t.equal(podIndex.podAt('10.0.0.3')?.whySkipped, isMisconfigured ? undefined : 'is odd');
   }
 });

@@ -8,7 +8,7 @@ import { gatewaySchema } from '../../../src/inputs/config/gateway-schema.ts';
 import type { WritableApi } from '../../../src/inputs/kubernetes/api.ts';
 import { type RingObject, readRingObject } from '../../../src/inputs/kubernetes/gossip-ring.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
-import { KeptApps } from '../../../src/modes/gateway/kept-apps.ts';
+import { AppNamings } from '../../../src/modes/gateway/app-namings.ts';
 import { hasMemberLabel } from '../../../src/modes/gateway/known-apps.ts';
 import { openPodFile } from '../../../src/modes/gateway/pod-file.ts';
 import { Leader } from '../../../src/modes/leader/leader.ts';
@@ -16,7 +16,7 @@ import type { RingStatus } from '../../../src/modes/leader/status.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { RELEASED, requireRelease, unpackRelease } from '../../lab/dist.ts';
 import { matches } from '../../matches.ts';
-import { setUp } from './played-gateway.ts';
+import { setUp } from './mock-gateway.ts';
 import { alertmanagerPod, bitnamiTempoPod, cortexAlertmanagerPod, makePod, podOf } from './pods.ts';
 
 const OLDER = { ofEarlierRevision: 'ringfence/old' };
@@ -54,7 +54,7 @@ const textsOf = (fences: readonly { name: string; cluster: string }[]) =>
 
 /** A running gateway whose fences start at `stage`. */
 function start(t: Test, stage: Stage) {
-  const played = setUp(t, 'stage: enforce', new KeptApps());
+  const played = setUp(t, 'stage: enforce', new AppNamings());
   const { world, spaces, gateway, clock, fences } = played;
   world.stage = stage;
   for (const { name, addresses } of PODS) {
@@ -134,7 +134,7 @@ t.test('the GossipRing of such a ring forgets its stage, unlike that of a ring t
     identity: 'gateway',
     installation: 'i',
     release: 'ringfence',
-    ask: async () => 'nobody answers',
+    queryGateway: async () => 'nobody answers',
     isLeader: () => true,
     pods: gateway.members,
     objects: () => objects,
@@ -142,7 +142,7 @@ t.test('the GossipRing of such a ring forgets its stage, unlike that of a ring t
     gatewayProblems: () => [],
   });
   t.teardown(() => leader.stop());
-  leader.wake();
+  leader.requestRound();
   await clock.pass(2_000);
   matches(
     t,
@@ -171,7 +171,8 @@ t.test(
     const options = {
       file: join(dir, 'state.json.pods'),
       clock: createFakeClock(1_800_000_000_000),
-      // The last release takes its wall clock as an option.
+      snapshot: () => cluster,
+      // The last release takes its wall clock as an option, and has another name for `snapshot`.
       wallNow: () => 1_800_000_000_000,
       known: () => cluster,
       isSelected: hasMemberLabel,
@@ -179,7 +180,8 @@ t.test(
     };
     const rewrite = async (open: typeof openPodFile) => {
       const file = await open(options);
-      file.changed();
+      // The last release calls this method `changed`.
+      (file.scheduleWrite ?? Reflect.get(file, 'changed'))();
       await file.stop();
       return file.atStart;
     };

@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { Fence } from '../../../src/control/fence/fence.ts';
-import { PROOF_INTERVAL_MS, PROOF_RETRY_MS, watchRules } from '../../../src/modes/gateway/rules-watch.ts';
+import { TEST_INTERVAL_MS, TEST_RETRY_MS, watchRules } from '../../../src/modes/gateway/rules-watch.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 
 /** Watches a fence whose proofs have these results, and pass afterwards. */
@@ -23,16 +23,16 @@ function setUp(...results: (string | Error | undefined)[]) {
 
 t.test('three failures in a row count, at observe only', async (t) => {
   const { clock, world, watch } = setUp('lost', 'lost', 'lost');
-  await clock.pass(PROOF_RETRY_MS);
+  await clock.pass(TEST_RETRY_MS);
   t.equal(watch.whyBroken(), undefined);
-  await clock.pass(PROOF_RETRY_MS);
+  await clock.pass(TEST_RETRY_MS);
   t.equal(watch.whyBroken(), 'lost');
   world.stage = 'accept';
   t.equal(watch.whyBroken(), undefined);
-  await clock.pass(3 * PROOF_INTERVAL_MS);
+  await clock.pass(3 * TEST_INTERVAL_MS);
   t.equal(world.proofs, 3);
   world.stage = 'observe';
-  await clock.pass(PROOF_INTERVAL_MS);
+  await clock.pass(TEST_INTERVAL_MS);
   t.equal(world.proofs, 4, 'a step down is proved too');
   watch.stop();
   t.equal(clock.planned(), 0);
@@ -42,7 +42,7 @@ t.test('a proof that passes, or cannot be made, ends the row', async (t) => {
   const busy = new Error('socket: EMFILE');
   const { clock, world, lines, watch } = setUp('lost', 'lost', undefined, 'lost', 'lost', busy, busy, busy, 'lost');
   while (world.proofs < 10) {
-    await clock.pass(PROOF_RETRY_MS);
+    await clock.pass(TEST_RETRY_MS);
     if (watch.whyBroken() !== undefined) t.fail(`broken after ${world.proofs} proofs`);
   }
   t.strictSame(lines, ['the nftables rules cannot be tested now: socket: EMFILE']);
@@ -57,7 +57,7 @@ t.test("the stage of the peers' fences counts, unless observe is configured", as
   ] as const) {
     const { clock, world, watch } = setUp('lost', 'lost', 'lost');
     Object.assign(world, { origin, peerStages });
-    await clock.pass(2 * PROOF_RETRY_MS);
+    await clock.pass(2 * TEST_RETRY_MS);
     t.equal(watch.whyBroken(), why, `${origin}, peers at ${peerStages}`);
   }
 });

@@ -14,11 +14,11 @@ import {
   tempoPod,
 } from './pods.ts';
 
-function survey(pods: readonly object[], settings = '', ofNamespace = {}) {
+function survey(pods: readonly object[], settings = '', namespaceAnnotations = {}) {
   const { gateway } = parseConfig(`gateway: { ${settings} }`, 'g.yaml', {});
   if (gateway === undefined) throw new TypeError('the file has no gateway');
   return surveyPods(
-    pods.map((pod) => ({ pod: podOf(pod), ofNamespace })),
+    pods.map((pod) => ({ pod: podOf(pod), namespaceAnnotations })),
     gateway,
   );
 }
@@ -203,7 +203,7 @@ t.test('a port that the kubelet probes by HTTP gets no fence', async (t) => {
     const { rings, others } = survey([alloy], 'selector: app.kubernetes.io/name=alloy, ports: [12345], stage: enforce');
     t.strictSame(rings, []);
     matches(t, others, [
-      { plan: { fences: [], alone: { why: /^serves HTTP on port 12345, according to its probes/ } } },
+      { plan: { fences: [], skipped: { why: /^serves HTTP on port 12345, according to its probes/ } } },
     ]);
   }
   const containers = [{ name: 'a', readinessProbe: { tcpSocket: { port: 7946 } } }];
@@ -238,7 +238,7 @@ t.test('a known app that another ring may admit gets no ring of its own', async 
     const settings = `rings: [{ ring: mimir.default, admit: { ${admit} } }]`;
     t.strictSame(ringsOf(pods, settings), ['mimir.default: m:7946']);
     const skipped = {
-      plan: { fences: [], alone: { why: /^may be a member of the ring mimir.default, whose admit/ } },
+      plan: { fences: [], skipped: { why: /^may be a member of the ring mimir.default, whose admit/ } },
     };
     matches(t, survey(pods, settings).others, [skipped, skipped]);
   }

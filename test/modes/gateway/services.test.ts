@@ -2,10 +2,10 @@ import t from 'tap';
 import { groupBy } from '../../../src/base/process/group-by.ts';
 import { readService, type Service } from '../../../src/inputs/kubernetes/service-watch.ts';
 import {
+  type BackendPod,
   findRingServices,
   RING_SERVICES_MAX,
   SERVICE_PODS_MAX,
-  type ServedPod,
 } from '../../../src/modes/gateway/services.ts';
 import { consulServerPod, lokiPod, podOf, tempoPod } from './pods.ts';
 
@@ -19,15 +19,15 @@ function service(spec: object = {}, namespace = 'default'): Service {
   }) as Service;
 }
 
-function tempo(address: string, status: object = {}): ServedPod {
+function tempo(address: string, status: object = {}): BackendPod {
   const pod = podOf(tempoPod({ status: { podIP: address, podIPs: [], ...status } }));
   return { pod, rings: [{ cluster: 'tempo', port: 7946 }] };
 }
 
-const LOKI: ServedPod = { pod: podOf(lokiPod()), rings: [{ cluster: 'loki', port: 7946 }] };
+const LOKI: BackendPod = { pod: podOf(lokiPod()), rings: [{ cluster: 'loki', port: 7946 }] };
 
 /** One line for each ring, ClusterIP and port. */
-function ways(one: Service, ...members: ServedPod[]): string[] {
+function ways(one: Service, ...members: BackendPod[]): string[] {
   return [
     ...findRingServices(
       [one],

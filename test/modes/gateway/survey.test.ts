@@ -1,6 +1,6 @@
 import t from 'tap';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
-import { nameOf, surveyPods } from '../../../src/modes/gateway/survey.ts';
+import { qualifiedName, surveyPods } from '../../../src/modes/gateway/survey.ts';
 import { matches } from '../../matches.ts';
 import { lokiPod, podOf, tempoPod } from './pods.ts';
 
@@ -8,7 +8,7 @@ function survey(...pods: readonly object[]) {
   const { gateway } = parseConfig('gateway: {}', 'g.yaml', {});
   if (gateway === undefined) throw new TypeError('the file has no gateway');
   return surveyPods(
-    pods.map((pod) => ({ pod: podOf(pod), ofNamespace: {} })),
+    pods.map((pod) => ({ pod: podOf(pod), namespaceAnnotations: {} })),
     gateway,
   );
 }
@@ -23,7 +23,7 @@ t.test('rings by name, in each those without a fence first; then pods of no know
     tempoPod({ name: 'e', status: { phase: 'Failed' } }),
   );
   t.strictSame(
-    rings.map(({ cluster, members, doubt }) => [cluster, members.map(({ pod }) => nameOf(pod)), doubt]),
+    rings.map(({ cluster, members, doubt }) => [cluster, members.map(({ pod }) => qualifiedName(pod)), doubt]),
     [
       ['loki.default', ['default/d'], undefined],
       ['tempo.default', ['default/c', 'default/a', 'default/b'], undefined],

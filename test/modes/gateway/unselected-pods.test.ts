@@ -1,7 +1,11 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import type { KubernetesApi } from '../../../src/inputs/kubernetes/api.ts';
-import { ANSWER_LIFE_MS, ASK_GAP_MS, createUnselectedPods } from '../../../src/modes/gateway/unselected-pods.ts';
+import {
+  CACHE_TTL_MS,
+  createUnselectedPodLookup,
+  LOOKUP_INTERVAL_MS,
+} from '../../../src/modes/gateway/unselected-pods.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
 import { tempoPod } from './pods.ts';
@@ -18,7 +22,7 @@ function setUp(selector?: string[]) {
       return { metadata: { resourceVersion: '1' }, items: [] };
     },
   } as KubernetesApi;
-  const textOf = createUnselectedPods(api, { selector, namespaces: [] }, clock);
+  const textOf = createUnselectedPodLookup(api, { selector, namespaces: [] }, clock);
   const ask = async (address: string) => {
     textOf(address);
     await setImmediate();
@@ -38,9 +42,9 @@ t.test('a pod is named with the label or the setting that would add it', async (
 t.test('the API server is asked seldom, however many addresses there are', async (t) => {
   const { clock, asked, ask } = setUp();
   for (const address of ['10.0.0.2', '10.0.0.1', '10.0.0.3']) t.equal(await ask(address), undefined);
-  await clock.pass(ASK_GAP_MS);
+  await clock.pass(LOOKUP_INTERVAL_MS);
   for (const address of ['10.0.0.2', '10.0.0.1']) await ask(address);
-  await clock.pass(ANSWER_LIFE_MS + 1);
+  await clock.pass(CACHE_TTL_MS + 1);
   await ask('10.0.0.1');
   t.strictSame(asked, ['status.podIP=10.0.0.2', 'status.podIP=10.0.0.1', 'status.podIP=10.0.0.1']);
 });

@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { LocalPod } from '../../../src/modes/gateway/pod-keeper.ts';
+import type { LocalPod } from '../../../src/modes/gateway/pod-reconciler.ts';
 import { createGatewayView } from '../../../src/modes/gateway/view.ts';
 import { fenceState } from '../../control/fence/state-kit.ts';
 import { podOf, tempoPod } from './pods.ts';
@@ -9,7 +9,7 @@ const PLAN = {
   fixedSettings: '',
   rings: [{ port: 1, cluster: 'tempo', entries: [] }],
   fences: [],
-  alone: undefined,
+  skipped: undefined,
   warnings: [],
 };
 const FENCED = { ...PLAN, fences: [fenceState().fence.config] };
@@ -19,7 +19,7 @@ const viewOf = (pods: readonly LocalPod[], problem?: string) =>
     node: 'node-1',
     gateway: { pods: () => pods, unfencedPorts: () => [] },
     podIndex: {
-      isKnown: () => problem === undefined,
+      hasSynced: () => problem === undefined,
       doubts: () => new Map([['a"', 'why']]),
       podAt: () => undefined,
       podsOf: () => [],
@@ -33,12 +33,12 @@ const viewOf = (pods: readonly LocalPod[], problem?: string) =>
   });
 
 t.test('pods that have a fence, are to get one, and are left alone', async (t) => {
-  const alone = { why: 'has an invalid annotation\n', isMistake: true };
+  const alone = { why: 'has an invalid annotation\n', isMisconfigured: true };
   const view = viewOf([
-    { pod, waits: undefined, plan: { ...FENCED, warnings: ['has an invalid annotation'] }, why: undefined },
-    { pod, waits: undefined, plan: { ...PLAN, alone }, why: undefined },
-    { pod, waits: undefined, plan: FENCED, why: 'is getting its fence' },
-    { pod, waits: undefined, plan: { ...PLAN, rings: undefined, alone }, why: alone.why },
+    { pod, pendingSettings: undefined, plan: { ...FENCED, warnings: ['has an invalid annotation'] }, why: undefined },
+    { pod, pendingSettings: undefined, plan: { ...PLAN, skipped: alone }, why: undefined },
+    { pod, pendingSettings: undefined, plan: FENCED, why: 'is getting its fence' },
+    { pod, pendingSettings: undefined, plan: { ...PLAN, rings: undefined, skipped: alone }, why: alone.why },
   ]);
   const name = `${pod.namespace}/${pod.name}`;
   const escaped = 'has an invalid annotation\\x0a';

@@ -2,9 +2,9 @@ import { type Changes, Differences } from '../../../src/base/process/differences
 
 /** Lets a test give whole lists to an index that takes their differences. */
 export function takingLists<Row extends object, More extends unknown[], Index>(
-  index: Index & { take(changes: Changes<Row>, ...more: More): void },
+  index: Index & { update(changes: Changes<Row>, ...more: More): void },
 ) {
   const differences = new Differences<Row>();
-  const take = (rows: readonly Row[], ...more: More) => index.take(differences.take(rows), ...more);
-  return { ...(index as Omit<Index, 'take'>), take };
+  const take = (rows: readonly Row[], ...more: More) => index.update(differences.take(rows), ...more);
+  return { ...(index as Omit<Index, 'update'>), take };
 }

@@ -45,14 +45,14 @@ t.test('the objects of an uninstalled installation count only until the Lease is
       node: 'n',
       token: 'a-token-of-sixteen-characters',
       log: { info() {}, warn() {} },
-      ask: unused,
+      queryGateway: unused,
       gateway: unused,
     },
     ...{ rings: () => [], localPods: () => [], members: () => undefined },
     settingsProblem: unused,
     settings: () => gatewaySchema(fenceSchema.shape).parse({}),
     installation: { namespace: 'ringfence', release: 'ours', pod: 'gateway' },
-    onSettings: () => (told = coordination.keptApps().map(({ id }) => id)),
+    onSettings: () => (told = coordination.appRecords().map(({ id }) => id)),
   });
   coordination.start();
   await clock.pass(1);
@@ -61,7 +61,7 @@ t.test('the objects of an uninstalled installation count only until the Lease is
   await clock.pass(1);
   await clock.pass(2_000);
   t.strictSame(told, ['new']);
-  t.strictSame(coordination.keptApps(), [{ id: 'new', naming: 'release', isAdvanced: true, isBySelector: true }]);
+  t.strictSame(coordination.appRecords(), [{ id: 'new', naming: 'release', isAdvanced: true, isBySelector: true }]);
   matches(t, coordination.cluster(), { rings: [{ id: 'new', object: { namespace: 'default', name: 'new' } }] });
   await coordination.stop();
 });

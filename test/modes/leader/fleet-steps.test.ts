@@ -5,14 +5,14 @@ import { UNREPORTED_STEP_KEPT_MS } from '../../../src/control/ring/ring.ts';
 import { Rings } from '../../../src/control/ring/rings.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import {
-  askForFleetStep,
-  followFleetStep,
-  lastPassedStep,
-  type PassedStep,
-  passOn,
+  applyFleetStep,
+  type FleetStepFields,
+  latestFleetStepOf,
+  queryPeersForFleetStep,
   reportedStep,
   reportSteps,
   ringFleetStep,
+  toFleetStepFields,
 } from '../../../src/modes/leader/fleet-steps.ts';
 import type { NodeReport } from '../../../src/modes/leader/messages.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
@@ -38,12 +38,12 @@ function gatewayAt(first: Stage) {
     clock,
     startPod,
     stages: () =>
-      ring.fences.map(({ adoption: { machine } }) => `${machine.stage()}${machine.isHeld() ? ' held' : ''}`),
+      ring.fences.map(({ adoption: { machine } }) => `${machine.stage()}${machine.isManuallyLowered() ? ' held' : ''}`),
     take: ({ stage, sequence, atMs }: FleetStep) =>
       ring.requestStage(wish(stage, { force: stage === 'observe', fleet: { sequence, atMs } })),
     report: (): NodeReport => ({ node: 'n', rings: [], waiting: [], ...reportSteps([ring]) }),
-    async hear(passed: PassedStep) {
-      followFleetStep(ring, ring.fences, passed);
+    async hear(passed: FleetStepFields) {
+      applyFleetStep(ring, ring.fences, passed);
       await clock.pass(1);
     },
   };
@@ -86,9 +86,9 @@ t.test('a new pod does not follow a step down that was withdrawn at its gateway'
     await gateway.ring.requestStage(wish('accept', { fleet }));
     for (const fence of gateway.ring.fences) gateway.ring.remove(fence);
     gateway.startPod('accept');
-    await gateway.hear(passOn(DOWN));
+    await gateway.hear(toFleetStepFields(DOWN));
     t.strictSame(gateway.stages(), ['accept'], fleet ? 'by --fleet' : 'at this gateway alone');
-    await gateway.hear({ fleetStep: passOn(DOWN).fleetStep });
+    await gateway.hear({ fleetStep: toFleetStepFields(DOWN).fleetStep });
     t.strictSame(gateway.stages(), ['accept'], 'nor if a leader of an earlier release passes it on');
     await gateway.hear({ fleetStep: { stage: 'observe', atMs: 30 } });
     t.strictSame(gateway.stages(), ['observe held'], 'but a later one of that release');
@@ -106,15 +106,15 @@ t.test('a step down that the leader has not seen outlives its fences for a while
 
 t.test('of the steps of earlier releases the newest counts', async (t) => {
   const released = (stage: Stage, atMs: number) => ({ fleetStep: { stage, atMs } });
-  t.equal(lastPassedStep([released('observe', 1), released('label', 2)])?.stage, 'label');
-  t.equal(lastPassedStep([released('accept', 2), released('observe', 2)])?.stage, 'observe');
+  t.equal(latestFleetStepOf([released('observe', 1), released('label', 2)])?.stage, 'label');
+  t.equal(latestFleetStepOf([released('accept', 2), released('observe', 2)])?.stage, 'observe');
 });
 
 t.test("without a leader, a gateway learns of its ring's commands at a member of another node", async (t) => {
   const { ring, clock, stages } = gatewayAt('enforce');
   const asked: string[] = [];
   const askFor = async (name: string, step: FleetStep) => {
-    askForFleetStep(ring, new Set(['10.0.0.1']), async (address) => {
+    queryPeersForFleetStep(ring, new Set(['10.0.0.1']), async (address) => {
       asked.push(address);
       return { node: 'n2', rings: [], waiting: [], manualSteps: [{ ring: name, ...step }] };
     });
@@ -129,16 +129,16 @@ t.test("without a leader, a gateway learns of its ring's commands at a member of
 });
 
 t.test('the leader ends a step down once every fence has been advanced on its own', async (t) => {
-  const kindAt = (lowest: Stage | undefined, ...reported: PassedStep[]) =>
-    ringFleetStep({ before: passOn(DOWN), reported, lowest })?.kind;
+  const kindAt = (lowest: Stage | undefined, ...reported: FleetStepFields[]) =>
+    ringFleetStep({ before: toFleetStepFields(DOWN), reported, lowest })?.kind;
   t.equal(kindAt('accept', {}, {}), 'ended');
   t.equal(kindAt('observe', {}, {}), 'down');
   t.equal(kindAt(undefined, {}, {}), 'down', 'a node has not reported');
-  t.equal(kindAt('accept', {}, passOn(DOWN)), 'down', 'a fence that translates labels is held at accept');
-  const ended = ringFleetStep({ before: passOn(DOWN), reported: [], lowest: 'accept' });
-  t.equal(lastPassedStep([passOn(ended), passOn(DOWN)])?.kind, 'ended');
+  t.equal(kindAt('accept', {}, toFleetStepFields(DOWN)), 'down', 'a fence that translates labels is held at accept');
+  const ended = ringFleetStep({ before: toFleetStepFields(DOWN), reported: [], lowest: 'accept' });
+  t.equal(latestFleetStepOf([toFleetStepFields(ended), toFleetStepFields(DOWN)])?.kind, 'ended');
   t.equal(
-    lastPassedStep([passOn(ended), passOn({ ...DOWN, sequence: 2, atMs: 50 })])?.kind,
+    latestFleetStepOf([toFleetStepFields(ended), toFleetStepFields({ ...DOWN, sequence: 2, atMs: 50 })])?.kind,
     'down',
     'a new one meanwhile',
   );

@@ -13,8 +13,8 @@ const fence = (appLabel: string | undefined, stage: Stage = 'observe', labels: L
 });
 const decide = (fences: LabelFacts['fences'], change: Partial<LabelFacts> = {}) =>
   decideLabel({
-    ...{ ring: 'ring', isWritten: false, configuredStages: [], isComplete: true, isFullyFenced: true },
-    ...{ admittedByLabel: [], before: {}, othersWith: () => [], fences },
+    ...{ ring: 'ring', hasExplicitName: false, configuredStages: [], isComplete: true, isFullyFenced: true },
+    ...{ allowedOnlyByLabel: [], before: {}, othersWith: () => [], fences },
     ...change,
   });
 const decided = (...facts: Parameters<typeof decide>) => decide(...facts).status;
@@ -23,10 +23,10 @@ const FORMER = { label: 'former' };
 t.test('at observe a ring takes the label that its apps agree on', async (t) => {
   matches(t, decide([fence('made'), fence('made'), fence(undefined)]), {
     status: { label: 'made', secondLabel: undefined, appLabels: ['made'] },
-    isInForce: false,
+    isApplied: false,
   });
   for (const own of ['', 'ring']) t.equal(decided([fence(own)], { before: FORMER }).label, undefined);
-  t.equal(decided([fence('made')], { isWritten: true, before: FORMER }).label, undefined, 'a written name wins');
+  t.equal(decided([fence('made')], { hasExplicitName: true, before: FORMER }).label, undefined, 'a written name wins');
 });
 
 t.test('it keeps its label, and accepts no second one', async (t) => {
@@ -52,9 +52,9 @@ t.test('it keeps its label, and accepts no second one', async (t) => {
 t.test('above observe the label changes in three steps', async (t) => {
   let before: LabelStatus = {};
   const steps = [1, 2, 3, 4].map(() => {
-    const { status, isInForce } = decide([fence('made', 'enforce', before)], { before });
+    const { status, isApplied } = decide([fence('made', 'enforce', before)], { before });
     before = status;
-    return `${status.label} ${status.secondLabel} ${isInForce}`;
+    return `${status.label} ${status.secondLabel} ${isApplied}`;
   });
   t.strictSame(steps, ['undefined made false', 'made ring false', 'made undefined false', 'made undefined true']);
 });
@@ -99,14 +99,14 @@ t.test(
 
 t.test('an object that was deleted gets the labels of the fences back', async (t) => {
   const labels = { label: 'made', isLabelShared: true };
-  const facts = { before: undefined, admittedByLabel: undefined, othersWith: () => ['prod'] };
+  const facts = { before: undefined, allowedOnlyByLabel: undefined, othersWith: () => ['prod'] };
   matches(t, decided([fence('made', 'enforce', labels)], facts), labels);
   t.equal(decided([fence('', 'enforce')], { before: undefined }).label, undefined);
 });
 
 t.test('a label that another ring has too is taken, and proves nothing', async (t) => {
   const othersWith = (label: string) => (label === 'copied' ? ['staging'] : []);
-  matches(t, decided([fence('copied')], { othersWith, admittedByLabel: undefined }), {
+  matches(t, decided([fence('copied')], { othersWith, allowedOnlyByLabel: undefined }), {
     ...{ label: 'copied', isLabelShared: true },
     labelProblem: containing(
       'staging also has the cluster label "copied". At accept or higher, the fences can tell the rings apart',
@@ -120,15 +120,19 @@ t.test('a label that another ring has too is taken, and proves nothing', async (
     true,
     'a running ring is protected without waiting for all nodes',
   );
-  matches(t, enforced({ admittedByLabel: ['10.9.0.1'] }), {
+  matches(t, enforced({ allowedOnlyByLabel: ['10.9.0.1'] }), {
     isLabelShared: undefined,
     labelProblem: containing('the allowlist does not include 10.9.0.1'),
   });
-  t.equal(enforced({ admittedByLabel: undefined }).isLabelShared, undefined, 'nor while the members are not known');
+  t.equal(enforced({ allowedOnlyByLabel: undefined }).isLabelShared, undefined, 'nor while the members are not known');
   for (const fences of [[], [{ ...fence(undefined, 'observe', before), starting: true }]])
-    t.equal(enforced({ fences, admittedByLabel: undefined }).isLabelShared, undefined, 'nor while its stage is not');
+    t.equal(enforced({ fences, allowedOnlyByLabel: undefined }).isLabelShared, undefined, 'nor while its stage is not');
   const shared = { ...before, isLabelShared: true };
-  t.equal(enforced({ before: shared, admittedByLabel: ['10.9.0.1'] }).isLabelShared, true, 'no outsider takes it back');
+  t.equal(
+    enforced({ before: shared, allowedOnlyByLabel: ['10.9.0.1'] }).isLabelShared,
+    true,
+    'no outsider takes it back',
+  );
   matches(t, enforced({ before: shared, othersWith: () => [] }), { isLabelShared: undefined, labelProblem: undefined });
   matches(t, decided([fence('copied', 'enforce')], { othersWith }), {
     ...{ label: undefined, isLabelShared: undefined },

@@ -1,40 +1,46 @@
 import t from 'tap';
 import type { FleetStep } from '../../../src/control/adoption/manual-step.ts';
 import { eventsOf } from '../../../src/modes/leader/events.ts';
-import { passOn } from '../../../src/modes/leader/fleet-steps.ts';
+import { toFleetStepFields } from '../../../src/modes/leader/fleet-steps.ts';
 import type { ReportedFence, ReportedRing } from '../../../src/modes/leader/messages.ts';
 import type { NodeFacts, RingFacts } from '../../../src/modes/leader/ring-facts.ts';
-import { differs, idleStatusOf, ringStatusOf } from '../../../src/modes/leader/ring-status.ts';
+import { differsBeyondMessages, ringStatusOf, unusedStatusOf } from '../../../src/modes/leader/ring-status.ts';
 import { digestOf, type RingStatus, readStatus } from '../../../src/modes/leader/status.ts';
 import { found } from '../../../src/report/findings/finding.ts';
 import { matches } from '../../matches.ts';
 import { ISOLATED, reportedFence, reportedRing } from './reports.ts';
 
 const node = (name: string, change: Partial<ReportedRing> = {}): NodeFacts => ({
-  ...{ node: name, waiting: [], isFresh: true, silence: undefined },
+  ...{ node: name, waiting: [], isFresh: true, whyUnresponsive: undefined },
   report: reportedRing([reportedFence(name)], change),
 });
-const SILENT = { node: 'n3', waiting: [], report: undefined, isFresh: false, silence: 'no gateway is running there' };
+const SILENT = {
+  node: 'n3',
+  waiting: [],
+  report: undefined,
+  isFresh: false,
+  whyUnresponsive: 'no gateway is running there',
+};
 const MERGED = {
   kind: 'merged',
   head: 'tempo has merged with loki',
   text: '2 of its 5 members belong to loki.',
   short: 'Merged',
 };
-const ACCEPT = { written: { stage: 'accept' }, spec: { stage: 'accept' } } as const;
-const ACCEPTING = { settings: digestOf(ACCEPT.written) };
+const ACCEPT = { rawSpec: { stage: 'accept' }, spec: { stage: 'accept' } } as const;
+const ACCEPTING = { settings: digestOf(ACCEPT.rawSpec) };
 
 function judge(nodes: readonly NodeFacts[], change: Partial<RingFacts> = {}) {
-  const ring = { ring: 'tempo', app: 'tempo', pods: nodes.length, nodes, written: {}, spec: {}, refusal: undefined };
+  const ring = { ring: 'tempo', app: 'tempo', pods: nodes.length, nodes, rawSpec: {}, spec: {}, specError: undefined };
   return ringStatusOf({
     nowMs: 0,
     wallMs: 0,
-    ofPods: [undefined],
+    podStages: [undefined],
     installation: 'a',
     generation: 1,
     before: undefined,
     settling: undefined,
-    labelFacts: { ring: 'tempo', isWritten: false, configuredStages: [], before: {}, othersWith: () => [] },
+    labelFacts: { ring: 'tempo', hasExplicitName: false, configuredStages: [], before: {}, othersWith: () => [] },
     ...ring,
     ...change,
   });
@@ -116,8 +122,8 @@ t.test('who stands against a step is named once, within bounds, and changing fig
     node('n2', objecting(4, 'vm-1 10.0.0.2: sent 1,204 packets, 3 s ago')),
   ]);
   matches(t, status.next, { readiness: 'unsafe', against: [/10\.0\.0\.1/, /10\.0\.0\.2/], againstTotal: 9 });
-  t.equal(differs(statusOf([node('n1', objecting(3))]), statusOf([node('n1', objecting(50))])), false);
-  const gistOf = (change: Partial<ReportedRing>) => judge([node('n1', change)]).gist;
+  t.equal(differsBeyondMessages(statusOf([node('n1', objecting(3))]), statusOf([node('n1', objecting(50))])), false);
+  const gistOf = (change: Partial<ReportedRing>) => judge([node('n1', change)]).messageDigest;
   t.equal(gistOf(objecting(3)), gistOf(objecting(50)), 'an earlier release reports no keys');
   t.not(gistOf(objecting(3)), gistOf(objecting(3, 'vm-2')));
   const keyed = (key: string, text: string) =>
@@ -130,7 +136,7 @@ t.test('who stands against a step is named once, within bounds, and changing fig
 });
 
 t.test('a refused spec and a forced opening stall the ring', async (t) => {
-  t.equal(conditionsOf(statusOf([node('n1')], { refusal: 'spec.wire is wrong' }))[3], 'Stalled True InvalidSpec');
+  t.equal(conditionsOf(statusOf([node('n1')], { specError: 'spec.wire is wrong' }))[3], 'Stalled True InvalidSpec');
   const held = statusOf([node('n1', { fences: [reportedFence('a', { isHeld: true })] })], ACCEPT);
   t.equal(conditionsOf(held)[0], 'Ready False Held');
   matches(t, messageOf(held), /run ringfence stage accept --fleet --ring tempo in /);
@@ -173,17 +179,21 @@ t.test('only a stage in the spec or a written quarantine parts two living releas
   const fence = { ...reportedFence('a'), auto: true, settleMs: 0 };
   const on = (change: Partial<ReportedRing> = {}) => [{ ...node('n1'), report: reportedRing([fence], change) }];
   const merged = { verdict: MERGED, foreigners: ['b'] };
-  const ofPods = [{ stage: 'auto', source: 'gateway.stage' }] as const;
-  const waiting = statusOf(on(merged), { ofPods });
+  const podStages = [{ stage: 'auto', source: 'gateway.stage' }] as const;
+  const waiting = statusOf(on(merged), { podStages });
   t.equal(waiting.step, undefined);
   matches(t, waiting.next?.against, [
     /^It gossips with another release.* To keep them as one ring, .* To separate them, .* in both specs$/,
   ]);
-  t.equal(statusOf(on(merged), { ofPods, spec: { stage: 'auto' } }).step, undefined, 'auto in a spec decides nothing');
-  t.equal(statusOf(on(merged), { ofPods: [{ stage: 'label', source: 'gateway.stage' }] }).step, undefined);
+  t.equal(
+    statusOf(on(merged), { podStages, spec: { stage: 'auto' } }).step,
+    undefined,
+    'auto in a spec decides nothing',
+  );
+  t.equal(statusOf(on(merged), { podStages: [{ stage: 'label', source: 'gateway.stage' }] }).step, undefined);
   t.equal(statusOf(on({ ...merged, ...ACCEPTING }), ACCEPT).step?.to, 'accept');
-  t.equal(statusOf(on({ ...merged, hasQuarantine: true }), { ofPods }).step?.to, 'accept');
-  t.equal(statusOf(on({ verdict: MERGED }), { ofPods }).step?.to, 'accept', 'leaked instances alone are healed');
+  t.equal(statusOf(on({ ...merged, hasQuarantine: true }), { podStages }).step?.to, 'accept');
+  t.equal(statusOf(on({ verdict: MERGED }), { podStages }).step?.to, 'accept', 'leaked instances alone are healed');
 });
 
 t.test('an idle pod counts as fenced', async (t) => {
@@ -194,7 +204,7 @@ t.test('an idle pod counts as fenced', async (t) => {
 
 t.test('a ring that is scaled to zero keeps its stage', async (t) => {
   const running = statusOf([node('n1', { fences: [reportedFence('a', { stage: 'enforce' })] })]);
-  const before = idleStatusOf({ wallMs: 0, installation: 'a', generation: 1, before: running }, 'NoPods', '', true);
+  const before = unusedStatusOf({ wallMs: 0, installation: 'a', generation: 1, before: running }, 'NoPods', '', true);
   t.strictSame([before.stages, statusOf([], { before }).stages], [['enforce'], ['enforce']]);
 });
 
@@ -212,19 +222,22 @@ t.test('a gateway that waits for room is named, and the ring stays ready', async
 });
 
 t.test('a ring with an annotated pod does not advance beside a gateway of an earlier release', async (t) => {
-  const ofPods = [
+  const podStages = [
     { stage: 'auto', source: 'gateway.stage' },
     { stage: 'observe', source: 'pod annotation' },
   ] as const;
   const stepOf = (fence: object) =>
-    statusOf([node('n1', { fences: [reportedFence('a', fence)] })], { ofPods }).step?.to;
+    statusOf([node('n1', { fences: [reportedFence('a', fence)] })], { podStages }).step?.to;
   t.strictSame([stepOf({}), stepOf({ isRaised: false })], [undefined, 'accept']);
 });
 
 t.test('a ring loses its stage once a mesh has taken the gossip port of all its pods', async (t) => {
   const before = { ...statusOf([node('n1')]), stages: ['enforce' as const] };
   const stagesWith = (portsTaken: number) =>
-    statusOf([{ ...node('n1'), report: undefined, waiting: ['a', 'b'], portsTaken }], { before, pods: 2 }).stages;
+    statusOf([{ ...node('n1'), report: undefined, waiting: ['a', 'b'], interceptedPods: portsTaken }], {
+      before,
+      pods: 2,
+    }).stages;
   t.strictSame(stagesWith(1), ['enforce']);
   t.strictSame(stagesWith(2), []);
 });
@@ -233,9 +246,9 @@ t.test('a ring whose pods another ring admits leaves observe only by a stage in 
   const fence = { ...reportedFence('a'), auto: true, settleMs: 0 };
   const nodes = [{ ...node('n1'), report: reportedRing([fence]) }];
   const doubt = 'traces/tempo-0 may be in the ring loki';
-  const ofPods = [{ stage: 'auto', source: 'gateway.stage' }] as const;
-  t.ok(statusOf(nodes, { ofPods }).step, 'without doubt it advances');
-  matches(t, statusOf(nodes, { ofPods, doubt }), {
+  const podStages = [{ stage: 'auto', source: 'gateway.stage' }] as const;
+  t.ok(statusOf(nodes, { podStages }).step, 'without doubt it advances');
+  matches(t, statusOf(nodes, { podStages, doubt }), {
     step: undefined,
     next: { against: [/ring loki, or set stage: enforce/] },
   });
@@ -244,10 +257,10 @@ t.test('a ring whose pods another ring admits leaves observe only by a stage in 
 
 const DOWN = { kind: 'down', stage: 'observe', sequence: 1, atMs: 10 } as const;
 const UP = { kind: 'up', stage: 'accept', sequence: 2, atMs: 20 } as const;
-const AUTO = { ofPods: [{ stage: 'auto', source: 'gateway.stage' }] } as const;
+const AUTO = { podStages: [{ stage: 'auto', source: 'gateway.stage' }] } as const;
 
 function nodeAfter(name: string, step: FleetStep | undefined, fence: Partial<ReportedFence>): NodeFacts {
-  return { ...node(name, { fences: [reportedFence(name, fence)] }), ...passOn(step) };
+  return { ...node(name, { fences: [reportedFence(name, fence)] }), ...toFleetStepFields(step) };
 }
 const lowered = (name: string) => nodeAfter(name, DOWN, { isHeld: true });
 const raised = (name: string) => nodeAfter(name, UP, { stage: 'accept', isRaised: true });
@@ -257,7 +270,7 @@ t.test('the status keeps a step down for gateways that missed it, also while the
   const kept = { manualStep: DOWN, fleetStep: { stage: 'observe', atMs: 10 }, heldAt: 'observe' };
   matches(t, before, kept);
   matches(t, statusOf([nodeAfter('n1', undefined, {}), SILENT], { ...AUTO, before }), kept);
-  matches(t, idleStatusOf({ wallMs: 0, installation: 'a', generation: 1, before }, 'NoPods', '', true), kept);
+  matches(t, unusedStatusOf({ wallMs: 0, installation: 'a', generation: 1, before }, 'NoPods', '', true), kept);
 });
 
 t.test('a step up withdraws it, also against a node that still reports it', async (t) => {
@@ -297,8 +310,11 @@ t.test(
 
 t.test('a CRD that prunes the last command causes no write in every round', async (t) => {
   const status = statusOf([raised('n1')]);
-  t.equal(differs({ ...status, manualStep: undefined }, status), false);
-  t.not(judge([raised('n1')]).gist, judge([{ ...raised('n1'), manualStep: { ...UP, sequence: 3 } }]).gist);
+  t.equal(differsBeyondMessages({ ...status, manualStep: undefined }, status), false);
+  t.not(
+    judge([raised('n1')]).messageDigest,
+    judge([{ ...raised('n1'), manualStep: { ...UP, sequence: 3 } }]).messageDigest,
+  );
 });
 
 t.test('a new --fleet command replaces a step down at one gateway whose pods have gone', async (t) => {
@@ -329,7 +345,7 @@ t.test('the fence of an idle pod takes no step that no member takes', async (t) 
 t.test('a ring stays within one stage of an annotated pod whose node is silent', async (t) => {
   const lowered = { stage: 'observe', source: 'gateway.stage' } as const;
   const nodes = [nodeAfter('n1', undefined, { stage: 'label', isRaised: false }), SILENT];
-  const stepWith = (ofSilentPod: RingFacts['ofPods'][number]) =>
-    statusOf(nodes, { ofPods: [lowered, ofSilentPod] }).step?.to;
+  const stepWith = (ofSilentPod: RingFacts['podStages'][number]) =>
+    statusOf(nodes, { podStages: [lowered, ofSilentPod] }).step?.to;
   t.strictSame([stepWith(lowered), stepWith({ stage: 'enforce', source: 'pod annotation' })], ['accept', undefined]);
 });

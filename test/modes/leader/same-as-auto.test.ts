@@ -3,7 +3,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
-import { whyNotAlone } from '../../../src/control/adoption/stage-guard.ts';
+import { whyManualStepNeeded } from '../../../src/control/adoption/stage-guard.ts';
 import { composeEvidence } from '../../../src/control/fence/evidence.ts';
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import { otherPodsOf } from '../../../src/core/gossip/merge/other-pods.ts';
@@ -32,10 +32,10 @@ function startLeader() {
     const { ring } = report;
     last = ringStatusOf({
       ...{ nowMs, wallMs: nowMs, ring, installation: 'a', generation: 1, app: 'consul', pods: 1 },
-      ...{ written: undefined, spec: {}, refusal: undefined, before: last?.status, settling: last?.settling },
-      ofPods: [{ stage: 'auto', source: 'gateway.stage' }],
-      nodes: [{ node: 'n1', report, waiting: [], isFresh: true, silence: undefined }],
-      labelFacts: { ring, isWritten: false, configuredStages: [], before: {}, othersWith: () => [] },
+      ...{ rawSpec: undefined, spec: {}, specError: undefined, before: last?.status, settling: last?.settling },
+      podStages: [{ stage: 'auto', source: 'gateway.stage' }],
+      nodes: [{ node: 'n1', report, waiting: [], isFresh: true, whyUnresponsive: undefined }],
+      labelFacts: { ring, hasExplicitName: false, configuredStages: [], before: {}, othersWith: () => [] },
     });
     return last.status;
   };
@@ -47,9 +47,14 @@ async function reportOf(fence: FenceState): Promise<ReportedRing> {
     isPlacedHere: async () => false,
     notReady: () => [],
     ...{ clock: createFakeClock(), node: 'n1', rings: () => rings.list(), gateway: gatewayState, localPods: () => [] },
-    ...{ ask: async () => 'nobody answers', statusOf: () => undefined, isLed: () => true, isNew: () => false },
+    ...{
+      queryGateway: async () => 'nobody answers',
+      statusOf: () => undefined,
+      hasLeader: () => true,
+      isNew: () => false,
+    },
   });
-  const { body } = await follower.answer('{"nonce":"n","rosters":[]}', 'token');
+  const { body } = await follower.handleReportRequest('{"nonce":"n","rosters":[]}', 'token');
   return reportSchema.parse(JSON.parse(body)).rings[0] as ReportedRing;
 }
 
@@ -61,7 +66,7 @@ async function joinedReleases({ hasFence, quarantine }: { readonly hasFence: boo
     pod: { namespace: 'default', name, addresses: [address], labels: {}, annotations: {}, finished: false },
     rings: [{ cluster }],
   });
-  index.take({ added: [podOf('prod-0', OURS, config.cluster), podOf('dr-0', THEIRS, 'dr')], removed: [] });
+  index.update({ added: [podOf('prod-0', OURS, config.cluster), podOf('dr-0', THEIRS, 'dr')], removed: [] });
   const admission = createAdmission({ ...NO_ADMISSION_RULES, byListing: true, dns });
   let atMs = START_MS;
   const pods = otherPodsOf(index.directory, { ring: config.cluster, isObserving: true, cidrs: [], dns: [] }, () => 0);
@@ -76,7 +81,7 @@ async function joinedReleases({ hasFence, quarantine }: { readonly hasFence: boo
       probeIntervalMs: () => 10_000,
       answersKeptMs: () => 30_000,
       probe: () => undefined,
-      fenceAsked: () => true,
+      wasFenceQueried: () => true,
       sealedWithoutKeys: () => false,
     },
     settings: () => ({ shield: true, unterminatedTls: 'reject', quarantine: false }),
@@ -94,12 +99,12 @@ async function joinedReleases({ hasFence, quarantine }: { readonly hasFence: boo
   for (; atMs < START_MS + 120_000; atMs += 5_000) {
     const rows = [row('prod-0', 'alive', OURS), row('dr-0', 'alive', THEIRS)];
     gossip.appTable({ address: THEIRS, transport: 'native', atMs }, rows);
-    if (hasFence) gossip.foreigners.guarded('dr-0', THEIRS, Buffer.from('dr'), atMs);
+    if (hasFence) gossip.foreignMembers.guarded('dr-0', THEIRS, Buffer.from('dr'), atMs);
     leaderWaits &&= lead(atMs, await reportOf(fence)).step === undefined;
   }
   return {
     leaderWaits,
-    autoWaits: whyNotAlone('accept', evidence.situation(), { quarantine, command: '' }) !== undefined,
+    autoWaits: whyManualStepNeeded('accept', evidence.situation(), { quarantine, command: '' }) !== undefined,
   };
 }
 

@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { isBelow, STAGE_INDEX, STAGES, type Stage } from '../../../src/core/policy/stage.ts';
-import { endOf } from '../../../src/modes/leader/goal.ts';
-import { decideStep, mustTake, type StepFacts } from '../../../src/modes/leader/step.ts';
+import { decideStep, needsStep, type StepFacts } from '../../../src/modes/leader/step.ts';
+import { finalStageOf } from '../../../src/modes/leader/target-stage.ts';
 
 type Fence = StepFacts['fences'][number];
 
@@ -13,8 +13,8 @@ const fence = (stage: Stage, change: Partial<Fence> = {}): Fence => ({
 const decide = (fences: readonly Fence[], change: Partial<StepFacts> = {}) =>
   decideStep({
     nowMs: 0,
-    specified: 'enforce',
-    ofPods: [undefined],
+    specStage: 'enforce',
+    podStages: [undefined],
     fences,
     isComplete: true,
     otherStages: [],
@@ -29,14 +29,14 @@ t.test('whatever the nodes report, no step up is taken on missing evidence', asy
   const wrong: unknown[] = [];
   let steps = 0;
   for (const pair of fences.flatMap((a) => fences.map((b) => [a, b]))) {
-    for (const specified of [undefined, 'auto', ...STAGES] as const) {
+    for (const specStage of [undefined, 'auto', ...STAGES] as const) {
       for (const [isComplete, heldAt] of [[true], [false], [true, 'label'], [false, 'observe']] as const) {
-        const facts = { specified, isComplete, before: heldAt && { heldAt } };
+        const facts = { specStage, isComplete, before: heldAt && { heldAt } };
         const { step } = decide(pair, { ...facts, nowMs: 10_000, settling: decide(pair, facts).settling });
         if (step === undefined || STAGE_INDEX[step.to] < STAGE_INDEX[step.from]) continue;
         steps++;
-        const moved = pair.filter((one) => mustTake(step, one));
-        const goal = specified ?? 'observe';
+        const moved = pair.filter((one) => needsStep(step, one));
+        const goal = specStage ?? 'observe';
         const isRight =
           isComplete &&
           STAGE_INDEX[step.to] <= STAGE_INDEX[decide(pair, facts).heldAt ?? 'enforce'] &&
@@ -55,7 +55,7 @@ t.test('whatever the nodes report, no step up is taken on missing evidence', asy
 t.test('a step that is safe by old answers is shown as safe, and waits for new ones', async (t) => {
   const decided = (needsFreshAnswers: boolean) =>
     decide([fence('label'), fence('label', { needsFreshAnswers, isSafe: !needsFreshAnswers })]);
-  t.strictSame([decided(true).isSafe, decided(true).step, decided(true).goal?.stage], [true, undefined, 'enforce']);
+  t.strictSame([decided(true).isSafe, decided(true).step, decided(true).target?.stage], [true, undefined, 'enforce']);
   t.strictSame(decided(false).step, { from: 'label', to: 'enforce' });
 });
 
@@ -70,7 +70,7 @@ t.test('a step must stay safe for the longest wait of any fence, unless the spec
     undefined,
     'a silent node starts it anew',
   );
-  t.strictSame(decide(fences, { specified: 'accept' }).step, { from: 'observe', to: 'accept' });
+  t.strictSame(decide(fences, { specStage: 'accept' }).step, { from: 'observe', to: 'accept' });
 });
 
 t.test('a step stands until every fence has taken it', async (t) => {
@@ -80,24 +80,24 @@ t.test('a step stands until every fence has taken it', async (t) => {
   t.equal(decide([fence('accept')], { before, isComplete: false }).step, step, 'also those of a silent node');
   t.equal(decide([], { before, isComplete: false }).step, step, 'also if all nodes are silent');
   t.equal(decide([fence('accept'), fence('accept')], { before }).step, undefined);
-  t.equal(decide(OBSERVING, { before, specified: 'observe' }).step, undefined, 'a lower spec ends it');
+  t.equal(decide(OBSERVING, { before, specStage: 'observe' }).step, undefined, 'a lower spec ends it');
   t.equal(decide([fence('observe', { isHeld: true })], { before }).step, undefined, 'and so does an operator');
 });
 
 t.test('a step down needs no evidence, and keeps all fences within one stage', async (t) => {
-  const facts = { specified: 'observe', isComplete: false } as const;
+  const facts = { specStage: 'observe', isComplete: false } as const;
   t.strictSame(decide([fence('enforce', { isSafe: false })], facts).step, { from: 'enforce', to: 'label' });
   t.strictSame(decide([fence('enforce'), fence('label')], facts).step, { from: 'enforce', to: 'label' });
   t.equal(decide([fence('label')], { ...facts, otherStages: ['enforce'] }).step, undefined, 'sidecars too');
   const { step } = decide([fence('accept')], facts);
   t.strictSame(step, { from: 'accept', to: 'observe' });
   t.equal(decide(OBSERVING, { ...facts, before: { step } }).step, step, 'it stands for a silent node');
-  t.equal(decide(OBSERVING, { ...facts, before: { step }, specified: 'label' }).step, undefined);
+  t.equal(decide(OBSERVING, { ...facts, before: { step }, specStage: 'label' }).step, undefined);
   t.equal(decide([fence('accept', { floor: 'accept' })], facts).step, undefined, 'a fence stops at its floor');
 });
 
 t.test('a forced opening outranks the spec until an operator has advanced the whole ring', async (t) => {
-  const facts = { specified: 'accept' } as const;
+  const facts = { specStage: 'accept' } as const;
   const { heldAt } = decide([fence('observe', { isHeld: true }), fence('observe')], facts);
   const held = { ...facts, before: { heldAt } };
   t.strictSame([decide(OBSERVING, held).heldAt, decide(OBSERVING, held).step], ['observe', undefined], 'over new pods');
@@ -115,13 +115,13 @@ t.test('a fence whose app has not gossiped yet holds nobody back', async (t) => 
   const starting = fence('observe', { starting: true, isSafe: false });
   const { stages, step } = decide([starting, fence('label')]);
   t.strictSame([stages, step], [['label'], { from: 'label', to: 'enforce' }]);
-  t.equal(decide([starting], { specified: 'accept' }).step, undefined);
+  t.equal(decide([starting], { specStage: 'accept' }).step, undefined);
 });
 
 t.test('a gap of two stages is closed, and never against a person', async (t) => {
   const stepOf = (fences: Fence[], stages: Stage[], change: Partial<StepFacts> = {}) => {
-    const { step } = decide(fences, { specified: undefined, before: { stages }, ...change });
-    return fences.map((one) => (step && mustTake(step, one) ? step.to : one.stage)).join();
+    const { step } = decide(fences, { specStage: undefined, before: { stages }, ...change });
+    return fences.map((one) => (step && needsStep(step, one) ? step.to : one.stage)).join();
   };
   const [low, high] = [fence('observe', { isSafe: false }), fence('enforce')];
   t.equal(stepOf([low, high], ['enforce']), 'enforce,enforce', 'a late fence catches up');
@@ -138,7 +138,7 @@ t.test('a gap of two stages is closed, and never against a person', async (t) =>
     'observe,accept',
   );
   t.equal(stepOf([low, { ...high, isRaised: true }], ['observe']), 'label,enforce');
-  t.equal(stepOf([low, high], ['enforce'], { specified: 'observe' }), 'observe,accept');
+  t.equal(stepOf([low, high], ['enforce'], { specStage: 'observe' }), 'observe,accept');
   t.equal(stepOf([fence('label', { isHeld: true }), high], ['enforce']), 'label,enforce', 'one stage is no gap');
 });
 
@@ -160,17 +160,17 @@ t.test('from any start the fences come within one stage at once, stay so, and co
         step,
         stages,
         heldAt,
-        goal: found,
-      } = decide(fences, { specified: undefined, ofPods: [configured], before });
+        target: found,
+      } = decide(fences, { specStage: undefined, podStages: [configured], before });
       before = { step, stages: [...stages], heldAt, configured, raisedTo: found?.raisedTo };
-      const moved = fences.filter((one) => step && mustTake(step, one));
+      const moved = fences.filter((one) => step && needsStep(step, one));
       if (step && isBelow(step.from, step.to) && moved.some(({ isHeld }) => isHeld)) return false;
       fences = fences.map((one) => (step && moved.includes(one) ? { ...one, stage: step.to, isRaised: false } : one));
       const indices = fences.map((one) => STAGE_INDEX[one.stage]);
       if (Math.max(...indices) - Math.min(...indices) > 1) return false;
     }
     const isFree = goal !== undefined && start.every(([, kind]) => kind === 'plain');
-    return before?.step === undefined && (!isFree || fences.every((one) => one.stage === endOf(goal)));
+    return before?.step === undefined && (!isFree || fences.every((one) => one.stage === finalStageOf(goal)));
   });
   t.strictSame(fc.check(walks, { seed: 1, numRuns: 5_000 }).counterexample, null);
 });

@@ -1,5 +1,10 @@
 import t from 'tap';
-import { CLASH_MS, keepRules, LOOK_MS, TEST_MS } from '../../../src/modes/run/host-rules.ts';
+import {
+  CONFLICT_CHECK_INTERVAL_MS,
+  maintainRules,
+  POLL_INTERVAL_MS,
+  SELF_TEST_INTERVAL_MS,
+} from '../../../src/modes/run/host-rules.ts';
 import { StartError } from '../../../src/proxy/contract.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
@@ -16,7 +21,7 @@ function keep() {
   };
   const logged: string[] = [];
   const say = (_fields: object, message: string) => void logged.push(message);
-  keepRules({
+  maintainRules({
     clock,
     log: { warn: say, error: say },
     path: {
@@ -28,7 +33,7 @@ function keep() {
       host.hasChanged = false;
       return hasChanged;
     },
-    findClash: async () => host.clash,
+    findConflict: async () => host.clash,
     async install() {
       host.installs++;
       if (!host.isAllowed) throw new StartError('no_net_admin', 'refused');
@@ -42,16 +47,16 @@ function keep() {
 
 t.test('rules are restored at the next look after a flush, and at the next test after other damage', async (t) => {
   const { clock, host, logged } = keep();
-  await clock.pass(10 * TEST_MS);
+  await clock.pass(10 * SELF_TEST_INTERVAL_MS);
   t.equal(host.installs, 0, 'no tool runs while all is well');
   host.hasTable = false;
-  await clock.pass(LOOK_MS);
+  await clock.pass(POLL_INTERVAL_MS);
   t.equal(host.hasTable, true);
   host.hasRoute = false;
-  await clock.pass(TEST_MS + LOOK_MS);
+  await clock.pass(SELF_TEST_INTERVAL_MS + POLL_INTERVAL_MS);
   t.equal(host.hasRoute, true);
   host.hasChanged = true;
-  await clock.pass(LOOK_MS);
+  await clock.pass(POLL_INTERVAL_MS);
   t.equal(host.installs, 3);
   matches(
     t,
@@ -63,23 +68,23 @@ t.test('rules are restored at the next look after a flush, and at the next test 
 
 t.test('a repair that fails is logged once, and tried again', async (t) => {
   const { clock, host, logged } = keep();
-  await clock.pass(LOOK_MS);
+  await clock.pass(POLL_INTERVAL_MS);
   Object.assign(host, { hasTable: false, isAllowed: false });
-  await clock.pass(10 * TEST_MS);
+  await clock.pass(10 * SELF_TEST_INTERVAL_MS);
   t.ok(host.installs > 1 && host.installs <= 11, `${host.installs} tries`);
   matches(t, logged, [/lacks CAP_NET_ADMIN/]);
   host.isAllowed = true;
-  await clock.pass(2 * TEST_MS);
+  await clock.pass(2 * SELF_TEST_INTERVAL_MS);
   t.equal(host.hasTable, true);
 });
 
 t.test('a clash that breaks no self-test is logged within a minute, and once', async (t) => {
   const { clock, host, logged } = keep();
-  await clock.pass(2 * CLASH_MS);
+  await clock.pass(2 * CONFLICT_CHECK_INTERVAL_MS);
   t.equal(host.installs, 0);
   host.clash = 'the uplink is a bridge';
-  await clock.pass(CLASH_MS + LOOK_MS);
+  await clock.pass(CONFLICT_CHECK_INTERVAL_MS + POLL_INTERVAL_MS);
   t.strictSame(logged, ["the fence's rules conflict with another program's: the uplink is a bridge"]);
-  await clock.pass(2 * CLASH_MS);
+  await clock.pass(2 * CONFLICT_CHECK_INTERVAL_MS);
   t.equal(logged.length, 1);
 });

@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { Stage } from '../../../src/core/policy/stage.ts';
-import { chooseLabel, confirms, mayWantAnother, type Voter } from '../../../src/modes/run/label-choice.ts';
+import { chooseLabel, confirmsLabel, mayChangeLabel, type Voter } from '../../../src/modes/run/label-choice.ts';
 
 const at = (stage: Stage, label: string, wantedLabel?: string | null): Voter => ({
   stage,
@@ -53,11 +53,11 @@ t.test('fences that started with different labels come together', async (t) => {
 t.test('a label is confirmed by all who were asked, and then stays from accept on', async (t) => {
   t.strictSame(
     [complete(WANTS), complete(), partial(WANTS), complete(WANTS, at('observe', 'app'))].map((poll) =>
-      confirms(poll, 'name'),
+      confirmsLabel(poll, 'name'),
     ),
     [true, false, false, false],
   );
-  t.strictSame([NEW, WANTS, at('observe', 'app', 'app'), at('accept', 'name', 'app')].map(mayWantAnother), [
+  t.strictSame([NEW, WANTS, at('observe', 'app', 'app'), at('accept', 'name', 'app')].map(mayChangeLabel), [
     true,
     true,
     false,

@@ -9,7 +9,7 @@ import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { resolveFence } from '../../../src/inputs/config/resolve.ts';
 import { configSchema } from '../../../src/inputs/config/schema.ts';
 import { openFilesLimit, openFilesNeeded } from '../../../src/modes/run/open-files.ts';
-import { createReadyChecks, MISSES_MAX, SILENT_TICKS_MAX } from '../../../src/modes/run/ready-checks.ts';
+import { createReadyChecks, FAILURES_MAX, HUNG_AFTER_TICKS } from '../../../src/modes/run/ready-checks.ts';
 import { createFakeClock, settle } from '../../base/process/fake-clock.ts';
 import { DIST } from '../../commands/cli/fence-process.ts';
 import { lacks, matches } from '../../matches.ts';
@@ -35,14 +35,14 @@ t.test('changes are logged once', async (t) => {
   let answer: readonly string[] = ['the app is not there'];
   const { lines, log } = recorder();
   const readiness = createReadyChecks([fence('a', async () => answer)], log);
-  t.strictSame(readiness.of('a'), ['not started yet']);
+  t.strictSame(readiness.notReady('a'), ['not started yet']);
   await readiness.check(SYSTEM_CLOCK);
   await readiness.check(SYSTEM_CLOCK);
-  t.strictSame(readiness.of('a'), ['the app is not there']);
+  t.strictSame(readiness.notReady('a'), ['the app is not there']);
   answer = [];
   await readiness.check(SYSTEM_CLOCK);
   await readiness.check(SYSTEM_CLOCK);
-  t.strictSame(readiness.of('a'), []);
+  t.strictSame(readiness.notReady('a'), []);
   t.strictSame(lines, ['warn a not ready: the app is not there', 'info a ready']);
 });
 
@@ -51,9 +51,9 @@ t.test('after the end nothing is ready', async (t) => {
   const readiness = createReadyChecks([fence('a', async () => [])], log);
   readiness.start(SYSTEM_CLOCK);
   await readiness.check(SYSTEM_CLOCK);
-  readiness.end('stopping');
+  readiness.stop('stopping');
   await readiness.check(SYSTEM_CLOCK);
-  t.strictSame(readiness.of('a'), ['stopping']);
+  t.strictSame(readiness.notReady('a'), ['stopping']);
   t.strictSame(lines, ['info a ready'], 'what is asked afterwards is not logged');
 });
 
@@ -66,8 +66,8 @@ t.test('forwarding needs no app, outlasts single misses, and goes on after the e
     seen.push(checks.notForwarding('a').join());
   }
   t.strictSame(seen, ['not started yet', 'no rules', '', '', '', 'gone', '']);
-  t.strictSame(checks.of('a'), ['no app']);
-  checks.end('stopping');
+  t.strictSame(checks.notReady('a'), ['no app']);
+  checks.stop('stopping');
   t.strictSame(checks.notForwarding('a'), []);
 });
 
@@ -89,8 +89,8 @@ t.test('readiness falls after several misses in a row, which do not wait for a l
   const readiness = createReadyChecks([fence('a', async () => answer)], log, 10_000);
   for (answer of [[], ['lost'], ['lost'], [], ['gone']]) await readiness.check(SYSTEM_CLOCK);
   t.strictSame(lines, ['info a ready']);
-  await startByHand(readiness)(MISSES_MAX - 1);
-  t.strictSame(readiness.of('a'), ['gone']);
+  await startByHand(readiness)(FAILURES_MAX - 1);
+  t.strictSame(readiness.notReady('a'), ['gone']);
 });
 
 t.test('a fence is checked at the longer interval only while it is ready', async (t) => {
@@ -116,18 +116,18 @@ t.test('a path that is slow stays ready; one that fails or hangs does not, and h
   const readiness = createReadyChecks([failing, slow], recorder().log);
   const pass = startByHand(readiness);
   await pass(2);
-  t.strictSame(readiness.of('a'), ['cannot determine readiness: EMFILE 2']);
-  t.strictSame(readiness.of('b'), ['not started yet']);
+  t.strictSame(readiness.notReady('a'), ['cannot determine readiness: EMFILE 2']);
+  t.strictSame(readiness.notReady('b'), ['not started yet']);
   answers.pop()?.([]);
   await settle();
-  await pass(SILENT_TICKS_MAX);
-  t.strictSame(readiness.of('b'), []);
+  await pass(HUNG_AFTER_TICKS);
+  t.strictSame(readiness.notReady('b'), []);
   await pass(1);
-  t.strictSame(readiness.of('b'), ['the data path is not responding']);
+  t.strictSame(readiness.notReady('b'), ['the data path is not responding']);
   t.equal(answers.length, 1, 'checks do not pile up');
   answers.pop()?.([]);
   await settle();
-  t.strictSame(readiness.of('b'), [], 'a late answer counts');
+  t.strictSame(readiness.notReady('b'), [], 'a late answer counts');
 });
 
 // Files that the bounds may open, against what the process may.

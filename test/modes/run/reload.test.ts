@@ -44,7 +44,7 @@ t.test('SIGHUP waits for no look of the watch', async (t) => {
     file,
     config,
     text,
-    take: (next) => reconfigureFences(next, []),
+    apply: (next) => reconfigureFences(next, []),
     log: log as unknown as Log,
   });
   watch.start();

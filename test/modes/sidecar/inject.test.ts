@@ -4,13 +4,13 @@ import fc from 'fast-check';
 import t from 'tap';
 import { jsonPatch } from '../../../src/modes/sidecar/changes.ts';
 import { injectPod, uninjectPod } from '../../../src/modes/sidecar/inject.ts';
-import type { Surroundings } from '../../../src/modes/sidecar/target.ts';
+import type { InjectionContext } from '../../../src/modes/sidecar/target.ts';
 import { lacks, matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 import { APP, applyPatch, configOf, type Json, LABELS, member, OPTIONS } from './pods.ts';
 
 /** The patched pod. Also checks that a second injection does nothing, and that the way back leads to `pod`. */
-function injected(pod: Json, options: object = {}, around: Surroundings = {}): Json {
+function injected(pod: Json, options: object = {}, around: InjectionContext = {}): Json {
   const result = injectPod(pod, { ...OPTIONS, ...options }, around);
   if (result.kind !== 'patched') throw new Error(JSON.stringify(result));
   const patched = applyPatch(pod, result.patch);
@@ -174,7 +174,7 @@ t.test('any label reaches the fence as it was written, and never the arguments o
 });
 
 t.test("only a sidecar whose ring nobody has named may take its app's label", async (t) => {
-  const takes = (annotations: object, around?: Surroundings) =>
+  const takes = (annotations: object, around?: InjectionContext) =>
     JSON.stringify(injected(member(annotations), {}, around).spec).includes('RINGFENCE_TAKE_APP_LABEL');
   t.equal(takes({}), true);
   t.equal(takes({ cluster: 'logs.{namespace}' }), false);
@@ -183,7 +183,7 @@ t.test("only a sidecar whose ring nobody has named may take its app's label", as
 });
 
 t.test('who is a member', async (t) => {
-  const kind = (pod: Json, around: Surroundings = {}) => injectPod(pod, OPTIONS, around).kind;
+  const kind = (pod: Json, around: InjectionContext = {}) => injectPod(pod, OPTIONS, around).kind;
   const unlabelled = (annotations: object, spec = {}) => member({ cluster: 'ring', ...annotations }, spec, {});
   t.equal(kind(unlabelled({})), 'no-member');
   t.equal(kind(unlabelled({}), { members: 'listing' }), 'patched');
@@ -199,7 +199,7 @@ t.test('who is a member', async (t) => {
 });
 
 t.test('a member that cannot have a sidecar is told why, and the way out', async (t) => {
-  const cases: [Json, RegExp, Surroundings?][] = [
+  const cases: [Json, RegExp, InjectionContext?][] = [
     [member({}, { hostNetwork: true }), /turn hostNetwork off/],
     [member({}, { os: { name: 'windows' } }), /needs Linux/],
     [member({ 'sidecar.istio.io/status': '{}' }), /Istio.*adding 7946 .*excludeInboundPorts/],

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import t from 'tap';
 import { stringify } from 'yaml';
-import { cutList, LARGE_CHARACTERS } from '../../../src/modes/sidecar/manifests/list-parts.ts';
+import { LARGE_CHARACTERS, splitList } from '../../../src/modes/sidecar/manifests/list-parts.ts';
 import { DIST } from '../../commands/cli/fence-process.ts';
 import { APP, member, OPTIONS, objectsOf, rewrite, workload } from './pods.ts';
 
@@ -32,7 +32,7 @@ for (const [form, text, sizes] of [
 ] as const) {
   t.test(`a large List with ${form} gets what its items get alone, and is restored`, async (t) => {
     t.strictSame(
-      cutList(text)?.parts.map(({ items }) => items),
+      splitList(text)?.parts.map(({ items }) => items),
       sizes,
     );
     const injected = rewrite(text).text;

@@ -5,7 +5,7 @@ import type { ConfigFile } from '../../../src/inputs/config/schema.ts';
 import type { PatchOperation } from '../../../src/modes/sidecar/changes.ts';
 import {
   type ManifestOptions,
-  type Rewritten,
+  type RewriteResult,
   rewriteManifests,
 } from '../../../src/modes/sidecar/manifests/manifests.ts';
 
@@ -45,7 +45,7 @@ export function configOf(pod: Json, env: Record<string, string> = {}): ConfigFil
   return parseConfig(pod.metadata.annotations['ringfence.dev/config'], 'config', { NAMESPACE: 'traces', ...env }).file;
 }
 
-export function rewrite(input: string | Json[], options: Partial<ManifestOptions> = {}): Rewritten {
+export function rewrite(input: string | Json[], options: Partial<ManifestOptions> = {}): RewriteResult {
   const text = typeof input === 'string' ? input : input.map((one) => stringify(one, { version: '1.1' })).join('---\n');
   return rewriteManifests([{ name: 'in.yaml', text }], { ...OPTIONS, ...options });
 }

@@ -7,8 +7,8 @@ import { matchesSelector } from '../../../src/inputs/kubernetes/selector.ts';
 import { withValue } from '../../../src/modes/sidecar/changes.ts';
 import { injectPod, type Patched } from '../../../src/modes/sidecar/inject.ts';
 import { decide, type Policy } from '../../../src/modes/webhook/decide.ts';
-import { followNamespaces, LOOKUP_MAX_MS } from '../../../src/modes/webhook/namespaces.ts';
-import { answerReview, type NewPod, readReview } from '../../../src/modes/webhook/review.ts';
+import { createNamespaceLookup, LOOKUP_TIMEOUT_MS } from '../../../src/modes/webhook/namespaces.ts';
+import { type NewPod, readReview, reviewResponse } from '../../../src/modes/webhook/review.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { lacks, matches } from '../../matches.ts';
 import { APP, INJECT, member, reviewOf, SKIPPED } from './pods.ts';
@@ -53,8 +53,8 @@ t.test('an unfit member is skipped or denied, with its reason', async (t) => {
     matches(t, why, words);
     matches(t, why, /^the pod [ -~]+$/);
     t.strictSame(patch, [{ op: 'add', path: '/metadata/annotations', value: { [SKIPPED]: why } }]);
-    matches(t, answerReview('u', skipped), { response: { uid: 'u', allowed: true, warnings: [words] } });
-    const denied = answerReview('u', decideOn(pod, namespace, { unfit: 'deny' }));
+    matches(t, reviewResponse('u', skipped), { response: { uid: 'u', allowed: true, warnings: [words] } });
+    const denied = reviewResponse('u', decideOn(pod, namespace, { unfit: 'deny' }));
     matches(t, denied, { response: { uid: 'u', allowed: false, status: { code: 403, message: why } } });
   }
 });
@@ -134,12 +134,12 @@ t.test('a silent API server does not hold a review', async (t) => {
   const clock = createFakeClock();
   const get: KubernetesApi['get'] = (_path, _query, _take, signal) =>
     new Promise((_, reject) => signal?.addEventListener('abort', () => reject(signal.reason)));
-  const namespaces = followNamespaces({ api: { get } as KubernetesApi, clock, onProblem() {} });
+  const namespaces = createNamespaceLookup({ api: { get } as KubernetesApi, clock, onProblem() {} });
   const refused = t.rejects(
     namespaces.find('traces', () => true),
     /namespace traces within 3 s/,
   );
-  await clock.pass(LOOKUP_MAX_MS);
+  await clock.pass(LOOKUP_TIMEOUT_MS);
   await refused;
 });
 

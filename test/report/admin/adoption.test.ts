@@ -77,7 +77,7 @@ t.test('in full: every other stage with who stands against it, and what is known
     { kind: 'dns', name: 'ring.example\n', lastSuccessMs: 1_000, problem: undefined, addresses: 3 } as const,
   ];
   const fallbacks = () => [{ name: 'b\u0007', address: '10.0.0.2', lastMs: 2_000 }];
-  const asked = knownFence({ adoption: { admission: { sources }, evidence: { fallbacks } } });
+  const asked = knownFence({ adoption: { admission: { sources }, evidence: { labelRegressions: fallbacks } } });
   const fence = (await get('/api/v1/adoption', asked)).value.fences[0];
   matches(t, fence, {
     next: 'label',
@@ -169,7 +169,9 @@ async function statusOf(fence: FenceState): Promise<FenceStatus | undefined> {
 
 t.test('the status has the next step, and says loudly what is not protected', async (t) => {
   const fallbacks = () => [{ name: undefined, address: '10.0.0.2', lastMs: 2_000 }];
-  const status = await statusOf(knownFence({ adoption: { evidence: { fallbacks, ambiguous: () => 2 } } }));
+  const status = await statusOf(
+    knownFence({ adoption: { evidence: { labelRegressions: fallbacks, ambiguous: () => 2 } } }),
+  );
   matches(t, status?.adoption, {
     origin: 'config',
     auto: false,

@@ -7,7 +7,7 @@ import { PassThrough } from 'node:stream';
 import t, { type Test } from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { callAdmin, whyUnanswered } from '../../../src/commands/cli/client/admin.ts';
-import { createGatewayAsker } from '../../../src/modes/leader/gather.ts';
+import { createGatewayClient } from '../../../src/modes/leader/collect-reports.ts';
 import { SIGNATURE_HEADER, signReport } from '../../../src/modes/leader/messages.ts';
 import { validTokens, type WriteToken } from '../../../src/report/admin/auth.ts';
 import { FORMER_TOKEN_LIFE_MS, FORMER_TOKENS_MAX, GatewayToken } from '../../../src/report/admin/gateway-token.ts';
@@ -97,7 +97,7 @@ t.test('a gateway with a fixed token is understood both ways, until that token e
       { address: { address: '127.0.0.1', port: 0 }, writeToken, isForPeers: true },
     );
     t.teardown(stop);
-    const ask = createGatewayAsker(address.port, client, SYSTEM_CLOCK);
+    const ask = createGatewayClient(address.port, client, SYSTEM_CLOCK);
     const call = { admin: `http://127.0.0.1:${address.port}`, path: '/api/v1/stage', token: client, signs: true };
     return async () => [
       await ask('127.0.0.1', []),
@@ -127,7 +127,7 @@ t.test("the next token is tried after the code wrong_token, or an earlier releas
     await once(server.listen(0, '127.0.0.1'), 'listening');
     t.teardown(() => void server.close());
     const { port } = server.address() as AddressInfo;
-    await createGatewayAsker(port, token, SYSTEM_CLOCK)('127.0.0.1', []);
+    await createGatewayClient(port, token, SYSTEM_CLOCK)('127.0.0.1', []);
     t.equal(paths.splice(0).length, tries, `the leader: ${refusal.error}`);
     await callAdmin({ admin: `http://127.0.0.1:${port}`, path: '/api/v1/stage', token, body: {} }).catch(whyUnanswered);
     t.equal(paths.length, tries, `a command: ${refusal.error}`);

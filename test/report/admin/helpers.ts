@@ -52,8 +52,8 @@ export function adminFence(change: StateChange = {}, more: MachineChange = {}): 
     refresh: async () => {},
     apply: async () => {},
     onChange: (made) => changes.push(made),
-    keep: async () => {},
-    onWaits: () => {},
+    persist: async () => {},
+    onWaitReason: () => {},
   });
   const settings = { ...labelModes, unterminatedTls: 'reject', shield: true } as const;
   const peer = { admitted: true, proven: false, foreign: false };
@@ -72,7 +72,7 @@ export function adminFence(change: StateChange = {}, more: MachineChange = {}): 
     context: { peers: { records: () => [PEER], evictions: () => 0 } },
     rejections: {
       rejections: (limit) => [REJECTION].slice(0, limit),
-      leftOut: () => 4,
+      skippedCount: () => 4,
       foreignLabels: () => [{ label: 'green', count: 1, lastMs: 2_000 }],
       foreignPeers: () => new Set(['10.0.0.9']),
     },

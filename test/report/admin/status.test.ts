@@ -81,8 +81,9 @@ t.test('the status says whom the app sends to although they left', async (t) => 
   const row = (i: number) => ({ name: 'a\n', address: `10.0.0.${i}`, leftMs: 1_000, lastMs: 4_000 });
   const of = async (count: number) => {
     const leftListing = () => Array.from({ length: count }, (_, i) => row(i + 1));
-    const { notes: said } = (await statusOf(processOf(adminFence({ adoption: { evidence: { leftListing } } }))))
-      .fences[0] ?? {
+    const { notes: said } = (
+      await statusOf(processOf(adminFence({ adoption: { evidence: { staleDestinations: leftListing } } })))
+    ).fences[0] ?? {
       notes: [],
     };
     return said.filter((note) => note.includes('STALE'));
@@ -95,7 +96,7 @@ t.test('the status says whom the app sends to although they left', async (t) => 
   const fence = adminFence({
     config: { sources: [{ kind: 'pods', name: 'blue' }] },
     adoption: {
-      evidence: { leftListing: () => [row(1)] },
+      evidence: { staleDestinations: () => [row(1)] },
       admission: { sources: () => [{ ...NAME, kind: 'pods', name: 'blue', addresses: 0 }] },
     },
   });

@@ -16,7 +16,7 @@ import { processOf } from '../admin/helpers.ts';
 import { objectOf, overNodes, overviewAt, RING, SILENT, troubledFence } from './scenes.ts';
 
 const well = () => troubledFence('enforce', []);
-const ANSWERS = { ...SILENT, isFresh: true, silence: undefined };
+const ANSWERS = { ...SILENT, isFresh: true, whyUnresponsive: undefined };
 
 t.test('a worse verdict has a higher rank, and whatever needs a person has a remedy', async (t) => {
   const ranks = Object.values(FINDINGS).flatMap(({ verdict }) => (verdict ? VERDICT_KINDS.indexOf(verdict) : []));

@@ -28,7 +28,7 @@ export const UNFENCED = {
   name: 'prod-8',
   address: '10.0.0.8',
   isApp: false,
-  isProven: true,
+  hasLastingProof: true,
   cause: { code: 'unfenced', endsAt: 'accept' },
 } as const;
 
@@ -87,14 +87,20 @@ export function idleFence(stage: Stage): FenceState {
 export const overviewAt = (state: ProcessState) =>
   overviewOf(state, { admin: { address: '127.0.0.1', port: 9_746 }, takesToken: true });
 
-export const SILENT: NodeFacts = { node: 'n9', waiting: [], report: undefined, isFresh: false, silence: 'it is down' };
+export const SILENT: NodeFacts = {
+  node: 'n9',
+  waiting: [],
+  report: undefined,
+  isFresh: false,
+  whyUnresponsive: 'it is down',
+};
 
 /** The object's status, as it is read back from the API server. */
 export function objectOf(nodes: readonly NodeFacts[], change: Partial<RingFacts> = {}): RingStatus {
   const { status } = ringStatusOf({
     ...{ nowMs: 0, wallMs: 0, ring: RING, installation: 'a', generation: 1, app: 'tempo', pods: nodes.length, nodes },
-    ...{ written: {}, spec: {}, refusal: undefined, before: undefined, settling: undefined, ofPods: [undefined] },
-    labelFacts: { ring: RING, isWritten: false, configuredStages: [], before: {}, othersWith: () => [] },
+    ...{ rawSpec: {}, spec: {}, specError: undefined, before: undefined, settling: undefined, podStages: [undefined] },
+    labelFacts: { ring: RING, hasExplicitName: false, configuredStages: [], before: {}, othersWith: () => [] },
     ...change,
   });
   return readStatus(JSON.parse(JSON.stringify(status))) as RingStatus;
@@ -121,12 +127,17 @@ export async function overNodes(
     const follower = new Follower({
       isPlacedHere: async () => false,
       ...{ clock: createFakeClock(), node, notReady, rings: () => rings.list(), gateway: () => gateway },
-      ...{ ask: async () => 'nobody answers', statusOf: () => undefined, isLed: () => true, isNew: () => false },
+      ...{
+        queryGateway: async () => 'nobody answers',
+        statusOf: () => undefined,
+        hasLeader: () => true,
+        isNew: () => false,
+      },
       localPods: () => [],
     });
-    const { body } = await follower.answer('{"nonce":"n","rosters":[]}', 'token');
+    const { body } = await follower.handleReportRequest('{"nonce":"n","rosters":[]}', 'token');
     const [report] = reportSchema.parse(JSON.parse(body)).rings;
-    nodes.push({ node, report, waiting: [], isFresh: true, silence: undefined });
+    nodes.push({ node, report, waiting: [], isFresh: true, whyUnresponsive: undefined });
   }
   const object = objectOf(hasSilentNode ? [...nodes, SILENT] : nodes);
   rings = [object, ...others].flatMap((status) => clusterRingOf(status) ?? []);

@@ -1,7 +1,7 @@
 /** Sidecars and gateways give the same answers in their metrics. */
 import t from 'tap';
 import type { FenceState } from '../../../src/control/fence/state.ts';
-import { withLabelOf } from '../../../src/modes/run/ring-label.ts';
+import { withLabelOf } from '../../../src/modes/run/sidecar-labels.ts';
 import { changed } from '../../control/fence/state-kit.ts';
 import { ringsOf } from '../../control/ring/rings-kit.ts';
 import { parseMetrics, sumMetric } from '../../lab/metrics.ts';

@@ -342,7 +342,7 @@ t.test('each name of admit.dns has its series from the start', async (t) => {
   const never = { kind: 'dns', name: 'late.test', lastSuccessMs: 0, problem: 'SERVFAIL', addresses: 0 } as const;
   const left = { name: undefined, address: '10.0.0.1', leftMs: 1_000, lastMs: 4_000 };
   const { fence } = fenceState({
-    adoption: { admission: { sources: () => [never, RING_NAME] }, evidence: { leftListing: () => [left, left] } },
+    adoption: { admission: { sources: () => [never, RING_NAME] }, evidence: { staleDestinations: () => [left, left] } },
   });
   const page = parsePage(await sidecarMetrics([fence]).render());
   const series = (metric: string, name: string) =>

@@ -5,7 +5,7 @@ import { networkInterfaces } from 'node:os';
 import type { FenceEnv } from '../../../src/control/fence/parts.ts';
 import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
 import type { GatewayNode } from '../../../src/modes/assembly/gateway-node.ts';
-import type { NamespaceListener, Namespaces } from '../../../src/modes/gateway/node/namespaces.ts';
+import type { NetnsListener, NetworkNamespaces } from '../../../src/modes/gateway/node/network-namespaces.ts';
 import type { PodKernel } from '../../../src/modes/gateway/node/pod-kernel.ts';
 import type { ConfigWatch } from '../../../src/modes/run/reload.ts';
 import { StartError } from '../../../src/proxy/contract.ts';
@@ -68,7 +68,7 @@ export class SimulatedGatewayNode implements GatewayNode {
     };
   }
 
-  watchNamespaces({ onChange }: NamespaceListener): Namespaces {
+  watchNamespaces({ onChange }: NetnsListener): NetworkNamespaces {
     const { pods, podListeners } = this.#node;
     const notify = () => this.#process.after(1, onChange);
     return {
@@ -115,7 +115,7 @@ export class SimulatedGatewayNode implements GatewayNode {
       // No other program takes a gossip port here.
       watchPorts: () => ({ isTaken: () => false, close() {} }),
       installRules: () => setRules(true),
-      leaveOnlyWatch: async () => void (await setRules(false)),
+      installWatchRulesOnly: async () => void (await setRules(false)),
       removeRules: () => setRules(false),
       startAdmin: async (state, options) => this.#serve(sandbox, state, options),
       close() {},

@@ -5,7 +5,7 @@
 
 import { type Text, type Tone, toned } from '../../../base/terminal/text.ts';
 import type { WriteToken } from '../../../report/admin/auth.ts';
-import type { Advice, Knocks, Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
+import type { Advice, ForeignTraffic, Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
 import { callAdmin, fieldsOf } from './admin.ts';
 
 /** The flags that select a fence or a ring. */
@@ -52,7 +52,7 @@ export function chosenVerdict(overview: Overview | undefined, choice: Choice): V
   return (choice.fence ?? choice.ring) === undefined ? overview?.verdict : chosenRings(overview, choice)[0]?.verdict;
 }
 
-type AnyAnswer = Verdict | Knocks | Advice;
+type AnyAnswer = Verdict | ForeignTraffic | Advice;
 
 const TONES: Readonly<Record<AnyAnswer['kind'], Tone>> = {
   ...{ own: 'good', no_merge_seen: 'good', unsure: 'warn', split: 'bad', merged: 'bad', cut_off: 'bad' },

@@ -14,8 +14,14 @@ import { ApiError } from '../../../inputs/kubernetes/api-error.ts';
 import { listNamespaces } from '../../../inputs/kubernetes/namespace-watch.ts';
 import { MEMBER_LABEL } from '../../../modes/gateway/known-apps.ts';
 import { listMembers } from '../../../modes/gateway/member-watch.ts';
-import type { KnownPod } from '../../../modes/gateway/plan.ts';
-import { type Member, nameOf, type Survey, surveyPods, withNamespaces } from '../../../modes/gateway/survey.ts';
+import type { PodFacts } from '../../../modes/gateway/plan.ts';
+import {
+  qualifiedName,
+  type Survey,
+  type SurveyedMember,
+  surveyPods,
+  withNamespaces,
+} from '../../../modes/gateway/survey.ts';
 import { nameList } from '../../../report/findings/words.ts';
 import { readGatewayFile } from '../config.ts';
 
@@ -50,7 +56,7 @@ export function openApi(file: string, { api }: GatewayFile): WritableApi {
 export async function readPods(
   api: KubernetesApi,
   { selector, namespaces }: GatewayFile,
-): Promise<readonly KnownPod[]> {
+): Promise<readonly PodFacts[]> {
   try {
     const pods = await listMembers(api, { selector, namespaces });
     return withNamespaces(pods, await listNamespaces(api, namespaces));
@@ -65,7 +71,7 @@ function toJson({ rings, others }: Survey): object {
     namespace: pod.namespace,
     name: pod.name,
     node: pod.node ?? null,
-    why: plan.alone?.why ?? null,
+    why: plan.skipped?.why ?? null,
     warnings: plan.warnings,
     unfencedPorts: unfencedPorts.map(({ port, advice }) => ({ port, advice })),
   });
@@ -99,8 +105,8 @@ function formatSurvey({ rings, others }: Survey, { selector, namespaces }: Gatew
     return `No pod in ${where} has the labels ${labels}: set gateway.selector to match the members' pod labels.`;
   }
   const fenced = new Set(rings.flatMap(({ members }) => members.filter(({ fence }) => fence).map(({ pod }) => pod)));
-  const width = Math.max(...[...pods, ...siblingPods].map((pod) => nameOf(pod).length));
-  const line = ({ pod }: Pick<Member, 'pod'>, text: string) => `  ${nameOf(pod).padEnd(width)}  ${text}`;
+  const width = Math.max(...[...pods, ...siblingPods].map((pod) => qualifiedName(pod).length));
+  const line = ({ pod }: Pick<SurveyedMember, 'pod'>, text: string) => `  ${qualifiedName(pod).padEnd(width)}  ${text}`;
   const parts = [
     [`${fenced.size} of ${count(pods.size, 'pod')} would be fenced, in ${count(rings.length, 'ring')}`],
     ...rings.map(({ cluster, members, siblings, doubt }) => [
@@ -115,28 +121,28 @@ function formatSurvey({ rings, others }: Survey, { selector, namespaces }: Gatew
     ]),
     ...(others.length === 0
       ? []
-      : [['Not in any known ring:', ...others.map((one) => line(one, `NO FENCE: ${one.plan.alone?.why}`))]]),
+      : [['Not in any known ring:', ...others.map((one) => line(one, `NO FENCE: ${one.plan.skipped?.why}`))]]),
   ];
   return parts.map((lines) => lines.map((text) => text.replace(/[^\x20-\x7e]/g, '?')).join('\n')).join('\n\n');
 }
 
 /** Lists each port once, because all pods of a workload have the same ports. */
-function unfencedPortLines(members: readonly Member[]): string[] {
+function unfencedPortLines(members: readonly SurveyedMember[]): string[] {
   const all = members.flatMap(({ pod, unfencedPorts }) => unfencedPorts.map((one) => ({ ...one, pod })));
   return groups(all, ({ port, advice }) => `${port} ${advice}`).map((same) => {
     const [{ port, isWan, advice }] = same;
-    const pods = nameList(same.map(({ pod }) => nameOf(pod)));
+    const pods = nameList(same.map(({ pod }) => qualifiedName(pod)));
     return `  ${isWan ? 'NOTE' : 'WARNING'}: gossip port ${port} of ${pods} gets no fence. ${advice}.`;
   });
 }
 
-function memberText({ pod, port, fence, plan }: Member): string {
-  if (fence === undefined) return `NO FENCE: ${plan.alone?.why}`;
+function memberText({ pod, port, fence, plan }: SurveyedMember): string {
+  if (fence === undefined) return `NO FENCE: ${plan.skipped?.why}`;
   const upTo = (fence.goal ?? 'enforce') === 'enforce' ? '' : ` up to ${fence.goal}`;
   return `port ${port}, stage ${stageOf(fence) ?? 'determined at startup'}${upTo}, on ${pod.node}`;
 }
 
-function siblingText({ pod, port, fence, plan }: Member): string {
-  const then = fence === undefined ? `without a fence: it ${plan.alone?.why}` : `with a fence, on ${pod.node}`;
+function siblingText({ pod, port, fence, plan }: SurveyedMember): string {
+  const then = fence === undefined ? `without a fence: it ${plan.skipped?.why}` : `with a fence, on ${pod.node}`;
   return `a member if it listens on port ${port}, then ${then}`;
 }

@@ -11,8 +11,8 @@ import { formatAddress, parseAddress } from '../../../core/protocol/address.ts';
 import { GatewayAssembly } from '../../../modes/assembly/gateway.ts';
 import type { GatewayNode } from '../../../modes/assembly/gateway-node.ts';
 import { listensIn } from '../../../modes/gateway/listeners.ts';
-import { createNamespaces, hasOwnNamespace } from '../../../modes/gateway/node/namespaces.ts';
-import { readResults } from '../../../modes/gateway/node/node-addresses.ts';
+import { hasOwnNamespace, watchNetworkNamespaces } from '../../../modes/gateway/node/network-namespaces.ts';
+import { readCniResults } from '../../../modes/gateway/node/node-addresses.ts';
 import { openPodKernel } from '../../../modes/gateway/node/pod-kernel.ts';
 import { watchConfig } from '../../../modes/run/reload.ts';
 import { StartError } from '../../../proxy/contract.ts';
@@ -70,20 +70,20 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
           config,
           text,
           log,
-          async take(next) {
+          async apply(next) {
             onChange(expectGateway(file, next));
             return undefined;
           },
         }),
       watchNamespaces: (listener) =>
-        createNamespaces({
+        watchNetworkNamespaces({
           ...listener,
           directory: flags.netns,
           clock,
           addressesIn: (path) => addressesIn(calls, path),
         }),
       hasOwnNamespace: () => hasOwnNamespace(flags.netns),
-      readCniResults: () => readResults(flags.cniResults),
+      readCniResults: () => readCniResults(flags.cniResults),
       listens: (path, port) => listensIn(calls, path, port),
       openPod: (path) => openPodKernel(calls, path),
       startAdmin: openAdmin,

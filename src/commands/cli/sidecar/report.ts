@@ -3,25 +3,25 @@
 import { oneLine } from '../../../base/process/exit.ts';
 import { ANNOTATION_PREFIX } from '../../../inputs/kubernetes/pod.ts';
 import type { FencedRing } from '../../../modes/sidecar/configuration.ts';
-import type { ManifestOptions, Outcome, Rewritten } from '../../../modes/sidecar/manifests/manifests.ts';
+import type { ManifestOptions, RewriteResult, WorkloadOutcome } from '../../../modes/sidecar/manifests/manifests.ts';
 import { titleOf } from '../../../modes/sidecar/manifests/objects.ts';
 import { POD_SECURITY_LABEL } from '../../../modes/sidecar/obstacles.ts';
-import { injectedWith } from '../../../modes/sidecar/placement.ts';
-import { isListenMode, SOME_NAMESPACE } from '../../../modes/sidecar/target.ts';
+import { injectedWith } from '../../../modes/sidecar/pod-parts.ts';
+import { isListenMode, UNKNOWN_NAMESPACE } from '../../../modes/sidecar/target.ts';
 import { DEFAULT_IMAGE } from './flags.ts';
 
 function line(word: string, text: string): string {
   return `${word.padEnd(10)} ${oneLine(text)}`;
 }
 
-export function refusalLines(unfit: readonly Outcome[]): string[] {
+export function refusalLines(unfit: readonly WorkloadOutcome[]): string[] {
   return [
     ...grouped(unfit, ({ why = '' }) => [why]).map((text) => line('REFUSED', text)),
     'ringfence: inject: nothing was written. Use --unfit skip to leave these workloads unchanged and inject the others',
   ];
 }
 
-export function reportLines({ outcomes, missed, roles }: Rewritten, options: ManifestOptions): string[] {
+export function reportLines({ outcomes, missed, roles }: RewriteResult, options: ManifestOptions): string[] {
   return [
     ...outcomes.map((outcome) => line(outcome.action === 'unfit' ? 'SKIPPED' : outcome.action, outcomeText(outcome))),
     ...roles.added.map((role) =>
@@ -37,7 +37,10 @@ export function reportLines({ outcomes, missed, roles }: Rewritten, options: Man
 }
 
 /** Workloads with the same message share one line. */
-function grouped(outcomes: readonly Outcome[], wordsOf: (outcome: Outcome) => readonly string[]): string[] {
+function grouped(
+  outcomes: readonly WorkloadOutcome[],
+  wordsOf: (outcome: WorkloadOutcome) => readonly string[],
+): string[] {
   const titles = new Map<string, string[]>();
   for (const outcome of outcomes) {
     for (const words of new Set(wordsOf(outcome)))
@@ -48,7 +51,7 @@ function grouped(outcomes: readonly Outcome[], wordsOf: (outcome: Outcome) => re
   );
 }
 
-function outcomeText({ workload: { object, target }, sidecar, why }: Outcome): string {
+function outcomeText({ workload: { object, target }, sidecar, why }: WorkloadOutcome): string {
   const title = titleOf(object);
   if (sidecar === undefined) return why === undefined ? `the sidecar of ${title}` : `${title} ${why}`;
   const { stage, 'config-map': configMap } = target.values;
@@ -61,7 +64,7 @@ function ringText({ cluster, port, admit: { dns = [], cidrs = [], pods } = {} }:
   return `ring ${cluster}, port ${port}, allows ${rules.join(' and ') || 'everyone'}`;
 }
 
-function notes(outcomes: readonly Outcome[], { uninject }: ManifestOptions): string[] {
+function notes(outcomes: readonly WorkloadOutcome[], { uninject }: ManifestOptions): string[] {
   const fenced = outcomes.filter(({ sidecar }) => sidecar !== undefined).map(({ workload }) => workload.target);
   const removes = outcomes.some(({ action }) => action === 'removed');
   const all: [applies: boolean | undefined, text: string][] = [
@@ -74,8 +77,8 @@ function notes(outcomes: readonly Outcome[], { uninject }: ManifestOptions): str
       'Use kubectl replace: kubectl apply removes only what an earlier apply added.',
     ],
     [
-      fenced.some(({ around }) => around.namespace === undefined),
-      `${SOME_NAMESPACE} stands for the namespace in which the pod will run.`,
+      fenced.some(({ context }) => context.namespace === undefined),
+      `${UNKNOWN_NAMESPACE} stands for the namespace in which the pod will run.`,
     ],
     [uninject && !removes, 'There was no sidecar to remove.'],
     [
@@ -88,7 +91,7 @@ function notes(outcomes: readonly Outcome[], { uninject }: ManifestOptions): str
     ],
     [
       fenced.some(
-        (target) => !isListenMode(target) && target.around.namespaceLabels?.[POD_SECURITY_LABEL] === undefined,
+        (target) => !isListenMode(target) && target.context.namespaceLabels?.[POD_SECURITY_LABEL] === undefined,
       ),
       'The Pod Security levels baseline and restricted reject these pods (NET_ADMIN, NET_RAW). The error appears only in the events of their ReplicaSet or other owner. Check first: kubectl get namespaces -L ' +
         POD_SECURITY_LABEL,

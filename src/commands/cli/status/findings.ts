@@ -7,7 +7,7 @@ import { type Block, field, paragraph, render } from '../../../base/terminal/lay
 import { withReminder } from '../../../base/terminal/print.ts';
 import { styleOf } from '../../../base/terminal/style.ts';
 import { type Text, type Tone, toned } from '../../../base/terminal/text.ts';
-import { isLiving } from '../../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
 import type { RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
 import { againstLines, fieldsOf, listOf, textOf } from '../client/admin.ts';
@@ -62,7 +62,7 @@ const FOREIGNERS_MAX = 5;
 export function belongingLines(ring: RingOverview | undefined, said: Verdict | undefined, width: number): Block[] {
   if (ring === undefined) return [];
   const named = ring.members.rows
-    .filter((member) => member.belongs === 'foreign' && isLiving(member))
+    .filter((member) => member.belongs === 'foreign' && isAliveOrSuspect(member))
     .slice(0, FOREIGNERS_MAX);
   const more = ring.living.foreign - named.length;
   return [

@@ -2,13 +2,13 @@
 
 import { type Block, field, paragraph } from '../../../base/terminal/layout.ts';
 import { count, type Text, toned } from '../../../base/terminal/text.ts';
-import { isLiving } from '../../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import type {
   Arrival,
   Merge,
   NextStep,
-  Outsider,
   RingOverview,
+  UnknownPeer,
   Verdict,
 } from '../../../report/admin/overview/model.ts';
 import type { FenceStatus } from '../../../report/admin/status.ts';
@@ -84,7 +84,7 @@ function alarmLine({ cluster, members, at, text }: Arrival): Block {
 /** Members of this ring that have no fence, or have stopped sending the label. */
 function memberLines({ ring, fences }: ShownRing): Block[] {
   const unfenced = ring.members.rows
-    .filter((member) => member.fence === 'none' && member.belongs !== 'foreign' && isLiving(member))
+    .filter((member) => member.fence === 'none' && member.belongs !== 'foreign' && isAliveOrSuspect(member))
     .map(({ name }) => name);
   const fellBack = fences
     .flatMap(({ adoption }) => listOf(fieldsOf(adoption)['fallbacks']).map(fieldsOf))
@@ -102,7 +102,7 @@ function memberLines({ ring, fences }: ShownRing): Block[] {
 
 function deniedLines({ outsiders, knocks }: RingOverview): Block[] {
   if (outsiders.total === 0) return [];
-  const who = ({ name, address, cluster }: Outsider) =>
+  const who = ({ name, address, cluster }: UnknownPeer) =>
     `${name === null ? '' : `${name} `}${address} (${cluster === null ? 'no label' : `label ${cluster}`})`;
   const senders = `Traffic from ${namesText(outsiders.rows.map(who), outsiders.total)}`;
   if (outsiders.rows.every(({ letIn }) => letIn === 0)) return [line('rejected', `${senders}.`)];

@@ -9,7 +9,7 @@ import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { table } from '../../../base/terminal/table.ts';
 import { clipped, count, type Text, toned } from '../../../base/terminal/text.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
-import type { AwayOverview, MemberRow, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
+import type { DowntimeOverview, MemberRow, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
 import { findingsAt, findingText } from '../client/findings.ts';
 import { belongsText, shortOf } from '../client/overview.ts';
 import { firstOf, NAME_MAX_CHARS, namesText, readinessTone } from './findings.ts';
@@ -53,7 +53,7 @@ function urgencyOf({ verdict, merge, problems, ladder }: RingOverview): number {
 }
 
 /** Formats recent fence downtime. Older releases do not report it. */
-export function awayLines(away: AwayOverview | null | undefined, nowMs: number): Block[] {
+export function awayLines(away: DowntimeOverview | null | undefined, nowMs: number): Block[] {
   if (away === null || away === undefined) return [];
   const ago = agoText(away.until, nowMs);
   return [paragraph('', [toned('warn', 'FENCE DOWNTIME'), `: ${away.head}, until ${ago}. ${away.text}`], 2)];

@@ -4,8 +4,8 @@ import { styleOf, type Terminal } from '../../../base/terminal/style.ts';
 import { draw, type Text, toned } from '../../../base/terminal/text.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
 import type {
-  AwayOverview,
   Bounded,
+  DowntimeOverview,
   Overview,
   RingOverview,
   ShownFinding,
@@ -128,7 +128,7 @@ function rowFacts<Row>({ total, rows }: Bounded<Row>, factOf: (row: Row) => Fact
 /**
  * This is printed again after each new period of downtime, but not when an old one drops out of the last hour's total.
  */
-function awayFact(away: AwayOverview): Fact {
+function awayFact(away: DowntimeOverview): Fact {
   return { key: 'away', text: [away.isLong ? toned('bad', 'PROBLEM: ') : '', awayText(away)], version: away.until };
 }
 

@@ -4,8 +4,8 @@ import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { table } from '../../../base/terminal/table.ts';
 import { count, type Text, timeOfDay, toned } from '../../../base/terminal/text.ts';
 import type {
-  AwayOverview,
   Bounded,
+  DowntimeOverview,
   MemberRow,
   Obstacle,
   Overview,
@@ -25,14 +25,14 @@ export function problemLine(problem: string): Block {
 }
 
 /** Formats recent fence downtime. Older releases do not report it. */
-export function awayLines(away: AwayOverview | null | undefined): Block[] {
+export function awayLines(away: DowntimeOverview | null | undefined): Block[] {
   if (!away) return [];
   return [
     away.isLong ? paragraph(toned('bad', '! '), awayText(away)) : paragraph(toned('dim', 'note: '), awayText(away)),
   ];
 }
 
-export function awayText({ head, until, text }: AwayOverview): string {
+export function awayText({ head, until, text }: DowntimeOverview): string {
   return `${head}. This ended at ${timeOfDay(until)} UTC. ${text}`;
 }
 

@@ -7,7 +7,7 @@ import { endpointKey } from '../../../core/gossip/gossip.ts';
 import {
   type GossipSigns,
   hasVanished,
-  isLiving,
+  isAliveOrSuspect,
   type MemberState,
   type MemberView,
 } from '../../../core/gossip/members.ts';
@@ -115,7 +115,7 @@ export interface Evidence extends GossipSigns {
   /** Undefined if gossip lists no member at the address. */
   readonly state: MemberState | undefined;
   /** When gossip last mentioned it. */
-  readonly namedMs: number;
+  readonly lastMentionedMs: number;
   /** When its state or its address last changed. */
   readonly changedMs?: number;
   readonly listed: boolean;
@@ -138,7 +138,7 @@ export interface Evidence extends GossipSigns {
    */
   readonly ownMs: number;
   /** Whether `ownMs` is within memory.window. */
-  readonly showsLabel: boolean;
+  readonly hasRecentOwnLabel: boolean;
   /** Its unlabelled frames within memory.window, including any forged ones. */
   readonly unlabelled: { readonly count: number; readonly sinceMs: number; readonly lastMs: number } | undefined;
   readonly probe: ProbeReport | undefined;
@@ -154,7 +154,7 @@ export interface Evidence extends GossipSigns {
 const LEAVING_MS = 5_000;
 
 /** The fields of a peer record that this file uses. */
-export type PeerShown = Pick<PeerRecord, 'address' | 'port' | 'ambiguous' | 'lastOwnMs'> & {
+export type PeerFacts = Pick<PeerRecord, 'address' | 'port' | 'ambiguous' | 'lastOwnMs'> & {
   readonly unlabelled?: Evidence['unlabelled'];
 };
 
@@ -174,7 +174,7 @@ export interface EvidenceSources {
   readonly optional?: ReadonlySet<string> | undefined;
   /** The addresses in `listed` whose member gossips at its other address (spare-addresses.ts). */
   readonly spare: ReadonlySet<string>;
-  readonly records: readonly PeerShown[];
+  readonly records: readonly PeerFacts[];
   readonly admission: Admission;
   /** Whether another ring may use the same label. If so, the label is evidence only at an allowed address. */
   readonly isLabelShared?: boolean | undefined;
@@ -203,17 +203,17 @@ export interface Target {
 export function gatherEvidence(sources: EvidenceSources): Evidence[] {
   const { nowMs, windowMs, tableMs, members, local, records } = sources;
   const others = members.filter(({ app, address, port }) => !app && !(port === local.port && local.has(address)));
-  const inUse = new Set(others.filter(isLiving).map(({ address }) => address));
+  const inUse = new Set(others.filter(isAliveOrSuspect).map(({ address }) => address));
   const isExpected = (address: string) => !sources.optional?.has(address) || inUse.has(address);
   const listed = new Set(sources.listed.filter((address) => !local.has(address) && isExpected(address)));
   // A member in the last full table counts until the next table, because an isolated app may take a minute until its
   // first push/pull.
   const sinceMs = tableMs > 0 ? Math.min(nowMs - windowMs, tableMs) : nowMs - windowMs;
-  const lately = others.filter((member) => member.lastSeenMs >= sinceMs && !isGoneForGood(member, listed, sources));
-  const staying = lately.filter(({ state }) => state !== 'left');
+  const recent = others.filter((member) => member.lastSeenMs >= sinceMs && !isPermanentlyGone(member, listed, sources));
+  const staying = recent.filter(({ state }) => state !== 'left');
   const taken = new Set(staying.map(({ address }) => address));
   // A member that left keeps its row while DNS lists its address, unless another member has that address now.
-  const named = lately.filter(({ state, address }) => state !== 'left' || (listed.has(address) && !taken.has(address)));
+  const named = recent.filter(({ state, address }) => state !== 'left' || (listed.has(address) && !taken.has(address)));
   const known = new Map(records.filter(({ port }) => port === 0).map((record) => [record.address, record]));
   const shared = sharedAddresses(named);
   const row = (target: Target, member: MemberView | undefined) =>
@@ -238,7 +238,7 @@ export function gatherEvidence(sources: EvidenceSources): Evidence[] {
  * Whether a member died and its address no longer belongs to the ring, as after a reboot. No stage change can cut such
  * a member off.
  */
-function isGoneForGood(
+function isPermanentlyGone(
   member: MemberView,
   listed: ReadonlySet<string>,
   { admission, tableMs }: EvidenceSources,
@@ -252,7 +252,7 @@ function evidenceOf(
   sources: EvidenceSources,
   target: Target,
   member: MemberView | undefined,
-  record: PeerShown | undefined,
+  record: PeerFacts | undefined,
   at: { readonly listed: boolean; readonly ambiguous: boolean },
 ): Evidence {
   const { address, port } = target;
@@ -270,7 +270,7 @@ function evidenceOf(
     address,
     port,
     state: member?.state,
-    namedMs: member?.lastSeenMs ?? 0,
+    lastMentionedMs: member?.lastSeenMs ?? 0,
     changedMs: Math.max(member?.stateSinceMs ?? 0, member?.addressSinceMs ?? 0),
     listed: at.listed,
     admitted,
@@ -282,7 +282,7 @@ function evidenceOf(
     outside: member?.outside,
     isMisnamed: member?.isMisnamed,
     ownMs,
-    showsLabel: ownMs > 0 && nowMs - ownMs <= windowMs,
+    hasRecentOwnLabel: ownMs > 0 && nowMs - ownMs <= windowMs,
     unlabelled:
       unlabelled === undefined || unlabelled.count === 0 || nowMs - unlabelled.lastMs > windowMs
         ? undefined
@@ -294,7 +294,7 @@ function evidenceOf(
 }
 
 /** Returns when the address last sent our label, or 0 if that was before this member had the address. */
-function ownFrameMs(member: MemberView | undefined, record: PeerShown | undefined): number {
+function ownFrameMs(member: MemberView | undefined, record: PeerFacts | undefined): number {
   const lastMs = record?.lastOwnMs ?? 0;
   return lastMs >= (member?.addressSinceMs ?? 0) ? lastMs : 0;
 }
@@ -332,7 +332,7 @@ function goneAddresses(members: readonly MemberView[]): Map<string, number> {
  * An address that sent our label and then unlabelled frames, because its fence was restarted or rolled back. It causes
  * a warning, and is not cut off below `enforce`.
  */
-export interface Fallback {
+export interface LabelRegression {
   /** Undefined if gossip lists no member at the address, or several. */
   readonly name: string | undefined;
   readonly address: string;
@@ -344,12 +344,12 @@ export interface Fallback {
  * Returns the addresses that stopped sending the label, most recent first. Shared addresses are excluded, because they
  * can send both kinds of frames without any member having changed.
  */
-export function fallbacksOf(
+export function labelRegressionsOf(
   records: readonly PeerRecord[],
   evidence: readonly Pick<Evidence, 'name' | 'address'>[],
   isShared: (address: string) => boolean,
   { nowMs, windowMs }: { readonly nowMs: number; readonly windowMs: number },
-): Fallback[] {
+): LabelRegression[] {
   const fallen = records.flatMap(({ address, port, ambiguous, lastOwnMs, lastNoneMs, unlabelled }) => {
     const lastMs = Math.max(lastNoneMs, unlabelled?.lastMs ?? 0);
     const wasOwn = lastOwnMs > 0 && nowMs - lastOwnMs <= windowMs;
@@ -375,7 +375,7 @@ function namesByAddress(
  * How long members keep gossiping to a dead member. A destination counts as stale only if a frame was sent to it within
  * this time.
  */
-const GOES_ON_MS = 30_000;
+const GOSSIP_TO_DEAD_MS = 30_000;
 
 /** The maximum number of addresses that are remembered after they left DNS. The oldest are dropped first. */
 const LEFT_MAX = 10_000;
@@ -383,7 +383,7 @@ const LEFT_MAX = 10_000;
 /**
  * A stale destination: an address that has left DNS, but that the app still sends to. It may have a new owner by now.
  */
-export interface LeftListing {
+export interface StaleDestination {
   /** Undefined if gossip lists no member at the address, or several. */
   readonly name: string | undefined;
   readonly address: string;
@@ -392,7 +392,7 @@ export interface LeftListing {
   readonly lastMs: number;
 }
 
-interface ListingLeavers {
+interface StaleDestinationTracker {
   /** Records the addresses that DNS lists now. Pass the same array for as long as the list is unchanged. */
   note(listed: readonly string[], nowMs: number): void;
   isEmpty(): boolean;
@@ -401,11 +401,11 @@ interface ListingLeavers {
     records: readonly Pick<PeerRecord, 'address' | 'lastSentMs'>[],
     evidence: readonly Pick<Evidence, 'name' | 'address'>[],
     nowMs: number,
-  ): LeftListing[];
+  ): StaleDestination[];
 }
 
 /** Tracks the addresses that have left DNS. `windowMs` is how long each is remembered. */
-export function createListingLeavers(windowMs: number): ListingLeavers {
+export function createStaleDestinationTracker(windowMs: number): StaleDestinationTracker {
   const left = new Map<string, number>();
   let last: readonly string[] = [];
   return {
@@ -426,7 +426,8 @@ export function createListingLeavers(windowMs: number): ListingLeavers {
       const sent = new Map<string, number>();
       for (const { address, lastSentMs } of records) {
         // The engine thread may have sent a frame after `nowMs`.
-        const goesOn = nowMs - lastSentMs <= GOES_ON_MS && lastSentMs > (left.get(address) ?? Number.POSITIVE_INFINITY);
+        const goesOn =
+          nowMs - lastSentMs <= GOSSIP_TO_DEAD_MS && lastSentMs > (left.get(address) ?? Number.POSITIVE_INFINITY);
         if (goesOn) sent.set(address, Math.max(lastSentMs, sent.get(address) ?? 0));
       }
       if (sent.size === 0) return [];

@@ -8,8 +8,8 @@
  */
 import { STAGE_INDEX } from '../../../core/policy/stage.ts';
 import type { Evidence } from './evidence.ts';
+import { isForeignMember } from './ownership.ts';
 import type { Situation } from './situation.ts';
-import { isForeigner } from './standing.ts';
 
 /**
  * How long a fully fenced ring must be free of unlabelled frames, unless memory.window is shorter. It equals
@@ -21,14 +21,14 @@ export const QUIET_MS = 30_000;
 const IN_FLIGHT_MS = 2_000;
 
 export function isFullyFenced({ admitsOnlyPods = false, inspects, evidence }: Situation): boolean {
-  const isFormerForeigner = (row: Evidence) => isForeigner(row) && row.state === 'dead';
+  const isFormerForeigner = (row: Evidence) => isForeignMember(row) && row.state === 'dead';
   return admitsOnlyPods && inspects && evidence.every((row) => isFormerForeigner(row) || isFencedPod(row));
 }
 
 function isFencedPod(row: Evidence): boolean {
   const { state, listed, ambiguous, fence } = row;
   return (
-    state === 'alive' && listed && !ambiguous && !isForeigner(row) && fence?.outcome === 'fence' && !fence.starting
+    state === 'alive' && listed && !ambiguous && !isForeignMember(row) && fence?.outcome === 'fence' && !fence.starting
   );
 }
 

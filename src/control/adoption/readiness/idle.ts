@@ -3,7 +3,7 @@
  * pod is idle while its own fence confirms that the port is unused, and that fence is within one stage of the ring. An
  * idle pod is not expected in the ring, and blocks no step. No I/O.
  */
-import { isLiving } from '../../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import { STAGE_INDEX, type Stage } from '../../../core/policy/stage.ts';
 import type { Evidence, UnusedFence } from './evidence.ts';
 
@@ -31,6 +31,6 @@ export function canJoinAt(stage: Stage, fence: UnusedFence): boolean {
  */
 export function isIdle(row: Evidence, stage: Stage): boolean {
   const unused = unusedFenceOf(row);
-  if (unused === undefined || !row.listed || isLiving(row) || row.foreignLabel !== undefined) return false;
+  if (unused === undefined || !row.listed || isAliveOrSuspect(row) || row.foreignLabel !== undefined) return false;
   return (row.fence?.atMs ?? 0) >= (row.changedMs ?? 0) && canJoinAt(stage, unused);
 }

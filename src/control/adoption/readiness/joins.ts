@@ -4,11 +4,11 @@
  * I/O.
  */
 import type { IndirectJoin } from '../../../core/gossip/indirect-joins.ts';
-import { isLiving } from '../../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
 import type { Evidence, EvidenceSources } from './evidence.ts';
+import { isForeignMember, ownershipOf } from './ownership.ts';
 import { REMEDIES } from './rejected-traffic.ts';
-import { isForeigner, standingOf } from './standing.ts';
 
 export interface JoinSources extends Pick<EvidenceSources, 'admission' | 'local' | 'tableMs' | 'isLabelShared'> {
   readonly evidence: readonly Evidence[];
@@ -18,7 +18,7 @@ export interface JoinSources extends Pick<EvidenceSources, 'admission' | 'local'
  * Whether the join can be forgotten: its address is now allowed, it reached another ring, or the member that joined is
  * gone.
  */
-export function isJoinOver(join: IndirectJoin, { admission, local, tableMs, evidence }: JoinSources): boolean {
+export function isJoinObsolete(join: IndirectJoin, { admission, local, tableMs, evidence }: JoinSources): boolean {
   const { address, direction } = join;
   const rows = rowsOf(join, evidence);
   if (local.has(address) || (admission.hasRules && admission.admits(address)) || isOtherRing(rows)) return true;
@@ -35,7 +35,7 @@ export function isJoinOver(join: IndirectJoin, { admission, local, tableMs, evid
 export function wouldRejectJoin(join: IndirectJoin, { admission, evidence, isLabelShared }: JoinSources): boolean {
   if (admission.admits(join.address)) return false;
   if (join.direction === 'outbound') return true;
-  return (!join.hasLabel || isLabelShared === true) && rowsOf(join, evidence).some(isLiving);
+  return (!join.hasLabel || isLabelShared === true) && rowsOf(join, evidence).some(isAliveOrSuspect);
 }
 
 /**
@@ -43,8 +43,8 @@ export function wouldRejectJoin(join: IndirectJoin, { admission, evidence, isLab
  * So foreign members indicate another ring only if none of our members is among them.
  */
 function isOtherRing(rows: readonly Evidence[]): boolean {
-  const isOurs = (row: Evidence) => !isForeigner(row) && (row.listed || standingOf(row, row).is === 'own');
-  return rows.some(isForeigner) && !rows.some(isOurs);
+  const isOurs = (row: Evidence) => !isForeignMember(row) && (row.listed || ownershipOf(row, row).is === 'own');
+  return rows.some(isForeignMember) && !rows.some(isOurs);
 }
 
 function rowsOf({ members }: IndirectJoin, evidence: readonly Evidence[]): readonly Evidence[] {

@@ -1,9 +1,9 @@
 /** Decides whether connections between members may bypass the fence (docs/design/kernel-path.md). No I/O. */
 
-import { isLiving } from '../../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import { type WhenDown, wireLabelMode } from '../../../core/policy/stage.ts';
-import { lately, type Situation } from './situation.ts';
-import { isAtForeignAddress } from './standing.ts';
+import { isAtForeignAddress } from './ownership.ts';
+import { isWithinWindow, type Situation } from './situation.ts';
 import { membersText } from './texts.ts';
 
 /** How long the path stays closed after the fence has rejected a frame. */
@@ -36,10 +36,10 @@ export interface KernelPathFacts {
  * can open.
  */
 export function whyKernelPathIsClosed(situation: Situation, facts: KernelPathFacts): string | undefined {
-  return againstSettings(situation, facts) ?? againstLabels(situation, facts) ?? againstRing(situation, facts);
+  return settingsObstacle(situation, facts) ?? labelObstacle(situation, facts) ?? ringObstacle(situation, facts);
 }
 
-function againstSettings({ inspects }: Situation, facts: KernelPathFacts): string | undefined {
+function settingsObstacle({ inspects }: Situation, facts: KernelPathFacts): string | undefined {
   if (!facts.dscpMarks || facts.whenDown === 'closed')
     return 'the fence sends no DSCP marks (transparent.dscpMarks, transparent.whenDown)';
   if (!inspects) return 'inspection is off';
@@ -48,7 +48,7 @@ function againstSettings({ inspects }: Situation, facts: KernelPathFacts): strin
   return facts.isAdvancing ? 'the fence must inspect all traffic to check that the next stage is safe' : undefined;
 }
 
-function againstLabels({ stage, labelModes, isLabelShared }: Situation, facts: KernelPathFacts): string | undefined {
+function labelObstacle({ stage, labelModes, isLabelShared }: Situation, facts: KernelPathFacts): string | undefined {
   const { sends, takes, wire, appLabel, takesAny } = labelModes;
   if (stage === 'observe') return 'the stage is observe';
   if (wireLabelMode(stage, wire) !== sends || appLabel !== undefined || (sends === 'none' && takes === 'own'))
@@ -59,19 +59,19 @@ function againstLabels({ stage, labelModes, isLabelShared }: Situation, facts: K
   return isLabelShared ? 'another ring may use the same cluster label' : undefined;
 }
 
-function againstRing(situation: Situation, facts: KernelPathFacts): string | undefined {
+function ringObstacle(situation: Situation, facts: KernelPathFacts): string | undefined {
   const { nowMs, tableMs, evidence } = situation;
-  if (!lately(tableMs, situation) || nowMs - tableMs > TABLE_MAX_AGE_MS)
+  if (!isWithinWindow(tableMs, situation) || nowMs - tableMs > TABLE_MAX_AGE_MS)
     return 'the fence has not read the member list recently';
-  const living = evidence.filter(isLiving);
-  if (facts.hasMergeFindings || living.some(isAtForeignAddress)) return 'foreign members may be in the ring';
+  const aliveMembers = evidence.filter(isAliveOrSuspect);
+  if (facts.hasMergeFindings || aliveMembers.some(isAtForeignAddress)) return 'foreign members may be in the ring';
   if (facts.rejectedMs > 0 && nowMs - facts.rejectedMs < CLOSED_AFTER_REJECTION_MS)
     return 'the fence rejected traffic or removed foreign members from gossip in the last minute';
   // With the path open, the fence sees only a sample of gossip and can miss joins and leaves. DNS or the pod list must
   // therefore list every member.
-  const unlisted = living.filter(({ listed }) => !listed);
+  const unlisted = aliveMembers.filter(({ listed }) => !listed);
   if (unlisted.length > 0) return `neither DNS nor the pod list includes ${membersText(unlisted)}`;
-  const taken = new Set(living.map(({ address }) => address));
+  const taken = new Set(aliveMembers.map(({ address }) => address));
   const missing = evidence.filter(({ listed, address }) => listed && !taken.has(address));
   return missing.length > 0 ? `the ring is missing ${membersText(missing)}` : undefined;
 }

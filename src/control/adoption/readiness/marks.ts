@@ -5,8 +5,8 @@
 
 import { type Stage, wireLabelMode } from '../../../core/policy/stage.ts';
 import type { Evidence } from './evidence.ts';
+import { isForeignMember } from './ownership.ts';
 import type { Situation } from './situation.ts';
-import { isForeigner } from './standing.ts';
 
 /** All possible consequences when a member's DSCP marks do not arrive. */
 export const MARK_LOSSES = [
@@ -38,7 +38,9 @@ export function marksOf(situation: Situation, stage: Stage = situation.stage): M
   if (marks === undefined || marks.whenDown === 'closed' || situation.stage === 'observe' || stage === 'observe') {
     return undefined;
   }
-  const members = evidence.filter((row) => row.state === 'alive' && !isForeigner(row) && isHeard(row, situation));
+  const members = evidence.filter(
+    (row) => row.state === 'alive' && !isForeignMember(row) && reachesApp(row, situation),
+  );
   const missing = members.filter(({ address }) => marks.unmarked.has(address));
   const needsFence = labelModes.sends === 'none' && wireLabelMode(stage, labelModes.wire) === 'own';
   // An app that verifies its own label rejects a new owner without the kernel's help. With `whenDown: open`, marks are
@@ -60,7 +62,7 @@ export function marksOf(situation: Situation, stage: Stage = situation.stage): M
  * Whether the member's gossip reaches the app. If it does not, missing marks mean nothing, and there is nothing more to
  * lose.
  */
-function isHeard({ ownMs, unlabelled, admitted }: Evidence, { stage }: Situation): boolean {
+function reachesApp({ ownMs, unlabelled, admitted }: Evidence, { stage }: Situation): boolean {
   return ownMs > 0 || (unlabelled !== undefined && admitted && stage !== 'enforce');
 }
 
@@ -78,18 +80,18 @@ export function exposedByStep(to: Stage, situation: Situation): readonly Evidenc
  * Combines the results of several fences of one ring. A member's marks count as missing if any fence does not receive
  * them.
  */
-export function joinMarks(all: readonly Marks[]): Marks | undefined {
+export function mergeMarks(all: readonly Marks[]): Marks | undefined {
   if (all.length === 0) return undefined;
-  const missing = onceEach(all.flatMap((marks) => marks.missing));
+  const missing = uniqueMembers(all.flatMap((marks) => marks.missing));
   const addresses = new Set(missing.map(({ address }) => address));
   return {
-    arriving: onceEach(all.flatMap((marks) => marks.arriving)).filter(({ address }) => !addresses.has(address)),
+    arriving: uniqueMembers(all.flatMap((marks) => marks.arriving)).filter(({ address }) => !addresses.has(address)),
     missing,
     losses: MARK_LOSSES.filter((loss) => all.some(({ losses }) => losses.includes(loss))),
   };
 }
 
 /** Removes duplicate members, and keeps the order of first appearance. */
-export function onceEach(rows: readonly Evidence[]): readonly Evidence[] {
+export function uniqueMembers(rows: readonly Evidence[]): readonly Evidence[] {
   return [...new Map(rows.map((row) => [`${row.address} ${row.port}`, row])).values()];
 }

@@ -3,7 +3,7 @@
  * not block a step. No I/O.
  */
 import { type Tuple, tupleKey } from '../../../core/gossip/gossip.ts';
-import { isLiving, type MemberView } from '../../../core/gossip/members.ts';
+import { isAliveOrSuspect, type MemberView } from '../../../core/gossip/members.ts';
 import type { SecondAddress } from '../../../core/gossip/second-addresses.ts';
 import type { Evidence, EvidenceSources } from './evidence.ts';
 
@@ -23,7 +23,7 @@ export function markQuarantined(evidence: readonly Evidence[], sources: Quaranti
   const { stripped, members, records, admission } = sources;
   // If not even our own app matches the allowlist, the allowlist is wrong, and acting on it would cut off the whole
   // ring.
-  const rulesFit = members.some((member) => isLiving(member) && member.outside === undefined);
+  const rulesFit = members.some((member) => isAliveOrSuspect(member) && member.outside === undefined);
   if (stripped.length === 0 || !rulesFit) return evidence;
   const foreigners = new Set(stripped.map(tupleKey));
   for (const { address } of records) {

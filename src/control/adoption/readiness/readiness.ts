@@ -7,7 +7,7 @@
 import { appLabelMismatch } from '../../../core/gossip/app-label.ts';
 import { oversizeStateText } from '../../../core/gossip/app-state-size.ts';
 import { endpointKey } from '../../../core/gossip/gossip.ts';
-import { isLiving } from '../../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import {
   type LabelModes,
   needsTranslation,
@@ -20,9 +20,9 @@ import { isBeforeLabelling, isFullyFenced, QUIET_MS, withoutEarlierFrames } from
 import { canJoinAt, isWithinOneStage, unusedFenceOf } from './idle.ts';
 import { joinText } from './joins.ts';
 import { exposedByStep } from './marks.ts';
+import { hasForeignFence, isForeignMember } from './ownership.ts';
 import { lossAt, rejectedText } from './rejected-traffic.ts';
-import { lately, type Situation, whyUnreadable } from './situation.ts';
-import { hasForeignFence, isForeigner } from './standing.ts';
+import { isWithinWindow, type Situation, whyUnreadable } from './situation.ts';
 import {
   FENCE_PROBLEM_TEXTS,
   fenceSuffix,
@@ -140,22 +140,22 @@ export function readiness(to: Stage, situation: Situation): Step {
   const { stage, evidence, followedStages } = situation;
   if (followedStages !== undefined) return stepOfUnusedFence(to, followedStages);
   const superseded = supersededRows(evidence);
-  const ours = evidence.filter((row) => !isForeigner(row) && !superseded.has(row));
+  const ours = evidence.filter((row) => !isForeignMember(row) && !superseded.has(row));
   const up = STAGE_INDEX[to] > STAGE_INDEX[stage];
   const steps = UPPER_STAGES.filter(
     (step) => STAGE_INDEX[step] > STAGE_INDEX[stage] && STAGE_INDEX[step] <= STAGE_INDEX[to],
   );
   const rows = up
     ? [
-        ...ringAgainst(steps, situation),
-        ...trafficAgainst(to, situation),
-        ...joinsAgainst(situation),
-        ...idleAgainst(to, situation),
-        ...steps.flatMap((step) => upAgainst(step, ours, situation)),
+        ...ringObjections(steps, situation),
+        ...trafficObjections(to, situation),
+        ...joinObjections(situation),
+        ...idleObjections(to, situation),
+        ...steps.flatMap((step) => stepUpObjections(step, ours, situation)),
       ]
     : to === stage
       ? []
-      : [...downRingAgainst(to, situation), ...downAgainst(to, ours, situation)];
+      : [...stepDownRingObjections(to, situation), ...stepDownObjections(to, ours, situation)];
   const against = distinct(rows).sort(mostCertainFirst);
   const unmarked = exposedByStep(to, situation);
   const waitMs = longestWait(against);
@@ -178,18 +178,22 @@ function stepOfUnusedFence(to: Stage, ringStages: readonly Stage[]): Step {
   const far = ringStages.find((stage) => !isWithinOneStage(stage, to));
   const against: Objection[] = [];
   if (ringStages.length === 0)
-    against.push(unknown('members_unknown', 'the app does not gossip, and no fence of a gossiping member is known'));
+    against.push(
+      missingEvidence('members_unknown', 'the app does not gossip, and no fence of a gossiping member is known'),
+    );
   if (far !== undefined)
-    against.push(unknown('members_unknown', `another fence of the ring is at ${far}, more than one stage from ${to}`));
+    against.push(
+      missingEvidence('members_unknown', `another fence of the ring is at ${far}, more than one stage from ${to}`),
+    );
   return { to, readiness: verdictOf(against), against, againstTotal: against.length, notes: [] };
 }
 
 /** An idle pod may start to gossip at any time, so the ring must not get two stages ahead of the pod's fence. */
-function idleAgainst(to: Stage, { idle = [] }: Situation): Objection[] {
+function idleObjections(to: Stage, { idle = [] }: Situation): Objection[] {
   return idle.flatMap((row) => {
     const fence = unusedFenceOf(row);
     if (fence === undefined || canJoinAt(to, fence)) return [];
-    return against(row, 'fence_behind', false, `does not gossip, but its fence is still at ${fence.stage}`);
+    return objectionTo(row, 'fence_behind', false, `does not gossip, but its fence is still at ${fence.stage}`);
   });
 }
 
@@ -235,26 +239,27 @@ function mostCertainFirst(a: Objection, b: Objection): number {
   return rank(a) - rank(b) || (who(a) < who(b) ? -1 : who(a) > who(b) ? 1 : 0);
 }
 
-function unknown(code: ObjectionCode, text: string): Objection {
+function missingEvidence(code: ObjectionCode, text: string): Objection {
   return { code, cuts: false, name: undefined, address: undefined, port: undefined, text };
 }
 
-const WRITTEN_MODES_TEXT =
+const CONFIGURED_MODES_TEXT =
   'the app sets the cluster label itself, but app.takes or wire is set to none: remove that setting';
 
 /** Returns the objections to `steps` (all upward) that concern the whole ring, not a single member. */
-function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[] {
+function ringObjections(steps: readonly Stage[], situation: Situation): Objection[] {
   const { nowMs, windowMs, watchedSinceMs } = situation;
-  const rows = memberTableAgainst(situation);
+  const rows = memberTableObjections(situation);
   const mismatch = appLabelMismatch(situation.appLabel, situation.labelModes.sends);
-  if (steps.includes('accept') && mismatch !== undefined) rows.push({ ...unknown('app_label', mismatch), cuts: true });
+  if (steps.includes('accept') && mismatch !== undefined)
+    rows.push({ ...missingEvidence('app_label', mismatch), cuts: true });
   else if (steps.includes('accept') && needsTranslation(situation.labelModes))
-    rows.push({ ...unknown('app_label', WRITTEN_MODES_TEXT), cuts: true });
+    rows.push({ ...missingEvidence('app_label', CONFIGURED_MODES_TEXT), cuts: true });
   if (steps.includes('accept') && situation.oversizeState !== undefined)
-    rows.push({ ...unknown('would_reject', oversizeStateText(situation.oversizeState)), cuts: true });
+    rows.push({ ...missingEvidence('would_reject', oversizeStateText(situation.oversizeState)), cuts: true });
   if (steps.includes('label') && situation.sealedWithoutKeys) {
     rows.push(
-      unknown(
+      missingEvidence(
         'sealed_without_keys',
         'gossip is encrypted and the fence has no keys (encryption.keyFiles), so it cannot probe members with labelled pings',
       ),
@@ -266,11 +271,11 @@ function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[]
   if (missingMs > 0) {
     const span = isShort ? spanText(QUIET_MS) : `${spanText(windowMs)} (memory.window)`;
     const text = `the fence must monitor traffic for ${span}, with ${spanText(missingMs)} to go`;
-    rows.push({ ...unknown('window_short', text), waitMs: missingMs });
+    rows.push({ ...missingEvidence('window_short', text), waitMs: missingMs });
   }
-  if (lately(situation.peersEvictedMs, situation)) {
+  if (isWithinWindow(situation.peersEvictedMs, situation)) {
     const text = 'the peer table was full recently and evicted entries early (memory.peers)';
-    rows.push(endingAt(situation.peersEvictedMs + windowMs, unknown('memory_evicted', text), situation));
+    rows.push(endingAt(situation.peersEvictedMs + windowMs, missingEvidence('memory_evicted', text), situation));
   }
   return rows;
 }
@@ -279,7 +284,7 @@ function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[]
  * Returns the objections for members' traffic that would be rejected. If one stage would reject a frame, every higher
  * stage would too.
  */
-function trafficAgainst(to: Stage, situation: Situation): Objection[] {
+function trafficObjections(to: Stage, situation: Situation): Objection[] {
   return situation.rejected.flatMap((traffic): Objection[] => {
     const loss = lossAt(to, traffic);
     if (loss === 'none') return [];
@@ -295,33 +300,36 @@ function trafficAgainst(to: Stage, situation: Situation): Objection[] {
  * Returns the objections for indirect joins. It skips a join whose frames are still within the window, because
  * `trafficAgainst` already reports those.
  */
-function joinsAgainst({ joins = [], rejected }: Situation): Objection[] {
+function joinObjections({ joins = [], rejected }: Situation): Objection[] {
   return joins
     .filter(
       ({ address }) =>
         !rejected.some(({ frames }) => frames.address === address && frames.reason === 'peer_not_admitted'),
     )
-    .map((join) => ({ ...unknown('would_reject', joinText(join)), cuts: true, address: join.address }));
+    .map((join) => ({ ...missingEvidence('would_reject', joinText(join)), cuts: true, address: join.address }));
 }
 
-function memberTableAgainst(situation: Situation): Objection[] {
+function memberTableObjections(situation: Situation): Objection[] {
   const { inspects, tableMs, windowMs, membersEvictedMs, dnsUnknown } = situation;
   const rows: Objection[] = [];
   if (!inspects) {
     rows.push(
-      unknown('members_unknown', 'inspection is off (limits.inspectBytesPerSecond: 0), so the members are unknown'),
+      missingEvidence(
+        'members_unknown',
+        'inspection is off (limits.inspectBytesPerSecond: 0), so the members are unknown',
+      ),
     );
-  } else if (!lately(tableMs, situation) && !situation.alone) {
+  } else if (!isWithinWindow(tableMs, situation) && !situation.isSingleMember) {
     rows.push(missingTable(situation));
   }
-  if (lately(membersEvictedMs, situation)) {
+  if (isWithinWindow(membersEvictedMs, situation)) {
     const text = 'the member table was full recently and evicted entries early';
-    rows.push(endingAt(membersEvictedMs + windowMs, unknown('memory_evicted', text), situation));
+    rows.push(endingAt(membersEvictedMs + windowMs, missingEvidence('memory_evicted', text), situation));
   }
   for (const { kind, name } of dnsUnknown) {
     const text =
       kind === 'pods' ? `the API server has listed no pods of ${name} yet` : `DNS name ${name} has not resolved yet`;
-    rows.push(unknown('dns_unknown', text));
+    rows.push(missingEvidence('dns_unknown', text));
   }
   return rows;
 }
@@ -329,27 +337,30 @@ function memberTableAgainst(situation: Situation): Objection[] {
 function missingTable(situation: Situation): Objection {
   const { tableMs, windowMs, watchedSinceMs } = situation;
   const unreadable = whyUnreadable(situation);
-  if (unreadable !== undefined) return unknown('members_unknown', unreadable);
-  if (tableMs === 0 && lately(watchedSinceMs, situation)) {
+  if (unreadable !== undefined) return missingEvidence('members_unknown', unreadable);
+  if (tableMs === 0 && isWithinWindow(watchedSinceMs, situation)) {
     const text = 'waiting for the next push/pull to provide the full member list';
-    return endingAt(watchedSinceMs + PUSH_PULL_MS, unknown('members_unknown', text), situation);
+    return endingAt(watchedSinceMs + PUSH_PULL_MS, missingEvidence('members_unknown', text), situation);
   }
   const advice = 'check that the app is running, can reach a peer, and gossips through this fence';
-  return unknown('members_unknown', `no full member list was seen in the last ${spanText(windowMs)}: ${advice}`);
+  return missingEvidence(
+    'members_unknown',
+    `no full member list was seen in the last ${spanText(windowMs)}: ${advice}`,
+  );
 }
 
 /**
  * Returns the ring-wide objections to a step down. Unknown members matter only if our unlabelled frames might reach a
  * member that does not accept them.
  */
-function downRingAgainst(to: Stage, situation: Situation): Objection[] {
+function stepDownRingObjections(to: Stage, situation: Situation): Objection[] {
   if (to === 'observe' && situation.labelModes.appLabel !== undefined) {
     const text =
       "the app's cluster label differs from the ring's, and observe does not replace it: lower all fences at once with --fleet --force";
-    return [{ ...unknown('app_label', text), cuts: true }];
+    return [{ ...missingEvidence('app_label', text), cuts: true }];
   }
   const cutsNobody = to === 'label' || situation.labelModes.wire === 'own';
-  return cutsNobody ? [] : memberTableAgainst(situation);
+  return cutsNobody ? [] : memberTableObjections(situation);
 }
 
 /**
@@ -357,11 +368,13 @@ function downRingAgainst(to: Stage, situation: Situation): Objection[] {
  * and would be the one to receive a ping there, or the address is not allowed and has another ring's fence.
  */
 function supersededRows(evidence: readonly Evidence[]): ReadonlySet<Evidence> {
-  const living = new Set(
-    evidence.filter((row) => isLiving(row) && !isForeigner(row)).map(({ address, port }) => endpointKey(address, port)),
+  const aliveEndpoints = new Set(
+    evidence
+      .filter((row) => isAliveOrSuspect(row) && !isForeignMember(row))
+      .map(({ address, port }) => endpointKey(address, port)),
   );
   const isTaken = (row: Evidence): boolean =>
-    living.has(endpointKey(row.address, row.port)) || (hasForeignFence(row) && !row.admitted && !row.ambiguous);
+    aliveEndpoints.has(endpointKey(row.address, row.port)) || (hasForeignFence(row) && !row.admitted && !row.ambiguous);
   return new Set(evidence.filter((row) => row.state === 'dead' && isTaken(row)));
 }
 
@@ -371,7 +384,7 @@ function upNotes(
   ours: readonly Evidence[],
   superseded: ReadonlySet<Evidence>,
 ): string[] {
-  const foreigners = situation.evidence.flatMap((row) => {
+  const foreignNotes = situation.evidence.flatMap((row) => {
     if (row.foreignLabel === undefined) {
       return row.quarantined ? [`${whoText(row)} is quarantined as a foreign member: advancing cuts it off`] : [];
     }
@@ -382,10 +395,14 @@ function upNotes(
     return [`foreign member ${whoText(row)} (${quotedLabel(row.foreignLabel)}): ${what}`];
   });
   const dead = Array.from(superseded, (row) => `${whoText(row)} is dead, and another member has its address now`);
-  const notes = [...(situation.hasRules ? [] : [NO_RULES_NOTE]), ...few(foreigners), ...few(dead)];
+  const notes = [
+    ...(situation.hasRules ? [] : [NO_RULES_NOTE]),
+    ...truncateNotes(foreignNotes),
+    ...truncateNotes(dead),
+  ];
   if (to !== 'enforce') return notes;
-  const members = ours.filter(isLiving);
-  const labelled = members.filter(({ ownMs }) => lately(ownMs, situation)).length;
+  const members = ours.filter(isAliveOrSuspect);
+  const labelled = members.filter(({ ownMs }) => isWithinWindow(ownMs, situation)).length;
   if (labelled > 0 && labelled < members.length) {
     notes.push(
       `Partly labelled ring: ${labelled} of ${members.length} members sent the cluster label in the last ${spanText(situation.windowMs)}.`,
@@ -411,7 +428,7 @@ export function unmarkedNote(members: readonly Evidence[]): string[] {
   ];
 }
 
-function few(lines: readonly string[]): string[] {
+function truncateNotes(lines: readonly string[]): string[] {
   const more = lines.length - NOTED_MAX;
   return more > 0 ? [...lines.slice(0, NOTED_MAX), `and ${more} more of the same kind`] : [...lines];
 }
@@ -421,7 +438,7 @@ const UPPER_STAGES = ['accept', 'label', 'enforce'] as const satisfies readonly 
 type UpperStage = (typeof UPPER_STAGES)[number];
 
 /** Returns each member's objection to entering `to` from the stage below it. */
-function upAgainst(to: UpperStage, rows: readonly Evidence[], situation: Situation): Objection[] {
+function stepUpObjections(to: UpperStage, rows: readonly Evidence[], situation: Situation): Objection[] {
   const find = UP[to];
   const judged = isFullyFenced(situation) ? rows.map((row) => withoutEarlierFrames(row, situation)) : rows;
   return judged.flatMap((row) => {
@@ -434,23 +451,23 @@ function upAgainst(to: UpperStage, rows: readonly Evidence[], situation: Situati
 function outdatedFence(row: Evidence, situation: Situation): Objection | undefined {
   const { fence } = row;
   if (fence?.outcome !== 'fence' || !fence.isOutdated) return undefined;
-  return endingWithAnswer(against(row, 'fence_unknown', false, outdatedText(fence)), situation);
+  return endingWithAnswer(objectionTo(row, 'fence_unknown', false, outdatedText(fence)), situation);
 }
 
 /** Returns each member's objection to stepping down to `to`. */
-function downAgainst(to: Stage, rows: readonly Evidence[], situation: Situation): Objection[] {
-  return rows.filter(isMember).flatMap((row) => downRow(to, row, situation) ?? []);
+function stepDownObjections(to: Stage, rows: readonly Evidence[], situation: Situation): Objection[] {
+  return rows.filter(isMember).flatMap((row) => checkStepDown(to, row, situation) ?? []);
 }
 
 type Condition = (row: Evidence, situation: Situation) => Objection | undefined;
 
 const UP: Readonly<Record<UpperStage, Condition>> = {
-  accept: namedByRules,
-  label: (row, situation) => namedByRules(row, situation) ?? takesLabelled(row, situation),
-  enforce: sendsLabelled,
+  accept: checkAllowlisted,
+  label: (row, situation) => checkAllowlisted(row, situation) ?? checkAcceptsLabel(row, situation),
+  enforce: checkSendsLabel,
 };
 
-function against(row: Evidence, code: ObjectionCode, cuts: boolean, text: string): Objection {
+function objectionTo(row: Evidence, code: ObjectionCode, cuts: boolean, text: string): Objection {
   const { name, address, port } = row;
   return { code, cuts, name, address, port, text };
 }
@@ -468,39 +485,39 @@ function listingWords({ listing = 'dns' }: Situation): { readonly listed: string
   }[listing];
 }
 
-function namedByRules(row: Evidence, situation: Situation): Objection | undefined {
-  if (row.leaving && isLiving(row) && !lately(row.ownMs, situation)) {
+function checkAllowlisted(row: Evidence, situation: Situation): Objection | undefined {
+  if (row.leaving && isAliveOrSuspect(row) && !isWithinWindow(row.ownMs, situation)) {
     const { left } = listingWords(situation);
-    return against(row, 'not_admitted', false, `${left}, and is allowed only for the grace period (admit.grace)`);
+    return objectionTo(row, 'not_admitted', false, `${left}, and is allowed only for the grace period (admit.grace)`);
   }
   if (row.admitted || !isMember(row)) return undefined;
   const text =
     'is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that it belongs to this ring';
   // A member that has sent our label is allowed for as long as that is remembered, so the step does not cut it off at
   // once.
-  return against(row, 'not_admitted', !lately(row.ownMs, situation), text);
+  return objectionTo(row, 'not_admitted', !isWithinWindow(row.ownMs, situation), text);
 }
 
-function takesLabelled(row: Evidence, situation: Situation): Objection | undefined {
+function checkAcceptsLabel(row: Evidence, situation: Situation): Objection | undefined {
   if (!isMember(row)) return undefined;
   const { probe } = row;
   const legs = legsOf(row);
   const answered = (leg: ProbeLeg) =>
     leg.silentSinceMs === 0 && leg.answeredMs > 0 && situation.nowMs - leg.answeredMs <= situation.answerLifeMs;
-  if (legs.length > 0 && legs.every(answered)) return farBehind(row, situation);
-  if (!isLiving(row)) return notThere(row, situation);
+  if (legs.length > 0 && legs.every(answered)) return checkFenceNotAtObserve(row, situation);
+  if (!isAliveOrSuspect(row)) return absentMemberObjection(row, situation);
   // `ringAgainst` reports this once for the whole ring.
   if (situation.sealedWithoutKeys) return undefined;
   const silent = legs.filter(({ silentSinceMs }) => silentSinceMs > 0);
   const suffix = fenceSuffix(row, situation.nowMs);
-  if (silent.length === 0 && row.fence !== undefined && dropsUnasked(row, situation)) {
+  if (silent.length === 0 && row.fence !== undefined && isKnownToDropLabel(row, situation)) {
     const text = 'its fence is at observe and forwards labelled gossip unchanged, which its app drops';
-    return against(row, 'fence_behind', true, withAge(text, row.fence, situation.nowMs));
+    return objectionTo(row, 'fence_behind', true, withAge(text, row.fence, situation.nowMs));
   }
   if (silent.length === 0) {
     const lastMs = Math.max(0, ...legs.map(({ answeredMs }) => answeredMs));
     const last = lastMs === 0 ? '' : `, last answered ${spanText(situation.nowMs - lastMs)} ago`;
-    const objection = against(
+    const objection = objectionTo(
       row,
       'not_asked_yet',
       false,
@@ -510,7 +527,7 @@ function takesLabelled(row: Evidence, situation: Situation): Objection | undefin
     return situation.stage === 'observe' ? objection : endingWithAnswer(objection, situation);
   }
   const only = silent.length === legs.length ? '' : silent[0] === probe?.packet ? ' on UDP' : ' on TCP';
-  return against(row, 'drops_labelled', only === '', `drops labelled pings${only}${suffix}`);
+  return objectionTo(row, 'drops_labelled', only === '', `drops labelled pings${only}${suffix}`);
 }
 
 function legsOf({ probe }: Evidence): readonly ProbeLeg[] {
@@ -523,7 +540,7 @@ function legsOf({ probe }: Evidence): readonly ProbeLeg[] {
  * apps accept no label. Skipping the ping matters, because a memberlist version that predates labels logs an error for
  * each one.
  */
-export function dropsUnasked({ fence }: Evidence, { labelModes }: Pick<Situation, 'labelModes'>): boolean {
+export function isKnownToDropLabel({ fence }: Evidence, { labelModes }: Pick<Situation, 'labelModes'>): boolean {
   return (
     fence?.outcome === 'fence' &&
     fence.stage === 'observe' &&
@@ -537,22 +554,23 @@ export function dropsUnasked({ fence }: Evidence, { labelModes }: Pick<Situation
  * A fence at `observe` translates nothing, so if the member responds to labelled pings, its app supports the label. The
  * step is still blocked, because fences may be at most one stage apart.
  */
-function farBehind(row: Evidence, { nowMs }: Situation): Objection | undefined {
+function checkFenceNotAtObserve(row: Evidence, { nowMs }: Situation): Objection | undefined {
   const { fence } = row;
   if (fence?.outcome !== 'fence' || fence.stage !== 'observe' || fence.starting) return undefined;
   const text = 'answers labelled pings, but its fence is at observe, two stages below';
-  return against(row, 'fence_behind', false, withAge(text, fence, nowMs));
+  return objectionTo(row, 'fence_behind', false, withAge(text, fence, nowMs));
 }
 
 /** Returns the objection for a member that is expected, but that gossip does not show as alive. */
-function notThere(row: Evidence, situation: Situation): Objection {
+function absentMemberObjection(row: Evidence, situation: Situation): Objection {
   const { listed } = listingWords(situation);
   const unused = unusedFenceOf(row);
   if (unused !== undefined && !canJoinAt(situation.stage, unused))
-    return against(row, 'fence_behind', false, `does not gossip, but its fence is at ${unused.stage}`);
-  if (row.state === undefined) return against(row, 'never_seen', false, `${listed}, but has never appeared in gossip`);
-  if (row.state === 'left') return against(row, 'never_seen', false, `${listed}, but has left the ring`);
-  return against(
+    return objectionTo(row, 'fence_behind', false, `does not gossip, but its fence is at ${unused.stage}`);
+  if (row.state === undefined)
+    return objectionTo(row, 'never_seen', false, `${listed}, but has never appeared in gossip`);
+  if (row.state === 'left') return objectionTo(row, 'never_seen', false, `${listed}, but has left the ring`);
+  return objectionTo(
     row,
     'not_asked_yet',
     false,
@@ -560,30 +578,30 @@ function notThere(row: Evidence, situation: Situation): Objection {
   );
 }
 
-function sendsLabelled(row: Evidence, situation: Situation): Objection | undefined {
-  if (row.unlabelled !== undefined) return sentUnlabelled(row, row.unlabelled, situation);
+function checkSendsLabel(row: Evidence, situation: Situation): Objection | undefined {
+  if (row.unlabelled !== undefined) return unlabelledObjection(row, row.unlabelled, situation);
   if (!isMember(row)) return undefined;
   const { fence } = row;
   if (fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] < STAGE_INDEX.label) {
     const text = withAge(`its fence is at ${fence.stage}`, fence, situation.nowMs);
     // If the ring already uses the label on the wire, a fence at a lower stage sends it too.
-    return against(row, 'fence_behind', situation.labelModes.wire === 'none', text);
+    return objectionTo(row, 'fence_behind', situation.labelModes.wire === 'none', text);
   }
-  if (!lately(row.ownMs, situation)) return notHeard(row, situation);
-  return changedSince(row) ?? fenceUnknown(row);
+  if (!isWithinWindow(row.ownMs, situation)) return noLabelSeenObjection(row, situation);
+  return checkStillAcceptsLabel(row) ?? checkFenceVerified(row);
 }
 
 /**
  * A member that was rolled back or lost its fence may send nothing for a long time. If it now drops labelled pings, its
  * earlier labelled frames are no longer evidence.
  */
-function changedSince(row: Evidence): Objection | undefined {
+function checkStillAcceptsLabel(row: Evidence): Objection | undefined {
   const silent = legsOf(row).map(({ silentSinceMs }) => silentSinceMs);
-  if (!isLiving(row) || silent.includes(0) || Math.max(0, ...silent) <= row.ownMs) return undefined;
-  return against(row, 'drops_labelled', false, 'sent the cluster label earlier, but now drops labelled pings');
+  if (!isAliveOrSuspect(row) || silent.includes(0) || Math.max(0, ...silent) <= row.ownMs) return undefined;
+  return objectionTo(row, 'drops_labelled', false, 'sent the cluster label earlier, but now drops labelled pings');
 }
 
-function sentUnlabelled(
+function unlabelledObjection(
   row: Evidence,
   { count, sinceMs, lastMs }: NonNullable<Evidence['unlabelled']>,
   situation: Situation,
@@ -592,34 +610,34 @@ function sentUnlabelled(
   const { fence } = row;
   const sent = `${count} unlabelled ${count === 1 ? 'packet' : 'packets'} in the last ${spanText(nowMs - sinceMs)}`;
   if (row.ambiguous && row.name !== undefined) {
-    return against(row, 'ambiguous', false, `shares its address with other members, and that address sent ${sent}`);
+    return objectionTo(row, 'ambiguous', false, `shares its address with other members, and that address sent ${sent}`);
   }
   const labels = fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] >= STAGE_INDEX.label;
   const changed = row.ownMs > lastMs || (labels && fence.atMs > lastMs);
   const text = `sent ${sent}${changed ? `, none for ${spanText(nowMs - lastMs)}` : ''}${fenceSuffix(row, nowMs)}`;
-  const objection = against(row, 'sends_unlabelled', !changed && !hasOutdatedFence(row), text);
+  const objection = objectionTo(row, 'sends_unlabelled', !changed && !hasOutdatedFence(row), text);
   // Waiting helps only if the unlabelled frames have stopped.
   if (!changed) return objection;
   const isShort = QUIET_MS < windowMs && isFullyFenced(situation) && isBeforeLabelling(row, lastMs, situation);
   return endingAt(lastMs + (isShort ? QUIET_MS : windowMs), objection, situation);
 }
 
-function notHeard(row: Evidence, situation: Situation): Objection {
+function noLabelSeenObjection(row: Evidence, situation: Situation): Objection {
   const { windowMs, nowMs } = situation;
   const text = `sent no labelled gossip in the last ${spanText(windowMs)}`;
-  if (!isLiving(row))
+  if (!isAliveOrSuspect(row))
     return row.state === 'dead'
-      ? against(row, 'not_heard', false, `is marked dead, and ${text}`)
-      : notThere(row, situation);
+      ? objectionTo(row, 'not_heard', false, `is marked dead, and ${text}`)
+      : absentMemberObjection(row, situation);
   if (row.ambiguous) {
-    return against(
+    return objectionTo(
       row,
       'ambiguous',
       false,
       'shares its address with other members, so its traffic cannot be identified',
     );
   }
-  const objection = against(row, 'not_heard', false, `${text}${fenceSuffix(row, nowMs)}`);
+  const objection = objectionTo(row, 'not_heard', false, `${text}${fenceSuffix(row, nowMs)}`);
   // If the member's fence has just begun to add the label, the member's next frame will carry it.
   const labellingSinceMs = situation.labellingSinceMs?.get(row.address);
   return labellingSinceMs === undefined ? objection : endingAt(labellingSinceMs + PUSH_PULL_MS, objection, situation);
@@ -629,51 +647,51 @@ function notHeard(row: Evidence, situation: Situation): Objection {
  * Returns the objection for a member whose fence is starting, cannot be queried, or cannot be verified as that member's
  * fence.
  */
-function fenceUnknown(row: Evidence): Objection | undefined {
+function checkFenceVerified(row: Evidence): Objection | undefined {
   const { fence, admitted } = row;
   if (fence?.outcome === 'none' || (fence?.outcome === 'fence' && !fence.starting)) return undefined;
-  if (fence?.outcome === 'fence') return against(row, 'fence_unknown', false, 'its fence is starting');
+  if (fence?.outcome === 'fence') return objectionTo(row, 'fence_unknown', false, 'its fence is starting');
   const why = fence === undefined ? undefined : FENCE_PROBLEM_TEXTS[fence.problem];
   const asked = admitted ? 'it has not been queried yet' : 'its address is not on the allowlist, so it is not queried';
-  return against(row, 'fence_unknown', false, `cannot verify its fence: ${why ?? asked}`);
+  return objectionTo(row, 'fence_unknown', false, `cannot verify its fence: ${why ?? asked}`);
 }
 
-function downRow(to: Stage, row: Evidence, situation: Situation): Objection | undefined {
+function checkStepDown(to: Stage, row: Evidence, situation: Situation): Objection | undefined {
   const { labelModes, nowMs } = situation;
   const { fence, unlabelled } = row;
   if (to === 'observe' && labelModes.takes === 'own' && unlabelled !== undefined) {
     const text = `sent unlabelled packets ${spanText(nowMs - unlabelled.lastMs)} ago, which the app drops at observe`;
-    return against(row, 'sends_unlabelled', true, text);
+    return objectionTo(row, 'sends_unlabelled', true, text);
   }
   if (fence?.outcome === 'fence' && !fence.starting) {
-    const cuts = wouldCut(to, fence.stage, labelModes);
+    const cuts = wouldCutOff(to, fence.stage, labelModes);
     if (!cuts && STAGE_INDEX[fence.stage] - STAGE_INDEX[to] <= 1) return undefined;
     const text = `its fence is at ${fence.stage}, more than one stage above ${to}`;
-    return against(row, 'fence_ahead', cuts, withAge(text, fence, nowMs));
+    return objectionTo(row, 'fence_ahead', cuts, withAge(text, fence, nowMs));
   }
   // At `label`, and in a ring that uses the label on the wire, neither side drops the other's frames.
   if (to === 'label' || labelModes.wire === 'own') return undefined;
-  return fence?.outcome === 'none' ? bareRow(row, situation) : fenceUnknown(row);
+  return fence?.outcome === 'none' ? checkUnfencedStepDown(row, situation) : checkFenceVerified(row);
 }
 
 /**
  * Evaluates a step down for a member at whose address no fence responds. Either it has no fence, or the fence's admin
  * API is unreachable.
  */
-function bareRow(row: Evidence, situation: Situation): Objection | undefined {
+function checkUnfencedStepDown(row: Evidence, situation: Situation): Objection | undefined {
   const { stage, labelModes, windowMs } = situation;
   if (row.fenced)
-    return against(row, 'fence_unknown', false, 'cannot verify its fence: its admin API cannot be reached');
+    return objectionTo(row, 'fence_unknown', false, 'cannot verify its fence: its admin API cannot be reached');
   // At `accept` the fence adds no label yet, and an app that accepts both labelled and unlabelled frames loses nothing
   // at `observe`.
   if (stage === 'accept' && labelModes.takes === 'any') return undefined;
-  if (lately(row.ownMs, situation)) {
+  if (isWithinWindow(row.ownMs, situation)) {
     const text =
       'sends the cluster label and has no reachable fence: it may drop unlabelled gossip, and the app may drop its labelled gossip';
-    return against(row, 'bare_labelled', true, text);
+    return objectionTo(row, 'bare_labelled', true, text);
   }
   if (row.unlabelled !== undefined) return undefined;
-  return against(
+  return objectionTo(
     row,
     'not_heard',
     false,
@@ -685,7 +703,7 @@ function bareRow(row: Evidence, situation: Situation): Objection | undefined {
  * Whether our fence and theirs would drop each other's frames at these stages, even though each allows the other's
  * address.
  */
-export function wouldCut(ours: Stage, theirs: Stage, { sends, takes, wire }: LabelModes): boolean {
+export function wouldCutOff(ours: Stage, theirs: Stage, { sends, takes, wire }: LabelModes): boolean {
   const weSend = ours === 'observe' ? sends : wireLabelMode(ours, wire);
   const theySend = theirs === 'observe' ? wire : wireLabelMode(theirs, wire);
   return (weSend === 'none' && theirs === 'enforce') || (theySend === 'own' && ours === 'observe' && takes === 'none');

@@ -12,7 +12,7 @@
  */
 
 import { BoundedTable } from '../../../core/gossip/bounded.ts';
-import { isLiving, type MemberView } from '../../../core/gossip/members.ts';
+import { isAliveOrSuspect, type MemberView } from '../../../core/gossip/members.ts';
 import type { SecondAddress } from '../../../core/gossip/second-addresses.ts';
 import type { Admission } from '../../../core/policy/admission.ts';
 import {
@@ -27,8 +27,8 @@ import type { StreamShieldLimits } from '../../../core/policy/shield.ts';
 import { STAGE_INDEX, type Stage } from '../../../core/policy/stage.ts';
 import type { DatagramSizes } from '../../../core/protocol/label.ts';
 import { MALFORMED_REASONS } from '../../../core/protocol/reason.ts';
-import type { Evidence, PeerShown } from './evidence.ts';
-import { isForeigner } from './standing.ts';
+import type { Evidence, PeerFacts } from './evidence.ts';
+import { isForeignMember } from './ownership.ts';
 import { trafficText } from './texts.ts';
 
 /**
@@ -42,7 +42,7 @@ const FIX_SENDER = 'fix the sender, because no setting allows this traffic';
 const raise = (limit: string): string => `raise limits.${limit}, or ${NO_SHIELD}`;
 
 /** The limit that causes each of the shield's reasons, for the limits that a reload can change. */
-const LIVE_LIMITS: Partial<Record<Reason, keyof StreamShieldLimits>> = {
+const RELOADABLE_LIMITS: Partial<Record<Reason, keyof StreamShieldLimits>> = {
   shield_bad_length: 'userStateBytes',
   shield_bomb: 'decompressedBytes',
   shield_push_pull_size: 'pushPullNodes',
@@ -50,7 +50,7 @@ const LIVE_LIMITS: Partial<Record<Reason, keyof StreamShieldLimits>> = {
 
 /** Returns the value of the limit that causes `reason`, or 0 if there is none. */
 function limitOf(reason: Reason, limits: StreamShieldLimits | undefined): number {
-  const name = LIVE_LIMITS[reason];
+  const name = RELOADABLE_LIMITS[reason];
   return name === undefined || limits === undefined ? 0 : limits[name];
 }
 
@@ -101,7 +101,7 @@ export const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
 };
 
 /** The fields that this file uses from the data path's report about one frame. */
-export interface NotedFrame {
+export interface RejectedFrameReport {
   readonly peer: { readonly address: string };
   readonly direction: Direction;
   readonly labelState: LabelState;
@@ -112,7 +112,7 @@ export interface NotedFrame {
 }
 
 /** The frames of one peer address that were, or would have been, rejected for one reason. */
-export interface RejectedFrames extends Pick<NotedFrame, 'direction' | 'labelState' | 'reason'> {
+export interface RejectedFrames extends Pick<RejectedFrameReport, 'direction' | 'labelState' | 'reason'> {
   readonly address: string;
   readonly count: number;
   readonly lastMs: number;
@@ -133,7 +133,7 @@ export class RejectionMemory {
   readonly #table = new BoundedTable<RejectedFrames>(REJECTED_ROWS_MAX);
 
   note(
-    { peer: { address }, direction, labelState, reason, atMs, sizes }: NotedFrame,
+    { peer: { address }, direction, labelState, reason, atMs, sizes }: RejectedFrameReport,
     isMember: boolean,
     limits?: StreamShieldLimits,
   ): void {
@@ -190,7 +190,7 @@ export interface TrafficSources {
   readonly evidence: readonly Evidence[];
   /** All members that gossip lists, including dead ones. */
   readonly members: readonly Pick<MemberView, 'name' | 'address' | 'addressSinceMs'>[];
-  readonly records: readonly Pick<PeerShown, 'address' | 'lastOwnMs'>[];
+  readonly records: readonly Pick<PeerFacts, 'address' | 'lastOwnMs'>[];
   readonly admission: Admission;
   readonly policy: PolicySettings;
   secondAddress(address: string): SecondAddress | undefined;
@@ -256,13 +256,13 @@ function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, pol
 function createOwnerLookup(sources: TrafficSources): (frames: RejectedFrames) => RejectedTraffic['member'] | undefined {
   const { evidence, members, nowMs, windowMs } = sources;
   const ours = evidence.filter(
-    (row) => !isForeigner(row) && (isLiving(row) || (row.listed && row.state === undefined)),
+    (row) => !isForeignMember(row) && (isAliveOrSuspect(row) || (row.listed && row.state === undefined)),
   );
   const byName = new Map(ours.map((row) => [row.name, row]));
   const byAddress = new Map(ours.map((row) => [row.address, row]));
   const sinceMs = new Map(members.map(({ name, addressSinceMs }) => [name as string | undefined, addressSinceMs]));
   const advertised = new Set(members.map(({ address }) => address));
-  const isMerged = evidence.some(isForeigner);
+  const isMerged = evidence.some(isForeignMember);
   return ({ address, reason, lastMs }) => {
     const shown = sources.secondAddress(address);
     const second = shown !== undefined && nowMs - shown.atMs <= windowMs ? shown : undefined;

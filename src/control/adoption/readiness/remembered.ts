@@ -3,7 +3,7 @@
  * uses it to allow members while DNS is unavailable, and to detect that an address has a new owner.
  */
 
-import { isLiving } from '../../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import { canonicalAddress } from '../../../core/policy/admission.ts';
 import type { Evidence } from './evidence.ts';
 
@@ -11,7 +11,7 @@ import type { Evidence } from './evidence.ts';
 const MEMBERS_MAX = 4;
 
 /** The stored data for one address. A time of 0 means never. */
-export interface Remembered {
+export interface RememberedAddress {
   readonly address: string;
   /** When one of our members was last confirmed at the address. */
   readonly atMs: number;
@@ -23,12 +23,12 @@ export interface Remembered {
   readonly members: readonly { readonly name: string; readonly port: number }[];
 }
 
-export interface RingNow {
+export interface RememberSources {
   readonly nowMs: number;
   /** How long entries are kept. */
   readonly windowMs: number;
   /** The previous result of `remember`. */
-  readonly before: ReadonlyMap<string, Remembered>;
+  readonly before: ReadonlyMap<string, RememberedAddress>;
   readonly evidence: readonly Pick<Evidence, 'address' | 'name' | 'port' | 'state' | 'admitted' | 'foreignLabel'>[];
   /** Whether the address is allowed based on data received since startup. A stored entry must not renew itself. */
   isCertain(address: string): boolean;
@@ -38,14 +38,14 @@ export interface RingNow {
 }
 
 /** Returns the updated entries, by address. A timestamp only advances when there is new evidence. */
-export function remember(ring: RingNow): Map<string, Remembered> {
+export function updateRemembered(ring: RememberSources): Map<string, RememberedAddress> {
   const { nowMs, windowMs, before } = ring;
   const members = new Map<string, { readonly name: string; readonly port: number }[]>();
   const certain = new Set<string>();
   // An app that often restarts in place leaves many old names behind. Only a few names are kept, so alive members come
   // first.
-  const livingFirst = [...ring.evidence].sort((a, b) => Number(isLiving(b)) - Number(isLiving(a)));
-  for (const { address, name, port, state, admitted, foreignLabel } of livingFirst) {
+  const aliveFirst = [...ring.evidence].sort((a, b) => Number(isAliveOrSuspect(b)) - Number(isAliveOrSuspect(a)));
+  for (const { address, name, port, state, admitted, foreignLabel } of aliveFirst) {
     // An address from gossip can contain arbitrary bytes.
     if (foreignLabel !== undefined || state === 'left' || canonicalAddress(address) !== address) continue;
     if (admitted && ring.isCertain(address)) certain.add(address);
@@ -53,7 +53,7 @@ export function remember(ring: RingNow): Map<string, Remembered> {
     if (name !== undefined && named.length < MEMBERS_MAX) named.push({ name, port });
     members.set(address, named);
   }
-  const kept = new Map<string, Remembered>();
+  const kept = new Map<string, RememberedAddress>();
   for (const address of new Set([...before.keys(), ...members.keys()])) {
     const old = before.get(address);
     const named = members.get(address) ?? [];
@@ -68,7 +68,10 @@ export function remember(ring: RingNow): Map<string, Remembered> {
 }
 
 /** Whether both maps have the same members at the same addresses. Timestamps are ignored. */
-export function sameMembers(a: ReadonlyMap<string, Remembered>, b: ReadonlyMap<string, Remembered>): boolean {
+export function sameMembers(
+  a: ReadonlyMap<string, RememberedAddress>,
+  b: ReadonlyMap<string, RememberedAddress>,
+): boolean {
   if (a.size !== b.size) return false;
   for (const [address, { members }] of a) {
     const others = b.get(address)?.members;

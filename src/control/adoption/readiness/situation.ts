@@ -40,7 +40,7 @@ export interface Situation {
   /** When a full member table was last seen. */
   readonly tableMs: number;
   /** Whether the app is known to be a single-member ring (alone.ts), in which case no member table will ever arrive. */
-  readonly alone: boolean;
+  readonly isSingleMember: boolean;
   /** When the peer table was last full and evicted an entry. `membersEvictedMs` is the same for the member table. */
   readonly peersEvictedMs: number;
   readonly membersEvictedMs: number;
@@ -77,7 +77,7 @@ export function answerLifeMs(probeIntervalMs: number): number {
 }
 
 /** Whether `atMs` is within memory.window, so that the event still counts as evidence. */
-export function lately(atMs: number, { nowMs, windowMs }: Situation): boolean {
+export function isWithinWindow(atMs: number, { nowMs, windowMs }: Situation): boolean {
   return atMs > 0 && nowMs - atMs <= windowMs;
 }
 
@@ -91,7 +91,7 @@ export function hasOtherLabel({ appLabel }: Pick<Situation, 'appLabel'>): boolea
 
 /** Whether the fence's view of the members still matches its app's. */
 export function knowsMembers(situation: Situation): boolean {
-  return lately(situation.tableMs, situation) && !hasOtherLabel(situation);
+  return isWithinWindow(situation.tableMs, situation) && !hasOtherLabel(situation);
 }
 
 /**

@@ -2,7 +2,7 @@
  * A dual-stack member is listed with two addresses, but gossips at only one. The other is its spare address: the fence
  * does not expect a member there, ping it, or report it as missing. No I/O.
  */
-import { isLiving, type MemberView } from '../../../core/gossip/members.ts';
+import { isAliveOrSuspect, type MemberView } from '../../../core/gossip/members.ts';
 
 interface ListedRing {
   readonly listed: readonly string[];
@@ -26,8 +26,10 @@ const isV6 = (address: string) => address.includes(':');
  */
 export function spareAddresses({ listed, hosts, members, local, before }: ListedRing): ReadonlySet<string> {
   if (listed.every(isV6) || !listed.some(isV6)) return new Set();
-  const inUse = new Set(members.filter(isLiving).map(({ address }) => address));
-  const families = new Set(members.filter((one) => isLiving(one) && !one.outside).map(({ address }) => isV6(address)));
+  const inUse = new Set(members.filter(isAliveOrSuspect).map(({ address }) => address));
+  const families = new Set(
+    members.filter((one) => isAliveOrSuspect(one) && !one.outside).map(({ address }) => isV6(address)),
+  );
   const usesV6 = families.has(true);
   const isOfRingFamily = (address: string) => families.size === 1 && isV6(address) === usesV6;
   const ofPods = hosts.flatMap((host) => {

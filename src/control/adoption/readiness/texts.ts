@@ -30,12 +30,12 @@ export function whoText({ name, address }: Pick<Evidence, 'name' | 'address'>): 
 }
 
 /** The maximum number of members that one sentence lists. */
-const NAMED_MAX = 3;
+const LISTED_MAX = 3;
 
 /** "a 10.0.0.1, b 10.0.0.2, c 10.0.0.3 and 4 more". Escaped. */
 export function membersText(members: readonly Evidence[]): string {
-  const more = members.length - NAMED_MAX;
-  const parts = [...members.slice(0, NAMED_MAX).map(whoText), ...(more > 0 ? [`${more} more`] : [])];
+  const more = members.length - LISTED_MAX;
+  const parts = [...members.slice(0, LISTED_MAX).map(whoText), ...(more > 0 ? [`${more} more`] : [])];
   return [parts.slice(0, -1).join(', '), ...parts.slice(-1)].filter(Boolean).join(' and ');
 }
 
@@ -58,17 +58,17 @@ export const FENCE_PROBLEM_TEXTS = {
 } as const satisfies Record<FenceProblem, string>;
 
 /** A fence's response is shown without its age until it is this old. */
-const SAID_FRESH_MS = 5 * SECOND_MS;
+const AGE_SHOWN_AFTER_MS = 5 * SECOND_MS;
 
 /** Returns "reported 40 s ago", or undefined for a recent response. */
-function saidText({ atMs }: { readonly atMs: number }, nowMs: number): string | undefined {
-  return nowMs - atMs > SAID_FRESH_MS ? `reported ${spanText(nowMs - atMs)} ago` : undefined;
+function ageText({ atMs }: { readonly atMs: number }, nowMs: number): string | undefined {
+  return nowMs - atMs > AGE_SHOWN_AFTER_MS ? `reported ${spanText(nowMs - atMs)} ago` : undefined;
 }
 
 /** Appends the age of a fence's response to `text`, which describes that response. */
 export function withAge(text: string, fence: { readonly atMs: number }, nowMs: number): string {
-  const said = saidText(fence, nowMs);
-  return said === undefined ? text : `${text} (${said})`;
+  const age = ageText(fence, nowMs);
+  return age === undefined ? text : `${text} (${age})`;
 }
 
 export function outdatedText({ stage }: { readonly stage: Stage }): string {
@@ -80,6 +80,6 @@ export function fenceSuffix({ fence }: Pick<Evidence, 'fence'>, nowMs: number): 
   if (fence?.outcome !== 'fence') return '';
   if (fence.isOutdated) return ` (${outdatedText(fence)})`;
   const is = fence.starting ? 'its fence is starting' : `its fence is at ${fence.stage}`;
-  const said = saidText(fence, nowMs);
-  return said === undefined ? ` (${is})` : ` (${is}, ${said})`;
+  const age = ageText(fence, nowMs);
+  return age === undefined ? ` (${is})` : ` (${is}, ${age})`;
 }

@@ -163,8 +163,8 @@ function createFaultLog(logger: Pick<Logger, 'warn'>): FaultLog {
   return {
     note(fence, { code, message, about = '' }) {
       const key = `${fence} ${code} ${about}`;
-      const held = faults.get(key);
-      if (held !== undefined) faults.set(key, { ...held, message, count: held.count + 1 });
+      const previous = faults.get(key);
+      if (previous !== undefined) faults.set(key, { ...previous, message, count: previous.count + 1 });
       else if (faults.size < FAULT_KEYS_MAX) {
         faults.set(key, { fence, code, message, count: 0 });
         logger.warn({ fence, code }, message);
@@ -245,12 +245,12 @@ interface Sampler {
  */
 export function createSampler(): Sampler {
   const entries = new Map<string, Entry>();
-  let rest = new Map<string, SampleLine>();
+  let aggregated = new Map<string, SampleLine>();
   let takeFirstLine = createLineBudget();
-  const addToRest = (fence: string, { reason, wouldRejectAt }: Rejection, count: number) => {
+  const aggregate = (fence: string, { reason, wouldRejectAt }: Rejection, count: number) => {
     const key = `${fence} ${reason} ${wouldRejectAt ?? ''}`;
-    const total = (rest.get(key)?.count ?? 0) + count;
-    rest.set(key, { fence, rejection: undefined, reason, wouldRejectAt, count: total, first: false });
+    const total = (aggregated.get(key)?.count ?? 0) + count;
+    aggregated.set(key, { fence, rejection: undefined, reason, wouldRejectAt, count: total, first: false });
   };
   return {
     note(fence, rejection) {
@@ -264,7 +264,7 @@ export function createSampler(): Sampler {
       }
       const isFull = entries.size >= SAMPLED_KEYS_MAX;
       if (!takeFirstLine(fence, isFull)) {
-        addToRest(fence, rejection, 1);
+        aggregate(fence, rejection, 1);
         return undefined;
       }
       if (!isFull) entries.set(key, { fence, last: rejection, pending: 0 });
@@ -282,10 +282,10 @@ export function createSampler(): Sampler {
         if (takeSummary(fence)) {
           const { reason, wouldRejectAt } = last;
           lines.push({ fence, rejection: last, reason, wouldRejectAt, count: pending, first: false });
-        } else addToRest(fence, last, pending);
+        } else aggregate(fence, last, pending);
       }
-      const together = [...rest.values()];
-      rest = new Map();
+      const together = [...aggregated.values()];
+      aggregated = new Map();
       return [...lines, ...together];
     },
   };

@@ -25,14 +25,14 @@ export interface MergeFindings {
 
 export interface MergeLog {
   /** Logs the changes since the previous call for this fence. */
-  look(fence: string, findings: MergeFindings, nowMs: number): void;
+  logChanges(fence: string, findings: MergeFindings, nowMs: number): void;
 }
 
 /** A fence that has not reported for this long is assumed to have been removed with its pod. */
 export const FENCE_GONE_MS = 60_000;
 
 /** A fence's findings at its last report, keyed by alarmKey and warningKey. */
-interface Look {
+interface FindingsSnapshot {
   readonly ring: string;
   readonly atMs: number;
   readonly alarms: ReadonlyMap<string, MergeAlarm>;
@@ -56,15 +56,15 @@ type Levels = Pick<Log, 'info' | 'warn' | 'error'>;
  * fence reports it, and when the last fence stops reporting it.
  */
 export function createMergeLog(log: Levels, ringOf = (fence: string) => fence): MergeLog {
-  const looks = new Map<string, Look>();
+  const snapshots = new Map<string, FindingsSnapshot>();
   return {
-    look(fence, findings, nowMs) {
-      const now = takeLook(ringOf(fence), findings, nowMs);
-      const before = looks.get(fence);
-      looks.delete(fence);
-      for (const [name, { atMs }] of looks) if (nowMs - atMs > FENCE_GONE_MS) looks.delete(name);
-      const others = [...looks.values()].filter(({ ring }) => ring === now.ring);
-      looks.set(fence, now);
+    logChanges(fence, findings, nowMs) {
+      const now = takeSnapshot(ringOf(fence), findings, nowMs);
+      const before = snapshots.get(fence);
+      snapshots.delete(fence);
+      for (const [name, { atMs }] of snapshots) if (nowMs - atMs > FENCE_GONE_MS) snapshots.delete(name);
+      const others = [...snapshots.values()].filter(({ ring }) => ring === now.ring);
+      snapshots.set(fence, now);
       logAlarms(
         log,
         fence,
@@ -90,7 +90,7 @@ export function createMergeLog(log: Levels, ringOf = (fence: string) => fence): 
 }
 
 /** The number of findings is already limited, so these maps need no limit of their own. */
-function takeLook(ring: string, findings: MergeFindings, atMs: number): Look {
+function takeSnapshot(ring: string, findings: MergeFindings, atMs: number): FindingsSnapshot {
   const [alarms, warnings] = [findings.alarms(atMs), findings.warnings(atMs)];
   const isFromOtherRing = ({ broughtBy, fromOtherRing }: MergeWarning) =>
     broughtBy !== undefined || fromOtherRing === true;
@@ -103,19 +103,19 @@ function takeLook(ring: string, findings: MergeFindings, atMs: number): Look {
   };
 }
 
-interface Changes<Finding> {
+interface Changes<Item> {
   /** New findings that get a line each. */
-  readonly shown: readonly Finding[];
+  readonly shown: readonly Item[];
   readonly more: number;
   readonly gone: number;
 }
 
 /** Returns the findings that a fence has gained and lost, ignoring those that `others` also have. */
-function compare<Finding>(
-  now: ReadonlyMap<string, Finding>,
+function compare<Item>(
+  now: ReadonlyMap<string, Item>,
   before: typeof now | undefined,
   others: readonly (typeof now)[],
-): Changes<Finding> {
+): Changes<Item> {
   const isElsewhere = (key: string) => others.some((other) => other.has(key));
   const fresh = [...now].filter(([key]) => !before?.has(key) && !isElsewhere(key)).map(([, finding]) => finding);
   const gone = [...(before?.keys() ?? [])].filter((key) => !now.has(key) && !isElsewhere(key)).length;
@@ -146,7 +146,7 @@ const REMEMBERED_MAX = 10_000;
 
 interface PeerLog {
   /** Logs the `peers` that are new, and repeats those whose problem continues. */
-  look(peers: readonly LoggedPeer[], nowMs: number): void;
+  logChanges(peers: readonly LoggedPeer[], nowMs: number): void;
 }
 
 interface LoggedPeer {
@@ -163,14 +163,14 @@ interface PeerWords {
   readonly many: string;
 }
 
-export const FELL_BACK: PeerWords = {
+export const LABEL_LOST_WORDS: PeerWords = {
   title: 'LABEL LOST',
   one: 'stopped sending the cluster label, and now sends unlabelled gossip',
   many: 'stopped sending the cluster label, and now send unlabelled gossip',
 };
 
 /** For peers that are no longer listed as members. */
-export const LEFT: Readonly<Record<Listing, PeerWords>> = {
+export const STALE_DESTINATION_WORDS: Readonly<Record<Listing, PeerWords>> = {
   dns: {
     title: 'STALE DESTINATION',
     one: 'is no longer in DNS, but the app still sends to it; the address may have been reassigned',
@@ -189,31 +189,31 @@ export const LEFT: Readonly<Record<Listing, PeerWords>> = {
 };
 
 /** When a peer was last logged, and its `lastMs` at that time. */
-interface Told {
+interface LoggedAt {
   readonly atMs: number;
   readonly lastMs: number;
 }
 
 /** Logs peers that stopped sending the label or left DNS, each at most once a minute. */
-export function createPeerLog(fence: string, words: () => PeerWords, say: Log['warn']): PeerLog {
-  const told = new Map<string, Told>();
+export function createPeerLog(fence: string, words: () => PeerWords, write: Log['warn']): PeerLog {
+  const logged = new Map<string, LoggedAt>();
   return {
-    look(peers, nowMs) {
+    logChanges(peers, nowMs) {
       const { title, one, many } = words();
       const due = peers.filter(({ address, lastMs }) => {
-        const known = told.get(address);
+        const known = logged.get(address);
         return known === undefined || (lastMs > known.lastMs && nowMs - known.atMs >= PEER_LINE_EVERY_MS);
       });
       for (const { address, lastMs } of due) {
-        told.delete(address);
-        told.set(address, { atMs: nowMs, lastMs });
+        logged.delete(address);
+        logged.set(address, { atMs: nowMs, lastMs });
       }
       for (const peer of due.slice(0, PEER_LINES_MAX)) {
-        say({ fence, peer: peer.address }, `${title}: ${whoText(peer)} ${one}`);
+        write({ fence, peer: peer.address }, `${title}: ${whoText(peer)} ${one}`);
       }
       const more = due.length - PEER_LINES_MAX;
-      if (more > 0) say({ fence, more }, `${title}: ${more} more peers ${many}`);
-      forget(told, new Set(peers.map(({ address }) => address)), nowMs);
+      if (more > 0) write({ fence, more }, `${title}: ${more} more peers ${many}`);
+      forget(logged, new Set(peers.map(({ address }) => address)), nowMs);
     },
   };
 }
@@ -222,9 +222,9 @@ export function createPeerLog(fence: string, words: () => PeerWords, say: Log['w
  * Forgets peers that are no longer reported, a minute after they were last logged. If there are too many, it also
  * forgets the oldest entries.
  */
-function forget(told: Map<string, Told>, current: ReadonlySet<string>, nowMs: number): void {
-  for (const [address, { atMs }] of told) {
+function forget(logged: Map<string, LoggedAt>, current: ReadonlySet<string>, nowMs: number): void {
+  for (const [address, { atMs }] of logged) {
     const over = !current.has(address) && nowMs - atMs >= PEER_LINE_EVERY_MS;
-    if (over || told.size > REMEMBERED_MAX) told.delete(address);
+    if (over || logged.size > REMEMBERED_MAX) logged.delete(address);
   }
 }

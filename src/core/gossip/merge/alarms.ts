@@ -189,7 +189,7 @@ export class MergeWatch {
   }
 
   /** Whether a member that was mentioned under a foreign label belongs to that cluster. `key` is its tupleKey. */
-  isForeigner(key: string, sighting: KeptSighting, nowMs: number): boolean {
+  belongsToOtherCluster(key: string, sighting: KeptSighting, nowMs: number): boolean {
     return (sighting.proof !== undefined || this.#own.get(key)?.own !== true) && !this.#provenOwn(sighting, nowMs);
   }
 
@@ -199,7 +199,7 @@ export class MergeWatch {
    */
   foreignLabel(key: string, nowMs: number): Uint8Array | undefined {
     const sighting = this.#foreign.get(key);
-    return sighting !== undefined && this.isForeigner(key, sighting, nowMs) ? sighting.label : undefined;
+    return sighting !== undefined && this.belongsToOtherCluster(key, sighting, nowMs) ? sighting.label : undefined;
   }
 
   /** Members that count as ours. */

@@ -4,7 +4,7 @@
  * members of ours that have only found each other so far, and that DNS may not list yet.
  */
 import { endpointKey, type FrameSource } from '../gossip.ts';
-import { isLiving, type Member, REAPED_MS } from '../members.ts';
+import { isAliveOrSuspect, type Member, REAPED_MS } from '../members.ts';
 
 interface HeardTable extends Pick<FrameSource, 'peer' | 'atMs'> {
   readonly names: readonly string[];
@@ -26,7 +26,10 @@ interface HeardTable extends Pick<FrameSource, 'peer' | 'atMs'> {
  * The grace period also applies if the other ring dialled ours, or if the kernel fallback forwarded the first table
  * while the fence was down.
  */
-export function foreignersIn({ peer, atMs, names }: HeardTable, members: readonly Member[]): readonly Member[] {
+export function foreignMembersInTable(
+  { peer, atMs, names }: HeardTable,
+  members: readonly Member[],
+): readonly Member[] {
   const named = new Set(names);
   const rows = members.filter(({ name }) => named.has(name));
   const foreigners = rows.filter(({ outside }) => outside !== undefined);
@@ -43,7 +46,8 @@ export function foreignersIn({ peer, atMs, names }: HeardTable, members: readonl
   const dialled = first.get(endpointKey(peer.address, peer.port));
   if (dialled === undefined || !isOurs(dialled)) return [];
   const endpoints = new Set(rows.map(endpointOfMember));
-  const isLeftOut = (member: Member) => isLiving(member) && isOurs(member) && !endpoints.has(endpointOfMember(member));
+  const isLeftOut = (member: Member) =>
+    isAliveOrSuspect(member) && isOurs(member) && !endpoints.has(endpointOfMember(member));
   return members.some(isLeftOut) ? foreigners : [];
 }
 

@@ -216,7 +216,7 @@ function strippedTable(plain: Uint8Array, set: QuarantineSet, source: FrameSourc
     at = end;
   }
   const foreignAlive = doubted.filter(({ isAccusation }) => !isAccusation);
-  const removed = writer.isForeigner() ? doubted : foreignAlive;
+  const removed = writer.isForeignWriter() ? doubted : foreignAlive;
   const end = at + UserStateLen;
   if (plain.length < end) return undefined;
   const work = { set, way: source, stripped: 0, expandedLeft: PACKET_EXPANDED_MAX_BYTES };

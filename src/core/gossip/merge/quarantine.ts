@@ -273,7 +273,7 @@ export class TableWriter {
   }
 
   /** Call this once every row was read. */
-  isForeigner(): boolean {
+  isForeignWriter(): boolean {
     if (!isFromPeer(this.#source)) return false;
     const { address, port } = this.#source.peer;
     const isKnown = this.#set.foreignAddress(address) || this.#set.foreignEndpoint(address, port);
@@ -348,7 +348,7 @@ export function trackQuarantineRules(
     if (!scope.byGossip) return [foreigners, own];
     if (!merge.warmingUp(nowMs)) {
       for (const [key, sighting] of foreign.entries()) {
-        if (merge.isForeigner(key, sighting, nowMs)) foreigners.set(key, sighting);
+        if (merge.belongsToOtherCluster(key, sighting, nowMs)) foreigners.set(key, sighting);
       }
     }
     for (const member of members.all()) {

@@ -6,10 +6,10 @@
 import { oneLine } from '../../../base/process/exit.ts';
 import type { Log } from '../../../control/telemetry/log/log.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
-import { nameOf } from '../survey.ts';
-import type { Namespaces } from './namespaces.ts';
+import { qualifiedName } from '../survey.ts';
+import type { NetworkNamespaces } from './network-namespaces.ts';
 
-export interface FormerPods {
+export interface PreviousPods {
   /** The local pods that the previous gateway stored in the pod file. */
   readonly pods: readonly Pod[];
   /** Removes a gateway's rules from the network namespace at the path `file`. Resolves with whether there were any. */
@@ -21,25 +21,28 @@ export interface FormerPods {
  * the namespaces that are still pending. No new rules may be installed in those.
  */
 export function removeLeftovers(
-  { pods, removeRules }: FormerPods,
+  { pods, removeRules }: PreviousPods,
   guarded: readonly (string | undefined)[],
-  { namespaces, log }: { readonly namespaces: Pick<Namespaces, 'find'>; readonly log: Pick<Log, 'info' | 'warn'> },
+  {
+    namespaces,
+    log,
+  }: { readonly namespaces: Pick<NetworkNamespaces, 'find'>; readonly log: Pick<Log, 'info' | 'warn'> },
 ): Pick<ReadonlySet<string>, 'has'> {
-  const left = new Map<string, string>();
+  const pending = new Map<string, string>();
   for (const pod of pods) {
     const file = pod.finished || pod.hostNetwork ? undefined : namespaces.find(pod.addresses);
-    if (file !== undefined && !guarded.includes(file)) left.set(file, nameOf(pod));
+    if (file !== undefined && !guarded.includes(file)) pending.set(file, qualifiedName(pod));
   }
   const removeEach = async () => {
-    for (const [file, pod] of left) {
+    for (const [file, pod] of pending) {
       try {
         if (await removeRules(file)) log.info({ pod }, `removed the rules of ${pod}, which should no longer be fenced`);
       } catch (error) {
         log.warn({ pod }, `cannot remove the rules of ${pod}: ${oneLine((error as Error).message)}`);
       }
-      left.delete(file);
+      pending.delete(file);
     }
   };
   void removeEach();
-  return left;
+  return pending;
 }

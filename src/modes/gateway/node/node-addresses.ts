@@ -11,17 +11,17 @@ import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { withCapability } from './capabilities.ts';
 
 /** The delay before the files are read again while a pod has no address yet. It doubles with each attempt. */
-const AGAIN_MS = 30;
-const AGAIN_MAX_MS = 2_000;
+const RETRY_MS = 30;
+const RETRY_MAX_MS = 2_000;
 const READ_TIMEOUT_MS = 2_000;
 /** Each pod's file is a few KiB, and a node has at most a few hundred pods. */
 const OUTPUT_MAX_BYTES = 16 * 1024 * 1024;
 
 export interface NodeAddresses {
   /** Returns the addresses of the pod with this UID, formatted by formatAddress. Empty while they are unknown. */
-  of(uid: string): readonly string[];
+  addressesOf(uid: string): readonly string[];
   /** Polls for the addresses of these pods until all are found, or until the next call replaces the list. */
-  find(uids: readonly string[]): void;
+  pollFor(uids: readonly string[]): void;
   /**
    * Rereads the CNI results and returns the UIDs of all pods that were assigned one of this pod's addresses. Empty if
    * the results cannot be read. Never rejects.
@@ -46,20 +46,20 @@ interface NodeAddressesOptions {
 export function createNodeAddresses({ clock, read, onChange, onProblem }: NodeAddressesOptions): NodeAddresses {
   let known: ReadonlyMap<string, readonly string[]> = new Map();
   let wanted: readonly string[] = [];
-  const backoff = new Backoff(AGAIN_MS, AGAIN_MAX_MS);
+  const backoff = new Backoff(RETRY_MS, RETRY_MAX_MS);
   let isReading = false;
   let problem: string | undefined;
   let cancel = () => {};
 
   const missing = () => wanted.filter((uid) => !known.has(uid));
-  const look = async () => {
+  const poll = async () => {
     if (isReading || missing().length === 0) return;
     cancel();
     isReading = true;
     const before = missing().length;
     let found: string | undefined;
     try {
-      known = parseResults(await read());
+      known = parseCniResults(await read());
     } catch (error) {
       found = error instanceof Error ? error.message : String(error);
     }
@@ -67,19 +67,21 @@ export function createNodeAddresses({ clock, read, onChange, onProblem }: NodeAd
     if (found !== problem) onProblem(found);
     problem = found;
     if (missing().length < before) onChange();
-    cancel = clock.after(backoff.next(), () => void look());
+    cancel = clock.after(backoff.next(), () => void poll());
   };
 
   return {
-    of: (uid) => known.get(uid) ?? [],
-    find(uids) {
+    addressesOf: (uid) => known.get(uid) ?? [],
+    pollFor(uids) {
       wanted = uids;
       backoff.reset();
-      void look();
+      void poll();
     },
     async ownersOf({ addresses, ...pod }) {
-      const results = parseResults(await read().catch(() => ''), pod);
-      return [...results].flatMap(([uid, given]) => (given.some((address) => addresses.includes(address)) ? uid : []));
+      const results = parseCniResults(await read().catch(() => ''), pod);
+      return [...results].flatMap(([uid, assigned]) =>
+        assigned.some((address) => addresses.includes(address)) ? uid : [],
+      );
     },
     stop() {
       wanted = [];
@@ -93,7 +95,7 @@ export function createNodeAddresses({ clock, read, onChange, onProblem }: NodeAd
  * result with the namespace and name of `pod` is stored under the UID of `pod`, because the node and the API server use
  * different UIDs for a static pod.
  */
-export function parseResults(
+export function parseCniResults(
   text: string,
   pod?: Pick<Pod, 'uid' | 'namespace' | 'name'>,
 ): ReadonlyMap<string, readonly string[]> {
@@ -132,7 +134,7 @@ function parseLine(line: string): CachedInfo {
 }
 
 /** Reads all files of `directory`. */
-export function readResults(directory: string): Promise<string> {
+export function readCniResults(directory: string): Promise<string> {
   const [command = '', ...args] = [...withCapability('dac_read_search'), 'grep', '-rhs', '^{', directory];
   return new Promise((resolve, reject) => {
     execFile(command, args, { timeout: READ_TIMEOUT_MS, maxBuffer: OUTPUT_MAX_BYTES }, (error, stdout, stderr) => {

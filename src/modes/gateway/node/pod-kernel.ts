@@ -18,15 +18,15 @@ import { withCapability } from './capabilities.ts';
 import { openToolShell } from './tool-shell.ts';
 
 /** Detects whether another program, such as a service mesh, intercepts connections on the gossip ports. */
-export type TakenPorts = Pick<PortWatch, 'isTaken' | 'close'>;
+export type PortInterceptionWatch = Pick<PortWatch, 'isTaken' | 'close'>;
 
 /** The methods that change rules reject with a StartError. */
 export interface PodKernel {
   readonly network: Network;
-  watchPorts(ports: readonly number[]): TakenPorts;
+  watchPorts(ports: readonly number[]): PortInterceptionWatch;
   installRules(options: InterceptOptions): Promise<InterceptResult>;
   /** Replaces the rules with only those that `watchPorts` needs, which do not redirect gossip. */
-  leaveOnlyWatch(fences: readonly FencePorts[]): Promise<void>;
+  installWatchRulesOnly(fences: readonly FencePorts[]): Promise<void>;
   removeRules(owner: Pick<FencePorts, 'fence'>, options?: { readonly needsTable: boolean }): Promise<InterceptResult>;
   /** Serves the admin API at the pod's addresses. */
   startAdmin(state: ProcessState, options: AdminOptions): Promise<AdminServer>;
@@ -47,7 +47,7 @@ export function openPodKernel(calls: Syscalls, file: string): PodKernel {
     network,
     watchPorts: (ports) => new PortWatch(inNamespace(calls, network.namespace), ports),
     installRules: (options) => changeRules((place) => installRules(options, place)),
-    leaveOnlyWatch: (fences) => changeRules((place) => leaveOnlyWatch(fences, place)),
+    installWatchRulesOnly: (fences) => changeRules((place) => leaveOnlyWatch(fences, place)),
     removeRules: (owner, options) => changeRules((place) => removeRules([owner], place, options)),
     startAdmin: async (state, options) =>
       startAdmin(state, { ...options, socket: network.bindStream(options.address.port) }),

@@ -17,7 +17,7 @@ import {
  * The shell returns three fields for each command: stdout, exit status and stderr. Each field ends with a NUL byte,
  * which none of the tools prints.
  */
-const FIELDS = 3;
+const FIELDS_PER_RESULT = 3;
 /** Exit statuses of `timeout`. */
 const TIMED_OUT = '124';
 const NOT_FOUND = '127';
@@ -39,7 +39,7 @@ export function openToolShell(launcher: readonly string[], timeoutMs = TOOL_TIME
   const waiting: ((result: ToolResult) => void)[] = [];
   const fields = [''];
   let bytes = 0;
-  let complaint = '';
+  let shellStderr = '';
   let failure: ToolResult | undefined;
 
   const fail = (why: string): void => {
@@ -56,18 +56,18 @@ export function openToolShell(launcher: readonly string[], timeoutMs = TOOL_TIME
     }
     const [first = '', ...more] = text.split('\0');
     fields.push(`${fields.pop()}${first}`, ...more);
-    while (fields.length > FIELDS) {
-      const result = resultOf(fields.splice(0, FIELDS), timeoutMs);
+    while (fields.length > FIELDS_PER_RESULT) {
+      const result = resultOf(fields.splice(0, FIELDS_PER_RESULT), timeoutMs);
       waiting.shift()?.(result);
     }
   };
 
   child.on('error', (error) => fail(error.message));
-  child.on('close', (status, signal) => fail(complaint || `its shell exited with ${signal ?? `status ${status}`}`));
+  child.on('close', (status, signal) => fail(shellStderr || `its shell exited with ${signal ?? `status ${status}`}`));
   // If this process has run out of file descriptors, the child has no pipes, and an 'error' event follows.
   child.stdout?.setEncoding('utf8').on('data', read);
   child.stderr?.setEncoding('utf8').on('data', (text: string) => {
-    complaint += text;
+    shellStderr += text;
   });
   child.stdin?.on('error', () => {});
   return {

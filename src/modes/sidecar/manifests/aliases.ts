@@ -5,18 +5,28 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type Document, isAlias, isMap, isScalar, isSeq, type Node, visit } from 'yaml';
 import type { Path } from '../../../inputs/config/problem.ts';
-import { columnOf, endOf, isFlow, lineEndOf, type Source, type Splice, startOf, trailTo, WAS } from './source.ts';
+import {
+  columnOf,
+  endOf,
+  isFlow,
+  lineEndOf,
+  nodesOnPath,
+  ORIGINAL_VALUE_COMMENT,
+  type Source,
+  type Splice,
+  startOf,
+} from './source.ts';
 
 /** Replaces aliases with copies, if they lie on one of `paths` or refer to a node that does. */
 export function copyAliases({ text, document }: Source, paths: readonly Path[]): Splice[] {
-  const touched = new Set(paths.flatMap((path) => trailTo(document, path)));
+  const touched = new Set(paths.flatMap((path) => nodesOnPath(document, path)));
   const splices: Splice[] = [];
   visit(document, {
-    Alias(_, alias, holders) {
+    Alias(_, alias, ancestors) {
       if (!touched.has(alias) && !touched.has(alias.resolve(document))) return;
       // Inside a flow collection, the rest must continue on a new line after the comment.
-      const rest = holders.some(isFlow) ? lineEndOf(text) + paddingOf(text, holders) : '';
-      const copy = `${flowText(document, alias)} ${WAS}*${alias.source}${rest}`;
+      const rest = ancestors.some(isFlow) ? lineEndOf(text) + paddingOf(text, ancestors) : '';
+      const copy = `${flowText(document, alias)} ${ORIGINAL_VALUE_COMMENT}*${alias.source}${rest}`;
       splices.push({ from: startOf(alias), to: endOf(alias), text: copy });
     },
   });
@@ -43,14 +53,14 @@ export function restoreAliases({ text, document }: Source): Splice[] {
   const anchors = new Map<string, Node>();
   const splices: Splice[] = [];
   visit(document, {
-    Value(_, node, holders) {
+    Value(_, node, ancestors) {
       if (node.anchor !== undefined) anchors.set(node.anchor, node);
       const end = endOf(node);
-      if (!(isFlow(node) || isScalar(node)) || !text.startsWith(` ${WAS}*`, end)) return;
-      const comment = new RegExp(`^ ${WAS}\\*(\\S+)${holders.some(isFlow) ? '\\r?\\n' : ''}`);
+      if (!(isFlow(node) || isScalar(node)) || !text.startsWith(` ${ORIGINAL_VALUE_COMMENT}*`, end)) return;
+      const comment = new RegExp(`^ ${ORIGINAL_VALUE_COMMENT}\\*(\\S+)${ancestors.some(isFlow) ? '\\r?\\n' : ''}`);
       const [found = '', name = ''] = comment.exec(text.slice(end)) ?? [];
       if (!isDeepStrictEqual(anchors.get(name)?.toJS(document), node.toJS(document))) return;
-      const padding = holders.some(isFlow) ? paddingOf(text, holders) : '';
+      const padding = ancestors.some(isFlow) ? paddingOf(text, ancestors) : '';
       const to = end + found.length;
       splices.push({
         from: startOf(node),
@@ -63,6 +73,6 @@ export function restoreAliases({ text, document }: Source): Splice[] {
 }
 
 /** Returns an indentation that is valid for continuing the outermost flow collection on a new line. */
-function paddingOf(text: string, holders: readonly unknown[]): string {
-  return ' '.repeat(columnOf(text, holders.find(isFlow)) + 1);
+function paddingOf(text: string, ancestors: readonly unknown[]): string {
+  return ' '.repeat(columnOf(text, ancestors.find(isFlow)) + 1);
 }

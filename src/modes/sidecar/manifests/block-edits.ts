@@ -8,11 +8,11 @@ import {
   lineAfter,
   lineEndOf,
   lineStart,
+  ORIGINAL_VALUE_COMMENT,
   removal,
   type Source,
   type Splice,
   startOf,
-  WAS,
 } from './source.ts';
 
 export interface BlockStyle {
@@ -73,12 +73,12 @@ export function replaceInBlock(source: Source, pair: Pair, value: unknown): Spli
   const { indent, indentSeq } = styleOf(source);
   const column = columnOf(text, pair) + (Array.isArray(value) && !indentSeq ? 0 : indent);
   const lines = insertion(lineAfter(text, pair), linesAt(source, column, value));
-  return startOf(old) === endOf(old) ? [lines] : [insertion(startOf(old), WAS), lines];
+  return startOf(old) === endOf(old) ? [lines] : [insertion(startOf(old), ORIGINAL_VALUE_COMMENT), lines];
 }
 
 function emptyValue(text: string, pair: Pair, value: unknown): Splice[] {
   const afterColon = text.indexOf(':', endOf(pair.key)) + 1;
-  const kept = text.slice(afterColon, startOf(pair.value)).indexOf(WAS);
-  if (kept >= 0) return [removal(afterColon + kept, afterColon + kept + WAS.length)];
+  const kept = text.slice(afterColon, startOf(pair.value)).indexOf(ORIGINAL_VALUE_COMMENT);
+  if (kept >= 0) return [removal(afterColon + kept, afterColon + kept + ORIGINAL_VALUE_COMMENT.length)];
   return value === null ? [] : [insertion(afterColon, ` ${JSON.stringify(value)}`)];
 }

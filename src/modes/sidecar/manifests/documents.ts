@@ -3,7 +3,7 @@
  * reproduces the file.
  */
 import { type Document, parseDocument, visit } from 'yaml';
-import { cutList } from './list-parts.ts';
+import { splitList } from './list-parts.ts';
 
 /**
  * The size limit of a document. Parsing needs up to 100 times the document's size in memory, unless it can be parsed in
@@ -46,9 +46,9 @@ export function parseManifest(text: string): Document.Parsed {
 export function contentOf(document: Document): unknown {
   let aliases = 0;
   visit(document, {
-    Alias(_, { source }, holders) {
+    Alias(_, { source }, ancestors) {
       if (++aliases > ALIASES_MAX) throw new Error(`the document has more than ${ALIASES_MAX} aliases`);
-      if (holders.some((one) => 'anchor' in one && one.anchor === source))
+      if (ancestors.some((one) => 'anchor' in one && one.anchor === source))
         throw new Error(`the alias *${source} refers to itself`);
     },
   });
@@ -71,7 +71,7 @@ export function readManifests(text: string, file: string): Manifest[] {
 }
 
 /** Common causes of parse errors that the parser's own message does not explain. */
-const CAUSES: readonly (readonly [RegExp, string])[] = [
+const PARSE_ERROR_HINTS: readonly (readonly [RegExp, string])[] = [
   [/\{\{/, 'this is a template: render it first, as helm template does'],
   [/^\s*```/, 'remove the Markdown ``` lines'],
   [/^\s*\/[/*]/, 'remove the comment: JSON has no comments, and YAML comments start with #'],
@@ -89,7 +89,7 @@ function readValue(text: string, placeOf: (offset: number) => string): unknown {
   } catch (cause) {
     const { message, pos: [at = 0] = [] } = cause as Error & { pos?: number[] };
     const [line = ''] = text.slice(text.lastIndexOf('\n', at) + 1).split('\n', 1);
-    const why = CAUSES.find(([pattern]) => pattern.test(line))?.[1] ?? message;
+    const why = PARSE_ERROR_HINTS.find(([pattern]) => pattern.test(line))?.[1] ?? message;
     throw new ManifestError(`${placeOf(at)}: not valid YAML or JSON: ${why}`, { cause });
   }
 }
@@ -108,7 +108,7 @@ export interface List {
  * Parses a large List in parts. Undefined if the text is not a large List, or if a part cannot be parsed on its own.
  */
 function readInParts(text: string): List | undefined {
-  const list = cutList(text);
+  const list = splitList(text);
   try {
     const values = list?.parts.map((part) => readWhole(list.head + part.text + list.tail) as List) ?? [];
     const areWhole = list?.parts.every(({ items }, i) => values[i]?.items.length === items);

@@ -9,8 +9,8 @@ import { copyAliases, restoreAliases } from './aliases.ts';
 import { insertInBlock, removeFromBlock, replaceInBlock } from './block-edits.ts';
 import { contentOf, type List, type Manifest, ManifestError, parseManifest } from './documents.ts';
 import { insertInFlow, removeFromFlow, replaceInFlow } from './flow-edits.ts';
-import { cutList } from './list-parts.ts';
-import { applySplices, endOf, isFlow, keyOf, type Source, type Splice, startOf, trailTo } from './source.ts';
+import { splitList } from './list-parts.ts';
+import { applySplices, endOf, isFlow, keyOf, nodesOnPath, type Source, type Splice, startOf } from './source.ts';
 
 /**
  * Returns the manifest edited to have `value`. One call may either add to a collection or remove from it, but not both.
@@ -22,7 +22,7 @@ export function editManifest(manifest: Manifest, value: unknown): Manifest {
 
 /** Edits a large List in parts. Undefined unless the document is a large List and all changes are inside its items. */
 function editInParts(manifest: Manifest, value: List): Manifest | undefined {
-  const [list, before] = [cutList(manifest.text), manifest.value as List];
+  const [list, before] = [splitList(manifest.text), manifest.value as List];
   const isInItem = ({ path }: Change) => path[0] === 'items' && path.length > 1;
   if (list === undefined || !findChanges(before, value).every(isInItem)) return undefined;
   const { head, tail, parts } = list;
@@ -65,8 +65,8 @@ function editWhole(manifest: Manifest, value: unknown): Manifest {
       throw new Error('the edited text does not parse to the expected value');
     return { ...manifest, text: source.text, value };
   } catch (cause) {
-    const way = 'pass it through kubectl create --dry-run=client -o yaml -f - first';
-    throw new ManifestError(`${manifest.place}: this form of YAML cannot be edited in place: ${way}`, { cause });
+    const workaround = 'pass it through kubectl create --dry-run=client -o yaml -f - first';
+    throw new ManifestError(`${manifest.place}: this form of YAML cannot be edited in place: ${workaround}`, { cause });
   }
 }
 
@@ -79,7 +79,7 @@ function edited(source: Source, splices: readonly Splice[]): Source {
 }
 
 function splicesOf(source: Source, change: Change): Splice[] {
-  const trail = trailTo(source.document, change.path);
+  const trail = nodesOnPath(source.document, change.path);
   if (change.kind === 'replace') return replace(source, trail, change.value);
   const node = trail.at(-1);
   if (!isMap(node) && !isSeq(node)) throw new Error('expected a mapping or a list');
@@ -93,10 +93,10 @@ function splicesOf(source: Source, change: Change): Splice[] {
 }
 
 function replace(source: Source, trail: readonly unknown[], value: unknown): Splice[] {
-  const [holder, old] = trail.slice(-2);
+  const [container, old] = trail.slice(-2);
   const parent = trail.slice(0, -1).findLast(isCollection);
   // An empty `[]` or `{}` on one line is converted to block style when it gains entries.
   const staysFlow = isFlow(old) && (isEmpty(value) || source.text.slice(startOf(old), endOf(old)).includes('\n'));
-  if (isFlow(parent) || staysFlow || !isPair(holder)) return [replaceInFlow(source, parent, old, value)];
-  return replaceInBlock(source, holder, value);
+  if (isFlow(parent) || staysFlow || !isPair(container)) return [replaceInFlow(source, parent, old, value)];
+  return replaceInBlock(source, container, value);
 }

@@ -6,32 +6,39 @@ import type { Membership } from '../../gateway/membership.ts';
 import type { Fields } from '../changes.ts';
 import { serviceDnsName } from '../configuration.ts';
 import { CONFIG_ANNOTATION } from '../containers.ts';
-import { annotationOf } from '../placement.ts';
-import { type RingIdentity, ringLabels, ringsOf, SOME_NAMESPACE, selectorOf, whyNoMember } from '../target.ts';
-import { type KubernetesObject, ownerOf } from './objects.ts';
+import { annotationOf } from '../pod-parts.ts';
+import {
+  membershipsOf,
+  type RingIdentity,
+  ringSelectorLabels,
+  selectorOf,
+  UNKNOWN_NAMESPACE,
+  whyNotMember,
+} from '../target.ts';
+import { controllerOf, type KubernetesObject } from './objects.ts';
 import type { Workload } from './workloads.ts';
 
-type Member = Workload & Pick<Membership, 'port' | 'isExtra'>;
+type MemberWorkload = Workload & Pick<Membership, 'port' | 'isExtra'>;
 
-export interface Identity extends RingIdentity {
+export interface DetectedIdentity extends RingIdentity {
   /** A Service that matches the ring, but lists a pod only once the pod is ready. */
-  readonly lateService?: string | undefined;
+  readonly readyOnlyService?: string | undefined;
 }
 
 /** Returns a lookup by ring name. Members without a sidecar are included, because the other members must allow them. */
 export function identifyRings(
   workloads: readonly Workload[],
   objects: readonly KubernetesObject[],
-): (cluster: string) => Identity {
-  const all = workloads.filter(({ object }) => !ownerOf(object));
-  const members = all.filter(({ target }) => !whyNoMember(target));
+): (cluster: string) => DetectedIdentity {
+  const all = workloads.filter(({ object }) => !controllerOf(object));
+  const members = all.filter(({ target }) => !whyNotMember(target));
   // Charts set the namespace on only some objects. Assume that the others go into the same namespace.
   const named = new Set(members.flatMap(({ object }) => object.namespace ?? []));
-  const [usual = SOME_NAMESPACE] = named.size === 1 ? named : [];
-  const keyOf = (cluster: string) => cluster.replaceAll(SOME_NAMESPACE, () => usual);
-  const rings = new Map<string, Member[]>();
+  const [defaultNamespace = UNKNOWN_NAMESPACE] = named.size === 1 ? named : [];
+  const keyOf = (cluster: string) => cluster.replaceAll(UNKNOWN_NAMESPACE, () => defaultNamespace);
+  const rings = new Map<string, MemberWorkload[]>();
   for (const member of members) {
-    const found = ringsOf(member.target);
+    const found = membershipsOf(member.target);
     for (const { cluster, port, isExtra } of 'why' in found ? [] : found) {
       rings.set(keyOf(cluster), [
         ...(rings.get(keyOf(cluster)) ?? []),
@@ -44,7 +51,11 @@ export function identifyRings(
   return (cluster) => identities.get(keyOf(cluster)) ?? {};
 }
 
-function identify(ring: readonly Member[], all: readonly Workload[], services: readonly KubernetesObject[]): Identity {
+function identify(
+  ring: readonly MemberWorkload[],
+  all: readonly Workload[],
+  services: readonly KubernetesObject[],
+): DetectedIdentity {
   // Neither a Service nor a Role can span namespaces.
   if (new Set(ring.flatMap(({ object }) => object.namespace ?? [])).size > 1) return {};
   const own = new Set(ring.map(({ object }) => object));
@@ -52,23 +63,24 @@ function identify(ring: readonly Member[], all: readonly Workload[], services: r
   const selectors = [...new Set(ring.flatMap((member) => selectorsFor(member, others)))].sort();
   const byPods = { selectors: selectors.includes('') ? undefined : selectors };
   if (ring.some(({ target }) => ['Default', 'None'].includes(textOf(target.spec['dnsPolicy'])))) return byPods;
-  const fitting = services
+  const matching = services
     .filter((service) => ring.every((member) => listsMember(service, member)))
     .filter((service) => !others.some((other) => selects(service, ['selector'], other)));
-  const early = fitting.find(({ value }) => valueAt(value, ['spec', 'publishNotReadyAddresses']) === true);
-  if (early !== undefined) return { ...byPods, service: early.name };
-  return { ...byPods, service: earlierService(ring, services), lateService: fitting[0]?.name };
+  const publishingService = matching.find(({ value }) => valueAt(value, ['spec', 'publishNotReadyAddresses']) === true);
+  if (publishingService !== undefined) return { ...byPods, service: publishingService.name };
+  return { ...byPods, service: earlierService(ring, services), readyOnlyService: matching[0]?.name };
 }
 
 /**
  * Returns the selectors for a member. It prefers the Kubernetes labels in the ring's name, which also match members
  * outside the input. If those also match `others`, it uses the workload's own selector.
  */
-function selectorsFor(member: Member, others: readonly Workload[]): string[] {
+function selectorsFor(member: MemberWorkload, others: readonly Workload[]): string[] {
   const { target, object } = member;
-  const labels = ringLabels(target, member);
+  const labels = ringSelectorLabels(target, member);
   const own = selectorOf(textsOf(valueAt(object.value, ['spec', 'selector', 'matchLabels']) ?? target.pod.labels));
-  const chosen = labels === undefined || others.some((other) => fits(labels, object, other)) ? own : selectorOf(labels);
+  const chosen =
+    labels === undefined || others.some((other) => matchesLabels(labels, object, other)) ? own : selectorOf(labels);
   // Keep the selectors from an earlier run, whose input may have covered more of the ring.
   const earlier = listOf(valueAt(earlierFence(member), ['admit', 'pods', 'selector'])).map(textOf);
   return earlier.includes(own) || earlier.includes(chosen) ? earlier : [chosen];
@@ -78,7 +90,7 @@ function selectorsFor(member: Member, others: readonly Workload[]): string[] {
  * Whether a headless Service selects the member and exposes its gossip port, or no port at all. A Service with only
  * other ports may cover just one component of a ring whose other components are not in the input.
  */
-function listsMember(service: KubernetesObject, member: Member): boolean {
+function listsMember(service: KubernetesObject, member: MemberWorkload): boolean {
   const { clusterIP, selector, ports } = fieldsOf(valueAt(service.value, ['spec']));
   if (clusterIP !== 'None' || selectorOf(textsOf(selector)) === '' || !selects(service, ['selector'], member))
     return false;
@@ -92,16 +104,16 @@ function listsMember(service: KubernetesObject, member: Member): boolean {
 
 /** Whether the selector at `path` in the spec of `selecting` matches the workload's pods. */
 export function selects(selecting: KubernetesObject, path: readonly string[], workload: Workload): boolean {
-  return fits(fieldsOf(valueAt(selecting.value, ['spec', ...path])), selecting, workload);
+  return matchesLabels(fieldsOf(valueAt(selecting.value, ['spec', ...path])), selecting, workload);
 }
 
-function fits(labels: Fields, { namespace }: KubernetesObject, { object, target }: Workload): boolean {
+function matchesLabels(labels: Fields, { namespace }: KubernetesObject, { object, target }: Workload): boolean {
   if (namespace && object.namespace && namespace !== object.namespace) return false;
   return Object.entries(labels).every(([key, value]) => target.pod.labels[key] === value);
 }
 
 /** Returns the Service that an earlier run found, if it is missing from this input. */
-function earlierService(ring: readonly Member[], services: readonly KubernetesObject[]): string | undefined {
+function earlierService(ring: readonly MemberWorkload[], services: readonly KubernetesObject[]): string | undefined {
   return ring
     .map((member) => textOf(valueAt(earlierFence(member), ['admit', 'dns', 0])))
     .map((name) => ({ name, service: name.split('.', 1).join() }))
@@ -110,7 +122,7 @@ function earlierService(ring: readonly Member[], services: readonly KubernetesOb
 }
 
 /** Returns the fences in the configuration annotation of `pod`. */
-export function fencesIn(pod: unknown): readonly unknown[] {
+export function configuredFences(pod: unknown): readonly unknown[] {
   try {
     return listOf(valueAt(parse(textOf(annotationOf(pod, CONFIG_ANNOTATION)), { logLevel: 'error' }), ['fences']));
   } catch {
@@ -118,8 +130,8 @@ export function fencesIn(pod: unknown): readonly unknown[] {
   }
 }
 
-function earlierFence({ given, port, isExtra }: Member): unknown {
-  const fences = fencesIn(given);
+function earlierFence({ original, port, isExtra }: MemberWorkload): unknown {
+  const fences = configuredFences(original);
   const named = (name: string) => fences.find((one) => valueAt(one, ['name']) === name);
   return named(`gossip-${port}`) ?? (isExtra ? undefined : named('gossip'));
 }

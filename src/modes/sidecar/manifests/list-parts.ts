@@ -30,7 +30,7 @@ const FIRST_ITEM = /^(?:items:|[ \t]+"items": \[)[ \t]*\r?\n(?=([ \t]*)(- |\{))/
 const ANCHOR = /(?:^ *|[-:?] +|[[{,] *|![^\s!]* +)&[^\s&]/m;
 
 /** Splits a List. Undefined if the document is small or has any other form. */
-export function cutList(text: string): ListParts | undefined {
+export function splitList(text: string): ListParts | undefined {
   const first = text.length > LARGE_CHARACTERS ? FIRST_ITEM.exec(text) : null;
   if (first === null || ANCHOR.test(text)) return undefined;
   const [keyLine, indent, opener] = first;

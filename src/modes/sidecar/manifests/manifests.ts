@@ -2,12 +2,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import { withValue } from '../changes.ts';
 import { injectPod, type Patched } from '../inject.ts';
-import { injectedWith } from '../placement.ts';
-import { type SidecarOptions, whyNoMember } from '../target.ts';
+import { injectedWith } from '../pod-parts.ts';
+import { type SidecarOptions, whyNotMember } from '../target.ts';
 import { type Manifest, ManifestError, readManifests } from './documents.ts';
 import { editManifest } from './edit.ts';
-import { type Identity, identifyRings } from './identity.ts';
-import { type KubernetesObject, objectsIn, ownerOf, titleOf } from './objects.ts';
+import { type DetectedIdentity, identifyRings } from './identity.ts';
+import { controllerOf, type KubernetesObject, objectsIn, titleOf } from './objects.ts';
 import { isInjectedRole, rolesFor, textAfter, textWithout } from './roles.ts';
 import { lineEndOf } from './source.ts';
 import { misplacedAnnotations, missedMembers, removalWarnings, rolloutWarnings, serviceWarnings } from './warnings.ts';
@@ -24,7 +24,7 @@ export interface ManifestFile {
   readonly text: string;
 }
 
-export interface Outcome {
+export interface WorkloadOutcome {
   readonly workload: Workload;
   readonly action: 'injected' | 'updated' | 'unchanged' | 'removed' | 'untouched' | 'unfit';
   /** The workload's pod or pod template in the output. */
@@ -35,16 +35,16 @@ export interface Outcome {
   readonly warnings?: readonly string[];
 }
 
-export interface Rewritten {
+export interface RewriteResult {
   readonly text: string;
-  readonly outcomes: readonly Outcome[];
+  readonly outcomes: readonly WorkloadOutcome[];
   /** A sentence for each object that appears to gossip but was not treated as a member. */
   readonly missed: readonly string[];
   readonly roles: { readonly added: readonly KubernetesObject[]; readonly removed: readonly KubernetesObject[] };
 }
 
 /** Injects or removes the sidecars. Throws a ManifestError. */
-export function rewriteManifests(files: readonly ManifestFile[], options: ManifestOptions): Rewritten {
+export function rewriteManifests(files: readonly ManifestFile[], options: ManifestOptions): RewriteResult {
   const manifests = files.flatMap((file) => documentsOf(file, files.length > 1));
   const objects = manifests.flatMap(({ value }, i) => objectsIn(value, i));
   if (objects.length === 0) {
@@ -82,49 +82,50 @@ function documentsOf({ name, text }: ManifestFile, isOneOfSeveral: boolean): Man
   });
 }
 
-function uninject(workload: Workload, why?: string): Outcome {
+function uninject(workload: Workload, why?: string): WorkloadOutcome {
   const pod = workload.target.object;
-  if (pod === workload.given) return { workload, action: 'untouched', pod, why: why ?? 'has no injected sidecar' };
+  if (pod === workload.original) return { workload, action: 'untouched', pod, why: why ?? 'has no injected sidecar' };
   return { workload, action: 'removed', pod, why, warnings: removalWarnings(workload) };
 }
 
 function inject(
   workload: Workload,
   options: ManifestOptions,
-  identify: (cluster: string) => Identity,
+  identify: (cluster: string) => DetectedIdentity,
   objects: readonly KubernetesObject[],
-): Outcome {
-  const { given, target, object } = workload;
+): WorkloadOutcome {
+  const { original, target, object } = workload;
   // On an error the workload is left as it was, so that it does not lose an existing fence.
-  const asGiven = { workload, pod: given, warnings: misplacedAnnotations(workload) };
-  const owner = ownerOf(object);
+  const unchanged = { workload, pod: original, warnings: misplacedAnnotations(workload) };
+  const owner = controllerOf(object);
   if (owner !== undefined) {
-    const why = whyNoMember(target) ?? `is controlled by ${owner}: inject that workload instead, or use the webhook`;
-    return { ...asGiven, action: 'untouched', why };
+    const why = whyNotMember(target) ?? `is controlled by ${owner}: inject that workload instead, or use the webhook`;
+    return { ...unchanged, action: 'untouched', why };
   }
-  const sidecar = injectPod(target.object, optionsFor(workload, options), { ...target.around, identify });
+  const sidecar = injectPod(target.object, optionsFor(workload, options), { ...target.context, identify });
   if (sidecar.kind === 'already-injected') throw new TypeError('the sidecar should have been removed already');
   if (sidecar.kind === 'opted-out') return uninject(workload, sidecar.why);
   if (sidecar.kind !== 'patched')
-    return { ...asGiven, action: sidecar.kind === 'unfit' ? 'unfit' : 'untouched', why: sidecar.why };
+    return { ...unchanged, action: sidecar.kind === 'unfit' ? 'unfit' : 'untouched', why: sidecar.why };
   const warnings = [
-    ...asGiven.warnings,
+    ...unchanged.warnings,
     ...sidecar.warnings,
     ...(options.admitPods
       ? []
       : sidecar.rings.flatMap((ring) => serviceWarnings(workload, ring, identify(ring.cluster)))),
     ...rolloutWarnings(workload, sidecar, objects),
   ];
-  if (isDeepStrictEqual(given, sidecar.pod)) return { workload, action: 'unchanged', pod: given, sidecar, warnings };
-  return { workload, action: target.object === given ? 'injected' : 'updated', pod: sidecar.pod, sidecar, warnings };
+  if (isDeepStrictEqual(original, sidecar.pod))
+    return { workload, action: 'unchanged', pod: original, sidecar, warnings };
+  return { workload, action: target.object === original ? 'injected' : 'updated', pod: sidecar.pod, sidecar, warnings };
 }
 
 /**
  * Fills in omitted flags from the existing sidecar. Otherwise a forgotten flag could leave a pod with an image that it
  * cannot pull, a native sidecar that its cluster cannot run, or a fence that cannot start on its kernel.
  */
-function optionsFor({ given }: Workload, options: ManifestOptions): SidecarOptions {
-  const earlier = injectedWith(given);
+function optionsFor({ original }: Workload, options: ManifestOptions): SidecarOptions {
+  const earlier = injectedWith(original);
   return {
     ...options,
     image: (options.isDefaultImage && earlier?.image) || options.image,
@@ -134,22 +135,22 @@ function optionsFor({ given }: Workload, options: ManifestOptions): SidecarOptio
 }
 
 /** Applies the outcomes in two edits: the first removes the old sidecars, and the second adds the new ones. */
-function withOutcomes(manifest: Manifest, outcomes: readonly Outcome[]): Manifest {
-  const changed = outcomes.filter(({ workload, pod }) => pod !== workload.given);
-  const bare = changed.reduce(
+function withOutcomes(manifest: Manifest, outcomes: readonly WorkloadOutcome[]): Manifest {
+  const changed = outcomes.filter(({ workload, pod }) => pod !== workload.original);
+  const withoutSidecars = changed.reduce(
     (value, { workload }) => withValue(value, workload.path, workload.target.object),
     manifest.value,
   );
-  const final = changed.reduce((value, { workload, pod }) => withValue(value, workload.path, pod), bare);
-  return editManifest(editManifest(manifest, bare), final);
+  const final = changed.reduce((value, { workload, pod }) => withValue(value, workload.path, pod), withoutSidecars);
+  return editManifest(editManifest(manifest, withoutSidecars), final);
 }
 
 /**
  * Decides which Roles and RoleBindings to add and remove. One is removed only if its workloads are in the input and
  * none of them could still need it.
  */
-function planRoles(outcomes: readonly Outcome[], objects: readonly KubernetesObject[]): Rewritten['roles'] {
-  const rolesOf = (some: readonly Outcome[]) =>
+function planRoles(outcomes: readonly WorkloadOutcome[], objects: readonly KubernetesObject[]): RewriteResult['roles'] {
+  const rolesOf = (some: readonly WorkloadOutcome[]) =>
     new Map(some.flatMap(({ workload }) => rolesFor(workload)).map((role) => [titleOf(role), role]));
   const needed = rolesOf(outcomes.filter(({ sidecar }) => sidecar?.readsPods));
   const kept = rolesOf(

@@ -57,7 +57,7 @@ export function titleOf({ kind, namespace, name }: Pick<KubernetesObject, 'kind'
 }
 
 /** Returns the kind and name of the object's controller, which would revert any change to the object. */
-export function ownerOf({ metadata }: KubernetesObject): string | undefined {
+export function controllerOf({ metadata }: KubernetesObject): string | undefined {
   const owner = listOf(metadata['ownerReferences']).find((one) => valueAt(one, ['controller']) === true);
   const { kind, name } = fieldsOf(owner);
   return owner === undefined ? undefined : `${textOf(kind)} ${textOf(name)}`;

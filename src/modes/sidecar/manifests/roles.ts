@@ -4,7 +4,7 @@ import { valueAt } from '../../../inputs/config/file/fields.ts';
 import { textOf } from '../../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from '../../gateway/known-apps.ts';
 import { type Fields, withValue } from '../changes.ts';
-import { annotationOf, RECORD_ANNOTATION } from '../placement.ts';
+import { annotationOf, RECORD_ANNOTATION } from '../pod-parts.ts';
 import { blockText } from './block-edits.ts';
 import { isJson, type Manifest } from './documents.ts';
 import { editManifest } from './edit.ts';

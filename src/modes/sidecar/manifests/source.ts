@@ -14,7 +14,7 @@ import {
 import type { Path } from '../../../inputs/config/problem.ts';
 
 /** The prefix of a comment that preserves what an edit replaced, so that the reverse edit can restore it. */
-export const WAS = '# before ringfence inject: ';
+export const ORIGINAL_VALUE_COMMENT = '# before ringfence inject: ';
 
 export interface Source {
   /** The text must end with a line break. */
@@ -51,14 +51,14 @@ export function applySplices(text: string, splices: readonly Splice[]): string {
  * Returns the nodes and pairs from the root to the value at `path`, following merge keys. The result stops early at an
  * alias.
  */
-export function trailTo(document: Document, path: Path): unknown[] {
-  const trail: unknown[] = [document.contents];
+export function nodesOnPath(document: Document, path: Path): unknown[] {
+  const nodes: unknown[] = [document.contents];
   for (const key of path) {
-    const node = trail.at(-1);
+    const node = nodes.at(-1);
     if (isAlias(node)) break;
-    trail.push(...(isSeq(node) ? [node.items[Number(key)]] : (stepsTo(document, node, key) ?? [])));
+    nodes.push(...(isSeq(node) ? [node.items[Number(key)]] : (stepsTo(document, node, key) ?? [])));
   }
-  return trail;
+  return nodes;
 }
 
 function stepsTo(document: Document, node: unknown, key: unknown): unknown[] | undefined {

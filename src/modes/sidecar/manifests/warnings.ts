@@ -11,23 +11,23 @@ import {
   textOf,
   textsOf,
 } from '../../../inputs/kubernetes/pod.ts';
-import { installationOf, knownAppOf } from '../../gateway/known-apps.ts';
+import { knownAppOf, releaseAppKeyOf } from '../../gateway/known-apps.ts';
 import type { FencedRing } from '../configuration.ts';
 import type { Patched } from '../inject.ts';
-import { isInjected } from '../placement.ts';
+import { isInjected } from '../pod-parts.ts';
 import {
   adminPortOf,
   hasDefaultName,
   imageNames,
-  optOut,
+  membershipsOf,
+  optOutAnnotation,
   readTarget,
-  ringsOf,
-  SOME_NAMESPACE,
+  UNKNOWN_NAMESPACE,
   whyFenceIsNeeded,
-  whyNoMember,
+  whyNotMember,
 } from '../target.ts';
-import { fencesIn, type Identity, selects } from './identity.ts';
-import { type KubernetesObject, ownerOf, POD_PATHS, titleOf } from './objects.ts';
+import { configuredFences, type DetectedIdentity, selects } from './identity.ts';
+import { controllerOf, type KubernetesObject, POD_PATHS, titleOf } from './objects.ts';
 import type { Workload } from './workloads.ts';
 
 export function misplacedAnnotations({ object }: Workload): string[] {
@@ -42,9 +42,9 @@ export function rolloutWarnings(workload: Workload, sidecar: Patched, objects: r
     highStage(workload),
     stageJump(workload),
     lostLabelModes(workload, sidecar.pod),
-    newLabel(workload, sidecar.pod),
-    appLabel(workload, sidecar, objects),
-    fixedPod(workload),
+    changedClusterLabel(workload, sidecar.pod),
+    appClusterLabel(workload, sidecar, objects),
+    immutablePod(workload),
     closedAdminPort(workload, objects),
   ];
   return found.filter((warning) => warning !== undefined);
@@ -56,7 +56,11 @@ export function removalWarnings({ target }: Workload): string[] {
 }
 
 /** Custom resources whose operators create member pods. */
-const OPERATED = ['monitoring.coreos.com/Alertmanager', 'loki.grafana.com/LokiStack', 'tempo.grafana.com/TempoStack'];
+const OPERATOR_KINDS = [
+  'monitoring.coreos.com/Alertmanager',
+  'loki.grafana.com/LokiStack',
+  'tempo.grafana.com/TempoStack',
+];
 
 /**
  * Warns about objects that appear to gossip but get no sidecar. These warnings are complete sentences, because not
@@ -64,29 +68,31 @@ const OPERATED = ['monitoring.coreos.com/Alertmanager', 'loki.grafana.com/LokiSt
  */
 export function missedMembers(workloads: readonly Workload[], objects: readonly KubernetesObject[]): string[] {
   const custom = objects
-    .filter(({ type, value }) => OPERATED.includes(type) || (!POD_PATHS.has(type) && hasMemberTemplate(value)))
+    .filter(({ type, value }) => OPERATOR_KINDS.includes(type) || (!POD_PATHS.has(type) && hasMemberTemplate(value)))
     .map((one) => `${titleOf(one)} GETS NO FENCE, because inject does not support this kind: use the webhook`);
-  const free = workloads.filter(({ object }) => !ownerOf(object));
-  return [...custom, ...byPortNumber(free), ...leftOut(free)];
+  const unowned = workloads.filter(({ object }) => !controllerOf(object));
+  return [...custom, ...unnamedPortWarnings(unowned), ...unfencedSiblingWarnings(unowned)];
 }
 
 /**
  * Warns about likely siblings and known apps that get no sidecar. A gateway can check whether a sibling listens on the
  * gossip port, but a manifest only shows whether it runs the same image as the members.
  */
-function leftOut(workloads: readonly Workload[]): string[] {
+function unfencedSiblingWarnings(workloads: readonly Workload[]): string[] {
   const keysOf = ({ target }: Workload) => {
-    const installation = installationOf({ ...target.pod, namespace: '' });
+    const installation = releaseAppKeyOf({ ...target.pod, namespace: '' });
     return installation === undefined
       ? []
       : imageNames(target)
           .slice(0, 1)
           .map((image) => `${installation} ${image}`);
   };
-  const programs = new Set(workloads.filter(({ target }) => !whyNoMember(target)).flatMap(keysOf));
+  const programs = new Set(workloads.filter(({ target }) => !whyNotMember(target)).flatMap(keysOf));
   const inject = `${ANNOTATION_PREFIX}inject: enabled`;
   return workloads
-    .filter(({ object, target }) => !object.type.startsWith('batch/') && whyNoMember(target) && !optOut(target))
+    .filter(
+      ({ object, target }) => !object.type.startsWith('batch/') && whyNotMember(target) && !optOutAnnotation(target),
+    )
     .flatMap((workload) => {
       const start = `${titleOf(workload.object)} GETS NO FENCE, but`;
       if (keysOf(workload).some((key) => programs.has(key)))
@@ -99,18 +105,18 @@ function leftOut(workloads: readonly Workload[]): string[] {
 
 function hasMemberTemplate(value: unknown): boolean {
   const target = readTarget(valueAt(value, ['spec', 'template']), { members: 'listing' });
-  return !optOut(target) && !whyNoMember(target);
+  return !optOutAnnotation(target) && !whyNotMember(target);
 }
 
 /**
  * Warns about workloads that list a member's gossip port under an unrecognised name. Releases that put MEMBER_LABEL on
  * their members are skipped, because the port proves nothing there.
  */
-function byPortNumber(workloads: readonly Workload[]): string[] {
-  const rings = workloads.filter(({ target }) => !whyNoMember(target)).map(({ target }) => ringsOf(target));
+function unnamedPortWarnings(workloads: readonly Workload[]): string[] {
+  const rings = workloads.filter(({ target }) => !whyNotMember(target)).map(({ target }) => membershipsOf(target));
   const ports = new Set(rings.flatMap((found) => ('why' in found ? [] : found.map(({ port }) => port))));
   return workloads
-    .filter(({ target }) => target.around.members === 'listing' && whyNoMember(target) && !optOut(target))
+    .filter(({ target }) => target.context.members === 'listing' && whyNotMember(target) && !optOutAnnotation(target))
     .flatMap(({ object, target }) => {
       const port = target.pod.containers.flatMap((one) => one.ports).find((one) => ports.has(one.port))?.port;
       if (port === undefined) return [];
@@ -121,9 +127,9 @@ function byPortNumber(workloads: readonly Workload[]): string[] {
 export function serviceWarnings(
   { target }: Workload,
   { admit }: FencedRing,
-  { service, lateService }: Identity,
+  { service, readyOnlyService }: DetectedIdentity,
 ): string[] {
-  const found = service ?? lateService;
+  const found = service ?? readyOnlyService;
   if (found === undefined || target.values['admit-pods']) return [];
   if (admit?.pods !== undefined) {
     return [
@@ -134,14 +140,16 @@ export function serviceWarnings(
   return [`allows ${admit.dns.join(', ')}, but its ring's Service is ${found}: check ${ANNOTATION_PREFIX}admit-dns`];
 }
 
-function overriddenSetting({ target: { pod, around } }: Workload): string | undefined {
-  const lost = Object.entries(around.settings ?? {}).filter(([name, text]) => (pod.annotations[name] ?? text) !== text);
+function overriddenSetting({ target: { pod, context } }: Workload): string | undefined {
+  const lost = Object.entries(context.settings ?? {}).filter(
+    ([name, text]) => (pod.annotations[name] ?? text) !== text,
+  );
   if (lost.length === 0) return undefined;
   return `has annotations that override --set: change ${lost.map(([name]) => ANNOTATION_PREFIX + name).join(', ')} on its pod template`;
 }
 
-function highStage({ given, target: { values } }: Workload): string | undefined {
-  if (isInjected(given) || values.wire === 'own' || (values.stage !== 'label' && values.stage !== 'enforce'))
+function highStage({ original, target: { values } }: Workload): string | undefined {
+  if (isInjected(original) || values.wire === 'own' || (values.stage !== 'label' && values.stage !== 'enforce'))
     return undefined;
   return `starts at ${values.stage}, which CUTS IT OFF from members that have no fence yet: to add fences to a running ring, use stage auto`;
 }
@@ -150,8 +158,8 @@ function highStage({ given, target: { values } }: Workload): string | undefined 
  * Warns about an unsafe change of stage. A configured stage skips all safety checks, and old and new fences share the
  * ring during a rollout.
  */
-function stageJump({ given, target: { values } }: Workload): string | undefined {
-  const [fence] = fencesIn(given);
+function stageJump({ original, target: { values } }: Workload): string | undefined {
+  const [fence] = configuredFences(original);
   const before = valueAt(fence, ['stage']);
   const indexOf = (stage: unknown) => (STAGES as readonly unknown[]).indexOf(stage);
   const [from, to] = [indexOf(before), indexOf(values.stage)];
@@ -167,8 +175,8 @@ function stageJump({ given, target: { values } }: Workload): string | undefined 
  * Warns if label mode settings would be lost. An earlier run may have read them from a Namespace that is missing from
  * this input.
  */
-function lostLabelModes({ given }: Workload, pod: unknown): string | undefined {
-  const [before, after] = [given, pod].map((one) => fencesIn(one)[0]);
+function lostLabelModes({ original }: Workload, pod: unknown): string | undefined {
+  const [before, after] = [original, pod].map((one) => configuredFences(one)[0]);
   const lost = [['app', 'sends'], ['app', 'takes'], ['app', 'transport'], ['wire']]
     .filter((path) => valueAt(before, path) !== undefined && valueAt(after, path) === undefined)
     .map((path) => `--set ${path.at(-1)}=${shellWord(textOf(valueAt(before, path)))}`);
@@ -176,33 +184,33 @@ function lostLabelModes({ given }: Workload, pod: unknown): string | undefined {
   return `LOSES SETTINGS that declare its app's label mode: unless the app has changed, add ${lost.join(' ')}`;
 }
 
-function newLabel({ given }: Workload, pod: unknown): string | undefined {
-  const [former = [], present = []] = [given, pod].map((one) =>
-    fencesIn(one).map((fence) => textOf(valueAt(fence, ['cluster']))),
+function changedClusterLabel({ original }: Workload, pod: unknown): string | undefined {
+  const [previous = [], current = []] = [original, pod].map((one) =>
+    configuredFences(one).map((fence) => textOf(valueAt(fence, ['cluster']))),
   );
   // Adding a ring does not change the existing cluster labels.
-  if (present.length === 0 || former.every((label, i) => label === present[i])) return undefined;
-  const [before, after] = [former.join(', '), present.join(', ')];
+  if (current.length === 0 || previous.every((label, i) => label === current[i])) return undefined;
+  const [before, after] = [previous.join(', '), current.join(', ')];
   return `CHANGES ITS CLUSTER LABEL from ${before} to ${after}, so old and new pods would reject each other: lower the ring to observe first`;
 }
 
 /** Matches the cluster label in dskit's configuration file, or in the flags of dskit and Alertmanager. */
-const APP_LABEL = /^(?: *cluster_label: +|--?(?:memberlist\.cluster-|cluster\.)label=)["']?([^\s"'#]+)/m;
+const CLUSTER_LABEL_PATTERN = /^(?: *cluster_label: +|--?(?:memberlist\.cluster-|cluster\.)label=)["']?([^\s"'#]+)/m;
 
 /**
  * Warns if the app sets a cluster label of its own. The label is not applied automatically, because the running pods
  * may have been started without it.
  */
-function appLabel(
+function appClusterLabel(
   workload: Workload,
   { rings: [ring] }: Patched,
   objects: readonly KubernetesObject[],
 ): string | undefined {
-  const label = APP_LABEL.exec(appSettings(workload, objects))?.[1];
+  const label = CLUSTER_LABEL_PATTERN.exec(appSettings(workload, objects))?.[1];
   if (label === undefined || ring === undefined) return undefined;
-  const isSame = label === ring.cluster || label.includes('$') || ring.cluster.includes(SOME_NAMESPACE);
-  const { sends, 'app-port': listensBehind } = workload.target.values;
-  const learns = sends === undefined && listensBehind === undefined;
+  const isSame = label === ring.cluster || label.includes('$') || ring.cluster.includes(UNKNOWN_NAMESPACE);
+  const { sends, 'app-port': appPort } = workload.target.values;
+  const learns = sends === undefined && appPort === undefined;
   const isListed = ring.admit !== undefined && !ring.admit.cidrs?.length;
   if (learns && isListed && hasDefaultName(workload.target)) return undefined;
   const labelModes = sends === 'own' || learns ? [] : ['sends=own', 'takes=own', 'wire=own'];
@@ -228,7 +236,7 @@ function appSettings({ object, target }: Workload, objects: readonly KubernetesO
   return [...target.containers.flatMap(({ args }) => listOf(args).map(textOf)), ...files].join('\n');
 }
 
-function fixedPod({ object: { type, metadata } }: Workload): string | undefined {
+function immutablePod({ object: { type, metadata } }: Workload): string | undefined {
   if (metadata['uid'] === undefined || (type !== 'Pod' && type !== 'batch/Job')) return undefined;
   return 'already exists, and Kubernetes cannot add containers to an existing pod: delete and recreate it';
 }

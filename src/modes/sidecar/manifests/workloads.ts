@@ -8,8 +8,8 @@ import { readMeshSettings } from '../../../inputs/kubernetes/mesh.ts';
 import { readAnnotations, textsOf } from '../../../inputs/kubernetes/pod.ts';
 import { hasMemberLabel, RELEASE_LABEL } from '../../gateway/known-apps.ts';
 import { POD_SECURITY_LABEL } from '../obstacles.ts';
-import { recordOf, withoutSidecar } from '../placement.ts';
-import { readTarget, type Surroundings, type Target, type Texts } from '../target.ts';
+import { recordOf, withoutSidecar } from '../pod-parts.ts';
+import { type InjectionContext, type InjectionTarget, readTarget, type StringMap } from '../target.ts';
 import { ManifestError } from './documents.ts';
 import { type KubernetesObject, POD_PATHS } from './objects.ts';
 
@@ -21,7 +21,7 @@ export interface WorkloadOptions {
    * Annotations from the command line, without their prefix. An empty value removes a setting that an earlier run
    * stored in the pod.
    */
-  readonly settings?: Texts;
+  readonly settings?: StringMap;
   readonly all?: boolean;
   readonly podSecurity?: string;
 }
@@ -31,9 +31,9 @@ export interface Workload {
   /** The path of the pod or pod template in the workload's document. */
   readonly path: Path;
   /** The pod or pod template as it was in the input. */
-  readonly given: unknown;
+  readonly original: unknown;
   /** The pod or pod template with any injected sidecar removed. */
-  readonly target: Target;
+  readonly target: InjectionTarget;
 }
 
 export function findWorkloads(objects: readonly KubernetesObject[], options: WorkloadOptions): Workload[] {
@@ -43,24 +43,29 @@ export function findWorkloads(objects: readonly KubernetesObject[], options: Wor
   const namespaces = new Map(objects.filter(({ type }) => type === 'Namespace').map((one) => [one.name, one]));
   const workloads = found.map((object): Workload => {
     const inner = POD_PATHS.get(object.type) ?? [];
-    const given = valueAt(object.value, inner);
-    const settings = Object.entries({ ...recordOf(given).settings, ...options.settings }).filter(
+    const original = valueAt(object.value, inner);
+    const settings = Object.entries({ ...recordOf(original).settings, ...options.settings }).filter(
       ([, text]) => text !== '',
     );
-    const around = {
+    const context = {
       namespace: object.namespace,
       ...namespaceFacts(namespaces.get(object.namespace ?? ''), options),
       settings: Object.fromEntries(settings),
     };
-    return { object, path: [...object.path, ...inner], given, target: readTarget(withoutSidecar(given), around) };
+    return {
+      object,
+      path: [...object.path, ...inner],
+      original,
+      target: readTarget(withoutSidecar(original), context),
+    };
   });
   // If a release puts MEMBER_LABEL on some of its pods, only those pods are members.
   const labelled = new Set(workloads.filter(({ target }) => hasMemberLabel(target.pod)).map(releaseOf));
   return workloads.map((workload) => {
-    const { target, given } = workload;
-    const isChosen = options.all || target.object !== given;
+    const { target, original } = workload;
+    const isChosen = options.all || target.object !== original;
     const members = isChosen ? 'all' : labelled.has(releaseOf(workload)) ? 'labelled' : 'listing';
-    return { ...workload, target: readTarget(target.object, { ...target.around, members }) };
+    return { ...workload, target: readTarget(target.object, { ...target.context, members }) };
   });
 }
 
@@ -68,7 +73,7 @@ function releaseOf({ target: { pod } }: Workload): string | undefined {
   return pod.labels[RELEASE_LABEL];
 }
 
-function namespaceFacts(namespace: KubernetesObject | undefined, { podSecurity }: WorkloadOptions): Surroundings {
+function namespaceFacts(namespace: KubernetesObject | undefined, { podSecurity }: WorkloadOptions): InjectionContext {
   const { labels, annotations } = namespace?.metadata ?? {};
   return {
     namespaceLabels: { ...textsOf(labels), ...(podSecurity && { [POD_SECURITY_LABEL]: podSecurity }) },

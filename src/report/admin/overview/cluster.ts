@@ -9,7 +9,7 @@ import { rowOf, verdictKindOf, worstFirst } from '../../findings/finding.ts';
 import { withoutFigures } from '../../findings/released.ts';
 import { bounded, nameList, shortName } from '../../findings/words.ts';
 import { showFinding } from './findings.ts';
-import type { ClusterOverview, ClusterRow, Knocks, RingOverview, ShownFinding, Verdict } from './model.ts';
+import type { ClusterOverview, ClusterRow, ForeignTraffic, RingOverview, ShownFinding, Verdict } from './model.ts';
 import type { JudgedRing } from './verdict.ts';
 
 const ROWS_MAX = 200;
@@ -18,7 +18,7 @@ const UNCONFIRMED = 'the leader is still waiting for some nodes to confirm that 
 const OUTDATED =
   "The fences on this node have just changed their stage. The other nodes will appear in the leader's next report.";
 const HEALTHY_KINDS: readonly string[] = ['own', 'no_merge_seen'];
-const NO_KNOCKS: Knocks = { kind: 'none', head: '', text: '', short: '' };
+const NO_KNOCKS: ForeignTraffic = { kind: 'none', head: '', text: '', short: '' };
 
 /**
  * Returns the verdict across all nodes. This node's own verdict wins if it is worse, because it is a few seconds newer.
@@ -71,7 +71,7 @@ export function ringsOverCluster(
   for (const ring of clusterRings(gateway)) {
     const { verdict = verdictOf(ring), problems = [], knocks: here } = rings.get(ring.id) ?? {};
     const knocks =
-      here !== undefined && here.kind !== 'none' ? here : ((ring.knocks as Knocks | undefined) ?? NO_KNOCKS);
+      here !== undefined && here.kind !== 'none' ? here : ((ring.knocks as ForeignTraffic | undefined) ?? NO_KNOCKS);
     rings.set(ring.id, { cluster: shortName(ring.id), verdict, knocks, problems, stage: ring.stage ?? 'observe' });
   }
   return [...rings.values()];

@@ -74,14 +74,14 @@ export class OverviewFeed {
   }
 
   /** Whether the client at this address may listen. */
-  hasRoom(client: string): boolean {
+  hasCapacity(client: string): boolean {
     const ofClient = [...this.#listeners].filter((listener) => listener.client === client);
     return this.#listeners.size < LISTENERS_MAX && ofClient.length < LISTENERS_PER_CLIENT_MAX;
   }
 
   /** Writes events to `out` until it closes. Destroys `out` if the listener limit is reached. */
   listen(client: string, out: Writable): void {
-    if (!this.hasRoom(client)) {
+    if (!this.hasCapacity(client)) {
       out.destroy();
       return;
     }

@@ -2,7 +2,14 @@
 
 import type { Marks } from '../../../control/adoption/readiness/marks.ts';
 import type { FenceState } from '../../../control/fence/state.ts';
-import { awayOf, awayToTell, isLong, kernelText, lengthText, whoWasText } from '../../../control/telemetry/away.ts';
+import {
+  downtimeOf,
+  isLong,
+  kernelText,
+  lengthText,
+  reportableDowntime,
+  whoWasText,
+} from '../../../control/telemetry/downtime.ts';
 import type { GatewayState } from '../../../control/telemetry/gateway-state.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
 import { processFindings } from '../../findings/of-process.ts';
@@ -12,7 +19,7 @@ import { time } from '../http.ts';
 import type { ProcessState } from '../state.ts';
 import { clusterProblems } from './cluster.ts';
 import { aboutFindings } from './findings.ts';
-import type { AwayOverview, GatewayOverview, PodRow, RingOverview } from './model.ts';
+import type { DowntimeOverview, GatewayOverview, PodRow, RingOverview } from './model.ts';
 
 /** The maximum number of pods listed. By default, Kubernetes allows 110 pods per node. */
 const PODS_MAX = 256;
@@ -38,7 +45,7 @@ export function factsOf(fences: readonly FenceState[], marks: Marks | undefined)
 
 /** Returns the figures about the kernel fallback. They are shown even when they cause no finding. */
 function holdFacts(fences: readonly FenceState[], marks: Marks | undefined): RingOverview['facts'] {
-  const away = awayOf(fences);
+  const away = downtimeOf(fences);
   const arriving = marks?.arriving.length ?? 0;
   const members = arriving + (marks?.missing.length ?? 0);
   return [
@@ -50,8 +57,8 @@ function holdFacts(fences: readonly FenceState[], marks: Marks | undefined): Rin
 }
 
 /** Summarises the recent downtime of all fences in the process. */
-export function aboutAbsences(fences: readonly FenceState[]): AwayOverview | null {
-  const away = awayToTell(fences);
+export function aboutAbsences(fences: readonly FenceState[]): DowntimeOverview | null {
+  const away = reportableDowntime(fences);
   const clock = fences[0]?.env.clock;
   if (away === undefined || clock === undefined) return null;
   return {

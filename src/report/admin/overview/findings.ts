@@ -1,7 +1,7 @@
 /** Findings as the admin API shows them. */
 
 import { groups } from '../../../base/process/group-by.ts';
-import { type Finding, rowOf, told } from '../../findings/finding.ts';
+import { type Finding, rowOf, withFenceNames } from '../../findings/finding.ts';
 import { withFullStop } from '../../findings/words.ts';
 import type { RingOverview, ShownFinding, Verdict } from './model.ts';
 
@@ -10,7 +10,7 @@ const ALIKE_MAX = 10;
 
 export function showFinding(finding: Finding, isListed: boolean): ShownFinding {
   const { remedy = null } = rowOf(finding);
-  return { ...told(finding), remedy, fences: finding.fences ?? [], isListed };
+  return { ...withFenceNames(finding), remedy, fences: finding.fences ?? [], isListed };
 }
 
 /** Formats findings, which must already be ranked. `said` is the verdict that is shown above them. */

@@ -14,7 +14,7 @@ import { mentionText, warningText } from '../../../core/gossip/merge/texts.ts';
 import { escapeBytes, escapeText, shellWord } from '../../../core/protocol/codec/text.ts';
 import { ANNOTATION_PREFIX } from '../../../inputs/kubernetes/pod.ts';
 import type { RingReading } from '../../findings/reading.ts';
-import { clustersOf, clustersOfInstances, foreignersIn } from '../../findings/reading.ts';
+import { clustersOf, clustersOfInstances, foreignMembersIn } from '../../findings/reading.ts';
 import { bounded, nameList, sentences, some, withFullStop } from '../../findings/words.ts';
 import { time } from '../http.ts';
 import type { Arrival, Merge, NextStep, RemedyStep } from './model.ts';
@@ -39,7 +39,7 @@ const DOUBT_REMEDY: Merge['remedy'] = {
 
 export function mergeOf(ring: RingReading, next: NextStep | null, gateway: GatewayState | undefined): Merge | null {
   const isGateway = gateway !== undefined;
-  const foreigners = foreignersIn(ring);
+  const foreigners = foreignMembersIn(ring);
   const keys = new Set(foreigners.map(({ member }) => tupleKey(member)));
   const alarms = ring.alarms.filter((alarm) => keys.has(tupleKey(alarm)));
   const together = groups(
@@ -48,7 +48,7 @@ export function mergeOf(ring: RingReading, next: NextStep | null, gateway: Gatew
   );
   const arrivals = bounded(together, ROWS_MAX, (alarms) => showArrival(alarms, ring.clock));
   const warnings = bounded(ring.warnings, ROWS_MAX, (warning) => withFullStop(warningText(warning)));
-  const instances = foreignAmong(ring.oddInstances);
+  const instances = foreignAmong(ring.suspectInstances);
   if (foreigners.length === 0 && instances.length > 0) {
     const pages = pagesOf([...new Set(instances.map(({ key }) => key))].flatMap((key) => hashRingRows(key)));
     const where =
@@ -167,7 +167,7 @@ function advanceStep(next: NextStep | null): RemedyStep[] {
  * gateway knows the other ring's name, so only a gateway can show its command.
  */
 function otherRingSteps(ring: RingReading, next: NextStep | null, all: readonly ClusterRing[]): RemedyStep[] {
-  const others = groups(foreignersIn(ring), (one) => ring.otherRingAt(one.member.address) ?? clustersOf([one]));
+  const others = groups(foreignMembersIn(ring), (one) => ring.otherRingAt(one.member.address) ?? clustersOf([one]));
   const ours = `--ring ${shellWord(ring.id)}`;
   return others.slice(0, ROWS_MAX).flatMap((members) => {
     const name = ring.otherRingAt(members[0].member.address);

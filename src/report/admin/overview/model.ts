@@ -31,7 +31,7 @@ export interface Overview {
   /** Null unless this is `ringfence gateway`. */
   readonly gateway: GatewayOverview | null;
   /** Null unless fences of this process were down recently. */
-  readonly away: AwayOverview | null;
+  readonly away: DowntimeOverview | null;
   /** Whether admin.writeToken is set. Without it every token is refused. */
   readonly takesToken: boolean;
   /** Set only by the demo, which passes `story` to startAdmin. */
@@ -42,7 +42,7 @@ export interface Overview {
  * The periods in the last hour during which fences were down, frozen or starved of CPU, and the kernel fallback handled
  * their gossip.
  */
-export interface AwayOverview {
+export interface DowntimeOverview {
   /** Whether the downtime was long enough to need attention. Shorter downtime is shown for only a few minutes. */
   readonly isLong: boolean;
   /** A heading without a full stop, which gives the length of the downtime. */
@@ -119,7 +119,7 @@ export interface ShownFinding {
  * The foreign traffic of the last hour. `let_in` means that a fence at `observe` allowed frames that `accept` would
  * reject.
  */
-export type Knocks = Answer<'none' | 'rejected' | 'let_in'>;
+export type ForeignTraffic = Answer<'none' | 'rejected' | 'let_in'>;
 
 /**
  * Whether it is safe to advance. `unknown` means that evidence is missing, which never counts as safe. `top` means that
@@ -135,7 +135,7 @@ export interface RingOverview {
   /** The ring's label, truncated if it is long. */
   readonly cluster: string;
   readonly verdict: Verdict;
-  readonly knocks: Knocks;
+  readonly knocks: ForeignTraffic;
   readonly ladder: Ladder;
   /** Null unless members or dskit instances of another cluster are in the ring, or may be. */
   readonly merge: Merge | null;
@@ -147,7 +147,7 @@ export interface RingOverview {
    */
   readonly members: Bounded<MemberRow>;
   /** The senders of foreign traffic in the last hour that are not alive members, sorted by label and address. */
-  readonly outsiders: Bounded<Outsider>;
+  readonly outsiders: Bounded<UnknownPeer>;
   /** The same senders grouped by label, most traffic first. */
   readonly outsideClusters: Bounded<OutsideCluster>;
   /** The newest first. */
@@ -208,7 +208,7 @@ export interface MemberRow {
 }
 
 /** A sender of foreign traffic that is not in the ring. The counts cover the last hour. */
-export interface Outsider {
+export interface UnknownPeer {
   /** Null if the sender's frames did not contain its name. */
   readonly name: string | null;
   readonly address: string;
@@ -220,7 +220,7 @@ export interface Outsider {
   readonly last: Time;
 }
 
-export interface OutsideCluster extends Pick<Outsider, 'cluster' | 'rejected' | 'letIn' | 'last'> {
+export interface OutsideCluster extends Pick<UnknownPeer, 'cluster' | 'rejected' | 'letIn' | 'last'> {
   /** How many senders used this label. */
   readonly members: number;
 }

@@ -1,7 +1,7 @@
 /** Puts the overview (model.ts) together from its parts. */
 
 import type { FenceState } from '../../../control/fence/state.ts';
-import { countLiving } from '../../../control/ring/members.ts';
+import { countAlive } from '../../../control/ring/members.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
 import type { Endpoint } from '../../../proxy/contract.ts';
 import { processFindings, ringFindings, withCluster } from '../../findings/of-process.ts';
@@ -12,7 +12,7 @@ import type { ProcessState } from '../state.ts';
 import { clusterOverview, ringsOverCluster, stepOverCluster, verdictOverCluster } from './cluster.ts';
 import { aboutAbsences, aboutGateway, factsOf } from './fences.ts';
 import { aboutFindings } from './findings.ts';
-import { knocksOf } from './knocks.ts';
+import { foreignTrafficOf } from './foreign-traffic.ts';
 import { mergeOf } from './merge.ts';
 import type { Overview, RingOverview, Story } from './model.ts';
 import { type CommandTarget, rolloutOf } from './rollout.ts';
@@ -73,12 +73,12 @@ function ringOverview(
 ): RingOverview {
   const { gateway } = state;
   const ladder = rolloutOf(ring, stepOverCluster(ring, gateway), target);
-  const knocked = knocksOf(ring);
+  const knocked = foreignTrafficOf(ring);
   const own = ringFindings({ fences }, ring, state);
   const verdict = verdictOverCluster(ringVerdict(own, ring, knocked.knocks), ring.id, gateway);
   // A gateway shows the findings about its process in a separate section.
   const findings = withCluster([...own, ...(gateway === undefined ? processFindings(state) : [])], ring.id, gateway);
-  const living = countLiving(ring.members);
+  const living = countAlive(ring.members);
   return {
     id: ring.id,
     fences: fences.map(({ config }) => config.name),

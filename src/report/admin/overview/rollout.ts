@@ -5,7 +5,7 @@ import type { Objection } from '../../../control/adoption/readiness/readiness.ts
 import { waitText } from '../../../control/adoption/readiness/texts.ts';
 import type { RingStep } from '../../../control/ring/next-step.ts';
 import { objectionKey } from '../../../control/ring/next-step.ts';
-import { isLiving } from '../../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../../../core/policy/stage.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
 import { escapeBytes, escapeText, shellWord } from '../../../core/protocol/codec/text.ts';
@@ -52,7 +52,7 @@ export function rolloutOf(ring: RingReading, step: StepOverCluster | undefined, 
 function stagesOf({ fences, members }: RingReading): Rung[] {
   const local = new Set(fences.map(({ app }) => app));
   const others = members
-    .filter(({ member }) => isLiving(member) && !local.has(member.name))
+    .filter(({ member }) => isAliveOrSuspect(member) && !local.has(member.name))
     .flatMap(({ shown }) => currentStageOf(shown?.fence) ?? []);
   const all = [...fences.map(({ stage }) => stage), ...others];
   return STAGES.map((stage) => ({ stage, does: DOES[stage], fences: all.filter((one) => one === stage).length }));
@@ -110,7 +110,8 @@ function nextOf(ring: RingReading, step: StepOverCluster, target: CommandTarget)
   const isFleet =
     target.takesToken &&
     !ring.members.some(
-      ({ member, belongs, shown }) => isLiving(member) && belongs !== 'foreign' && shown?.fence?.outcome === 'none',
+      ({ member, belongs, shown }) =>
+        isAliveOrSuspect(member) && belongs !== 'foreign' && shown?.fence?.outcome === 'none',
     ) &&
     stagesOf(ring).every(({ stage, fences }) => fences === 0 || STAGE_INDEX[stage] <= STAGE_INDEX[to]);
   const fleetFlags = ['--fleet', ...(target.isGateway || target.fences > 1 ? ['--ring', ring.id] : [])];

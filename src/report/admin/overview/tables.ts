@@ -3,13 +3,13 @@
 import type { Clock } from '../../../base/process/clock.ts';
 import { groups } from '../../../base/process/group-by.ts';
 import { currentStageOf } from '../../../control/adoption/readiness/evidence.ts';
+import { hasForeignFence } from '../../../control/adoption/readiness/ownership.ts';
 import type { Objection } from '../../../control/adoption/readiness/readiness.ts';
-import { hasForeignFence } from '../../../control/adoption/readiness/standing.ts';
-import type { JudgedMember } from '../../../control/ring/members.ts';
+import type { ClassifiedMember } from '../../../control/ring/members.ts';
 import { isBehindOtherFence } from '../../../control/ring/members.ts';
-import { heardMs } from '../../../control/ring/report.ts';
+import { lastReceivedMs } from '../../../control/ring/report.ts';
 import type { RejectionRow as Rejected } from '../../../control/telemetry/recent-rejections.ts';
-import { isLiving } from '../../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import type { PeerRecord } from '../../../core/gossip/peers.ts';
 import { REASON_SENTENCES } from '../../../core/policy/reason.ts';
 import { escapeBytes, escapeText } from '../../../core/protocol/codec/text.ts';
@@ -36,7 +36,7 @@ export function tablesOf(
 ): Pick<RingOverview, 'members' | 'peers' | 'rejections'> {
   const names = new Map<string, string | null>();
   for (const { member } of ring.members) {
-    if (isLiving(member)) names.set(member.address, names.has(member.address) ? null : escapeText(member.name));
+    if (isAliveOrSuspect(member)) names.set(member.address, names.has(member.address) ? null : escapeText(member.name));
   }
   const nameAt: NameAt = (address) => names.get(address) ?? null;
   return {
@@ -48,7 +48,7 @@ export function tablesOf(
 
 interface MarkedMember extends Pick<MemberRow, 'doubtful' | 'inTheWay'> {
   readonly isUnreachable: boolean;
-  readonly judged: JudgedMember;
+  readonly judged: ClassifiedMember;
   readonly order: string;
 }
 
@@ -71,7 +71,7 @@ function membersOf(ring: RingReading, against: readonly Objection[], rowsMax: nu
 }
 
 function rankOf({ judged, doubtful, inTheWay, isUnreachable }: MarkedMember): number {
-  if (!isLiving(judged.member)) return 5;
+  if (!isAliveOrSuspect(judged.member)) return 5;
   if (judged.belongs === 'foreign') return 0;
   if (doubtful || isUnreachable) return 1;
   return inTheWay === 'cut' ? 2 : inTheWay === 'unknown' ? 3 : 4;
@@ -105,7 +105,7 @@ function showMember(
   };
 }
 
-function fenceOf({ shown }: JudgedMember): MemberRow['fence'] {
+function fenceOf({ shown }: ClassifiedMember): MemberRow['fence'] {
   if (hasForeignFence(shown)) return 'foreign';
   return currentStageOf(shown?.fence) ?? (shown?.fence?.outcome === 'none' ? 'none' : 'unknown');
 }
@@ -116,7 +116,9 @@ function lastTime(atMs: number, nowMs: number, clock: Clock): LastTime {
 }
 
 function peersOf(ring: RingReading, nameAt: NameAt, rowsMax: number): Bounded<PeerRow> {
-  const knockers = ring.fences.flatMap(({ knocks }) => knocks.knockers).filter(({ label }) => label !== '');
+  const knockers = ring.fences
+    .flatMap(({ foreignTraffic }) => foreignTraffic.senders)
+    .filter(({ label }) => label !== '');
   const labels = new Map(knockers.map(({ address, label }) => [address, label]));
   const peers = ring.peers.map((record) => ({
     record,
@@ -133,13 +135,13 @@ function peersOf(ring: RingReading, nameAt: NameAt, rowsMax: number): Bounded<Pe
       name: labelState === 'foreign' ? ring.foreignName(address, labels.get(address) ?? '') : nameAt(address),
       labelState,
       admitted: ring.lowest.admission.admits(address),
-      heard: lastTime(heardMs(record), ring.nowMs, ring.clock),
+      heard: lastTime(lastReceivedMs(record), ring.nowMs, ring.clock),
     };
   });
 }
 
 function labelStateOf(record: PeerRecord): PeerRow['labelState'] {
-  const lastMs = heardMs(record);
+  const lastMs = lastReceivedMs(record);
   if (record.ambiguous) return 'mixed';
   if (lastMs === 0) return null;
   return lastMs === record.lastForeignMs ? 'foreign' : lastMs === record.lastOwnMs ? 'own' : 'none';

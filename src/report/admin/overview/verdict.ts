@@ -8,7 +8,7 @@ import { type Finding, found, rowOf, worstFirst } from '../../findings/finding.t
 import type { RingReading } from '../../findings/reading.ts';
 import { isBroken } from '../../findings/row.ts';
 import { healthyAt, nameList, sentences, some } from '../../findings/words.ts';
-import type { GatewayOverview, Knocks, RingOverview, Verdict } from './model.ts';
+import type { ForeignTraffic, GatewayOverview, RingOverview, Verdict } from './model.ts';
 
 /** The risk that remains at each stage. */
 const OPEN = {
@@ -31,7 +31,7 @@ export function headlineOf(findings: readonly Finding[]): Verdict {
   return { ...first.headline, text: sentences(first.headline.text, ...more), code: first.code };
 }
 
-export function ringVerdict(findings: readonly Finding[], ring: RingReading, knocks: Knocks): Verdict {
+export function ringVerdict(findings: readonly Finding[], ring: RingReading, knocks: ForeignTraffic): Verdict {
   const verdict = headlineOf(findings);
   const { kind } = verdict;
   if (kind === 'cut_off' || kind === 'merged' || verdict.code === 'idle') return verdict;
@@ -116,7 +116,7 @@ function knocksAt(rings: readonly JudgedRing[]): string {
   const knocked = rings.filter(({ knocks }) => knocks.kind !== 'none');
   if (knocked.length <= TOLD_MAX)
     return sentences(...knocked.map(({ cluster, knocks }) => `${cluster}: ${knocks.text}`));
-  const at = (kind: Knocks['kind'], outcome: string) => {
+  const at = (kind: ForeignTraffic['kind'], outcome: string) => {
     const names = knocked.filter(({ knocks }) => knocks.kind === kind).map(({ cluster }) => cluster);
     return names.length > 0 && `Traffic from unexpected senders was ${outcome} in ${nameList(names)}.`;
   };

@@ -1,6 +1,6 @@
 /** The page's icons. Each kind of problem has its own shape, so that it does not depend on colour. */
 import type { VNode } from 'preact';
-import type { Advice, Knocks, StageName, Verdict } from '../../admin/overview/model.ts';
+import type { Advice, ForeignTraffic, StageName, Verdict } from '../../admin/overview/model.ts';
 
 /** SVG paths for shapes with the centre `x`, `y` and the radius `r`. */
 export const OUTLINES = {
@@ -75,7 +75,7 @@ export const VERDICT_ICONS: Readonly<Record<Verdict['kind'], IconProps>> = {
   merged: { shape: 'merged', tone: 'foreign' },
 };
 
-export const KNOCK_ICONS: Readonly<Record<Knocks['kind'], IconProps>> = {
+export const FOREIGN_TRAFFIC_ICONS: Readonly<Record<ForeignTraffic['kind'], IconProps>> = {
   none: { shape: 'dash' },
   rejected: { shape: 'diamond', tone: 'foreign' },
   let_in: { shape: 'diamond', tone: 'foreign', style: 'filled' },

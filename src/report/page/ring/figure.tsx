@@ -3,7 +3,7 @@ import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import type { MemberRow, RingOverview } from '../../admin/overview/model.ts';
 import { count, labelWords, number } from '../format.ts';
-import { Icon, KNOCK_ICONS } from '../parts/icon.tsx';
+import { FOREIGN_TRAFFIC_ICONS, Icon } from '../parts/icon.tsx';
 import { Who } from '../parts/text.tsx';
 import { CORNERS, Drawing } from './drawing.tsx';
 import { MARKS, markOf, memberKey } from './marks.ts';
@@ -62,12 +62,12 @@ function Legend({ ring, members }: { readonly ring: RingOverview; readonly membe
     { ...MARKS.own, style: 'thick' as const, meaning: 'fenced here', total: total(({ local }) => local) },
     { ...MARKS.unknown, meaning: 'suspect (hollow)', total: total(({ state }) => state === 'suspect') },
     {
-      ...KNOCK_ICONS.rejected,
+      ...FOREIGN_TRAFFIC_ICONS.rejected,
       meaning:
         clusters > CORNERS ? `outside the ring, from ${count(clusters, 'cluster')}` : 'outside the ring (last hour)',
       total: ring.outsiders.total,
     },
-    { ...KNOCK_ICONS.none, meaning: 'more, not drawn', total: ring.living.total - members.length },
+    { ...FOREIGN_TRAFFIC_ICONS.none, meaning: 'more, not drawn', total: ring.living.total - members.length },
   ];
   return (
     <ul>

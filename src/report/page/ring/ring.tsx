@@ -6,15 +6,15 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { RingOverview } from '../../admin/overview/model.ts';
 import { nextActionOf } from '../next-action.ts';
-import { Icon, KNOCK_ICONS, VERDICT_ICONS } from '../parts/icon.tsx';
+import { FOREIGN_TRAFFIC_ICONS, Icon, VERDICT_ICONS } from '../parts/icon.tsx';
 import { Problems, Sentences } from '../parts/text.tsx';
 import { Ago } from '../parts/time.tsx';
 import { Advance } from './advance.tsx';
 import { Figure } from './figure.tsx';
-import { Knocks } from './knocks.tsx';
+import { ForeignTrafficSection } from './foreign-traffic.tsx';
 import { Stages, stageHeadingOf } from './ladder.tsx';
 import { Arrivals, Remedy } from './merge.tsx';
-import { Members, Outsiders, Peers } from './tables.tsx';
+import { Members, Peers, UnknownPeers } from './tables.tsx';
 
 interface RingProps {
   readonly ring: RingOverview;
@@ -46,7 +46,7 @@ export function Ring({ ring, takesToken, isLive, isTrafficInBanner, hasDemoComma
         <div>
           {merge && <Remedy merge={merge} isNextAction={offered === 'merge'} />}
           <div class="answers">
-            <Knocks ring={ring} showsSummary={!isTrafficInBanner} />
+            <ForeignTrafficSection ring={ring} showsSummary={!isTrafficInBanner} />
             <Stages ring={ring}>
               <Advance
                 next={ladder.next}
@@ -60,7 +60,7 @@ export function Ring({ ring, takesToken, isLive, isTrafficInBanner, hasDemoComma
       </div>
       <div class="wrap">
         <Members list={ring.members} alive={ring.living.total} query={query} onQuery={setQuery} />
-        {ring.outsiders.total > 0 && <Outsiders list={ring.outsiders} />}
+        {ring.outsiders.total > 0 && <UnknownPeers list={ring.outsiders} />}
         <Peers list={ring.peers} />
         <Facts ring={ring} />
       </div>
@@ -73,7 +73,7 @@ function Shortcuts({ ring }: { readonly ring: RingOverview }): VNode {
   const { merge, knocks } = ring;
   const links = [
     ...(merge === null ? [] : [{ to: '#remedy', icon: VERDICT_ICONS.own, head: merge.remedy.head }]),
-    { to: '#knocks', icon: KNOCK_ICONS[knocks.kind], head: knocks.head },
+    { to: '#knocks', icon: FOREIGN_TRAFFIC_ICONS[knocks.kind], head: knocks.head },
     { to: '#stages', ...stageHeadingOf(ring) },
   ];
   return (

@@ -1,7 +1,7 @@
 /** The tables of a ring: its members, the senders outside it, and the addresses that the fence remembers. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import type { Bounded, LastTime, MemberRow, Outsider, PeerRow } from '../../admin/overview/model.ts';
+import type { Bounded, LastTime, MemberRow, PeerRow, UnknownPeer } from '../../admin/overview/model.ts';
 import { labelWords, number } from '../format.ts';
 import { Icon } from '../parts/icon.tsx';
 import { type Column, type Search, Table } from '../parts/table.tsx';
@@ -86,7 +86,7 @@ export function Members({ alive, ...props }: MembersProps): VNode {
   );
 }
 
-const OUTSIDER_COLUMNS: readonly Column<Outsider>[] = [
+const OUTSIDER_COLUMNS: readonly Column<UnknownPeer>[] = [
   { title: 'Address', text: ({ address }) => address, isName: true },
   { title: 'Name', text: ({ name }) => name ?? '', isName: true },
   { title: 'Cluster label', text: ({ cluster }) => cluster ?? '', isName: true },
@@ -95,9 +95,9 @@ const OUTSIDER_COLUMNS: readonly Column<Outsider>[] = [
   heardColumn(({ last }) => last),
 ];
 
-export function Outsiders({ list }: { readonly list: Bounded<Outsider> }): VNode {
+export function UnknownPeers({ list }: { readonly list: Bounded<UnknownPeer> }): VNode {
   const [query, onQuery] = useState('');
-  const keyOf = ({ address, cluster }: Outsider) => `${address} ${cluster}`;
+  const keyOf = ({ address, cluster }: UnknownPeer) => `${address} ${cluster}`;
   return (
     <Table
       title="Unexpected senders"

@@ -4,7 +4,7 @@ import t, { type Test } from 'tap';
 import { draw } from '../../../../src/base/terminal/text.ts';
 import { createChanges } from '../../../../src/commands/cli/watch/changes.ts';
 import { frameOf, START } from '../../../../src/commands/cli/watch/frame.ts';
-import { BRIEF_TOLD_MS } from '../../../../src/control/telemetry/away.ts';
+import { BRIEF_DOWNTIME_SHOWN_MS } from '../../../../src/control/telemetry/downtime.ts';
 import { adoptionOf } from '../../../../src/report/admin/adoption.ts';
 import type { Overview } from '../../../../src/report/admin/overview/model.ts';
 import { overviewOf } from '../../../../src/report/admin/overview/overview.ts';
@@ -77,7 +77,7 @@ t.test('neither changes the verdict, the advice or the problems of a ring', asyn
 });
 
 t.test('a brief absence is told for minutes and then only counted, and a long one for the hour', async (t) => {
-  const agoMs = BRIEF_TOLD_MS + 1_000;
+  const agoMs = BRIEF_DOWNTIME_SHOWN_MS + 1_000;
   matches(t, (await overview(heldSidecar({ ms: 3_500 }))).away, { isLong: false, head: 'The fence was down for 4 s' });
   const past = heldSidecar({ ms: 3_500, agoMs, unmarked: [] });
   matches(t, linesWith(await status(t, past), /away|downtime/i), [

@@ -1,9 +1,13 @@
 /** Steps that cut nobody: in a ring of one, past dead members, and past quarantined foreigners. */
 import t from 'tap';
-import { type AloneSources, isAlone, SILENCE_MS } from '../../../../src/control/adoption/readiness/alone.ts';
 import { gatherEvidence } from '../../../../src/control/adoption/readiness/evidence.ts';
 import { markQuarantined, type QuarantineSources } from '../../../../src/control/adoption/readiness/quarantined.ts';
 import { readiness } from '../../../../src/control/adoption/readiness/readiness.ts';
+import {
+  isSingleMemberRing,
+  SILENCE_MS,
+  type SingleMemberSources,
+} from '../../../../src/control/adoption/readiness/single-member.ts';
 import { createGossipView } from '../../../../src/core/gossip/view.ts';
 import { type Cidr, createAdmission, NO_ADMISSION_RULES, parseCidr } from '../../../../src/core/policy/admission.ts';
 import { alive, dead, frame } from '../../../core/gossip/frames.ts';
@@ -14,8 +18,15 @@ const local = { has: (address: string) => address === '10.0.0.100', port: 7946 }
 const COMMON = { nowMs: NOW_MS, windowMs: WINDOW_MS, admission, local };
 
 t.test('a ring of one is an app that runs and has been silent', async (t) => {
-  const alone = (change: Partial<AloneSources>) =>
-    isAlone({ ...COMMON, readySinceMs: NOW_MS - SILENCE_MS, evidence: [], members: [], traffic: () => [], ...change });
+  const alone = (change: Partial<SingleMemberSources>) =>
+    isSingleMemberRing({
+      ...COMMON,
+      readySinceMs: NOW_MS - SILENCE_MS,
+      evidence: [],
+      members: [],
+      traffic: () => [],
+      ...change,
+    });
   const none = { port: 7946, lastSentMs: 0, lastOwnMs: 0, lastNoneMs: 0, unlabelled: undefined };
   const traffic = (address: string, change: object) => ({ traffic: () => [{ ...none, address, ...change }] });
   const sent = { lastSentMs: NOW_MS };
@@ -36,9 +47,9 @@ t.test('a ring of one is an app that runs and has been silent', async (t) => {
 
   const accept = (change: object) => readiness('accept', situation([], { stage: 'observe', tableMs: 0, ...change }));
   t.equal(accept({}).readiness, 'unknown');
-  t.equal(accept({ alone: true }).readiness, 'safe');
-  t.equal(accept({ alone: true, dnsUnknown: [{ kind: 'dns', name: 'ring' }] }).readiness, 'unknown');
-  t.equal(accept({ alone: true, inspects: false }).readiness, 'unknown');
+  t.equal(accept({ isSingleMember: true }).readiness, 'safe');
+  t.equal(accept({ isSingleMember: true, dnsUnknown: [{ kind: 'dns', name: 'ring' }] }).readiness, 'unknown');
+  t.equal(accept({ isSingleMember: true, inspects: false }).readiness, 'unknown');
 });
 
 t.test('members that died at addresses which are no longer listed are no evidence', async (t) => {

@@ -45,14 +45,14 @@ export function row(change: Partial<Evidence> = {}): Evidence {
     address: '10.0.0.1',
     port: 7946,
     state: 'alive',
-    namedMs: NOW_MS - SECOND_MS,
+    lastMentionedMs: NOW_MS - SECOND_MS,
     listed: false,
     admitted: true,
     leaving: false,
     ambiguous: false,
     foreignLabel: undefined,
     ownMs: NOW_MS - SECOND_MS,
-    showsLabel: NOW_MS - (change.ownMs ?? NOW_MS) <= WINDOW_MS,
+    hasRecentOwnLabel: NOW_MS - (change.ownMs ?? NOW_MS) <= WINDOW_MS,
     unlabelled: undefined,
     probe: probe(LEG.answered),
     fence: fenceAt('label'),
@@ -63,7 +63,14 @@ export function row(change: Partial<Evidence> = {}): Evidence {
 
 /** An address that only DNS names. */
 export function dnsRow(change: Partial<Evidence> = {}): Evidence {
-  const nothing = { name: undefined, state: undefined, namedMs: 0, ownMs: 0, probe: undefined, fence: undefined };
+  const nothing = {
+    name: undefined,
+    state: undefined,
+    lastMentionedMs: 0,
+    ownMs: 0,
+    probe: undefined,
+    fence: undefined,
+  };
   return row({ ...nothing, listed: true, ...change });
 }
 
@@ -82,7 +89,7 @@ export function situation(evidence: readonly Evidence[], change: Partial<Situati
     watchedSinceMs: NOW_MS - 2 * WINDOW_MS,
     inspects: true,
     tableMs: NOW_MS - SECOND_MS,
-    alone: false,
+    isSingleMember: false,
     peersEvictedMs: 0,
     membersEvictedMs: 0,
     sealedWithoutKeys: false,

@@ -1,11 +1,11 @@
 import t from 'tap';
 import {
-  createListingLeavers,
+  createStaleDestinationTracker,
   currentStageOf,
   type EvidenceSources,
-  fallbacksOf,
   gatherEvidence,
-  type PeerShown,
+  labelRegressionsOf,
+  type PeerFacts,
 } from '../../../../src/control/adoption/readiness/evidence.ts';
 import type { MemberView } from '../../../../src/core/gossip/members.ts';
 import type { PeerRecord } from '../../../../src/core/gossip/peers.ts';
@@ -40,7 +40,7 @@ function member(name: string, address: string, change: Partial<MemberView> = {})
   };
 }
 
-function peer(address: string, change: Partial<PeerShown> = {}): PeerShown {
+function peer(address: string, change: Partial<PeerFacts> = {}): PeerFacts {
   return { address, port: 0, ambiguous: false, lastOwnMs: 0, unlabelled: undefined, ...change };
 }
 
@@ -88,7 +88,7 @@ t.test('who counts: whom gossip named within the window, but those who left and 
   matches(t, rows[0], {
     port: 7946,
     state: 'alive',
-    namedMs: NOW_MS - SECOND_MS,
+    lastMentionedMs: NOW_MS - SECOND_MS,
     listed: false,
     admitted: true,
     fenced: false,
@@ -122,7 +122,7 @@ t.test('what DNS lists counts too, under our own port', async (t) => {
   matches(t, rows[2], {
     name: undefined,
     state: undefined,
-    namedMs: 0,
+    lastMentionedMs: 0,
     listed: true,
     port: 7946,
     admitted: true,
@@ -260,20 +260,20 @@ t.test('who sent the label and now sends none, by a connection or by datagrams, 
   ];
   const rows = [row({ name: 'a' }), row({ name: 'b', address: '10.0.0.2' }), row({ name: 'b2', address: '10.0.0.2' })];
   t.strictSame(
-    fallbacksOf(records, rows, (address) => address === '10.0.0.8', moment),
+    labelRegressionsOf(records, rows, (address) => address === '10.0.0.8', moment),
     [
       { name: undefined, address: '10.0.0.2', lastMs: NOW_MS - SECOND_MS },
       { name: 'a', address: '10.0.0.1', lastMs: lastNoneMs },
     ],
   );
-  t.strictSame(fallbacksOf([record('10.0.0.1')], rows, nobody, moment), []);
+  t.strictSame(labelRegressionsOf([record('10.0.0.1')], rows, nobody, moment), []);
 });
 
 const DNS_WINDOW_MS = 600_000;
 const sent = (address: string, lastSentMs: number) => ({ address, lastSentMs });
 
 t.test('who left DNS and is sent to since, for as long as that goes on', async (t) => {
-  const leavers = createListingLeavers(DNS_WINDOW_MS);
+  const leavers = createStaleDestinationTracker(DNS_WINDOW_MS);
   const names = [
     { name: 'a', address: '10.0.0.1' },
     { name: 'b', address: '10.0.0.2' },
@@ -299,7 +299,7 @@ t.test('who left DNS and is sent to since, for as long as that goes on', async (
 });
 
 t.test('who left is remembered for the window, and not without bounds', async (t) => {
-  const leavers = createListingLeavers(DNS_WINDOW_MS);
+  const leavers = createStaleDestinationTracker(DNS_WINDOW_MS);
   const many = Array.from({ length: 10_010 }, (_, i) => `a${i}`);
   const records = (atMs: number) => many.map((address) => sent(address, atMs));
   leavers.note(many, 0);

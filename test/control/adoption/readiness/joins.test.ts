@@ -1,5 +1,5 @@
 import t from 'tap';
-import { isJoinOver, type JoinSources, wouldRejectJoin } from '../../../../src/control/adoption/readiness/joins.ts';
+import { isJoinObsolete, type JoinSources, wouldRejectJoin } from '../../../../src/control/adoption/readiness/joins.ts';
 import { objectionText, readiness } from '../../../../src/control/adoption/readiness/readiness.ts';
 import type { IndirectJoin } from '../../../../src/core/gossip/indirect-joins.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../../../src/core/policy/admission.ts';
@@ -19,7 +19,7 @@ const admitting = (address: string) => createAdmission({ ...NO_ADMISSION_RULES, 
 function fateOf(join: IndirectJoin, change: Partial<JoinSources> = {}): string {
   const local = { has: () => false, port: 7946 };
   const sources = { admission: admitting('10.0.0.1'), local, tableMs: NOW_MS, evidence: [row()], ...change };
-  if (isJoinOver(join, sources)) return 'over';
+  if (isJoinObsolete(join, sources)) return 'over';
   return wouldRejectJoin(join, sources) ? 'blocks' : 'kept';
 }
 
@@ -42,7 +42,7 @@ t.test('in a merged ring, a foreigner in the answer does not end the join with o
   t.equal(fateBeside({ listed: true }), 'blocks');
   t.equal(fateBeside({ listed: false, fence: fenceAt('observe') }), 'blocks');
   t.equal(
-    fateBeside({ listed: false, showsLabel: false, fence: undefined }),
+    fateBeside({ listed: false, hasRecentOwnLabel: false, fence: undefined }),
     'over',
     'nobody in the answer is known as ours',
   );

@@ -1,6 +1,6 @@
 /** Whose marks arrive, what the ring would lose without them, and the note beside the step to `label`. */
 import t from 'tap';
-import { joinMarks, type Marks, marksOf } from '../../../../src/control/adoption/readiness/marks.ts';
+import { type Marks, marksOf, mergeMarks } from '../../../../src/control/adoption/readiness/marks.ts';
 import { readiness } from '../../../../src/control/adoption/readiness/readiness.ts';
 import type { MarksReport, Situation } from '../../../../src/control/adoption/readiness/situation.ts';
 import { membersText } from '../../../../src/control/adoption/readiness/texts.ts';
@@ -84,8 +84,8 @@ t.test('the step to label has a note and stays safe', async (t) => {
 t.test('the fences of a ring speak as one', async (t) => {
   const one: Marks = { arriving: [A, C], missing: [B], losses: ['new_owner'] };
   const other: Marks = { arriving: [B, C], missing: [A], losses: ['gossip'] };
-  t.strictSame(joinMarks([one, other, one]), { arriving: [C], missing: [B, A], losses: ['gossip', 'new_owner'] });
-  t.equal(joinMarks([]), undefined);
+  t.strictSame(mergeMarks([one, other, one]), { arriving: [C], missing: [B, A], losses: ['gossip', 'new_owner'] });
+  t.equal(mergeMarks([]), undefined);
   t.equal(membersText([A, B]), 'm-1 10.0.0.1 and m-2 10.0.0.2');
   t.equal(membersText([A, B, C, member(4), member(5)]), 'm-1 10.0.0.1, m-2 10.0.0.2, m-3 10.0.0.3 and 2 more');
 });

@@ -1,16 +1,16 @@
 import t from 'tap';
 import {
-  type Remembered,
-  type RingNow,
-  remember,
+  type RememberedAddress,
+  type RememberSources,
   sameMembers,
+  updateRemembered,
 } from '../../../../src/control/adoption/readiness/remembered.ts';
 import { dnsRow, NOW_MS, row, WINDOW_MS } from './evidence-rows.ts';
 
 const A = '10.0.0.1';
 const OLD_MS = NOW_MS - 60_000;
 
-const known = (change: Partial<Remembered> = {}): Remembered => ({
+const known = (change: Partial<RememberedAddress> = {}): RememberedAddress => ({
   address: A,
   atMs: OLD_MS,
   ownMs: 0,
@@ -20,7 +20,7 @@ const known = (change: Partial<Remembered> = {}): Remembered => ({
 });
 
 /** What is remembered now that `before` was. */
-function after(before: readonly Remembered[], change: Partial<RingNow> = {}): Remembered[] {
+function after(before: readonly RememberedAddress[], change: Partial<RememberSources> = {}): RememberedAddress[] {
   const ring = {
     nowMs: NOW_MS,
     windowMs: WINDOW_MS,
@@ -31,7 +31,7 @@ function after(before: readonly Remembered[], change: Partial<RingNow> = {}): Re
     ownMs: () => 0,
     ...change,
   };
-  return [...remember(ring).values()];
+  return [...updateRemembered(ring).values()];
 }
 
 t.test('of many names at one address the living are kept, and nothing of what is no address', async (t) => {
@@ -71,7 +71,7 @@ t.test('a label that something speaks against is none; a shared address stays on
 });
 
 t.test('whether members came or went', async (t) => {
-  const map = (...rows: readonly Remembered[]) => new Map(rows.map((one) => [one.address, one]));
+  const map = (...rows: readonly RememberedAddress[]) => new Map(rows.map((one) => [one.address, one]));
   t.equal(sameMembers(map(known()), map(known({ atMs: NOW_MS, ownMs: NOW_MS }))), true);
   const others = [
     map(),

@@ -3,12 +3,12 @@ import t from 'tap';
 import {
   createMergeLog,
   createPeerLog,
-  FELL_BACK,
   FENCE_GONE_MS,
   FINDING_LINES_MAX,
-  LEFT,
+  LABEL_LOST_WORDS,
   PEER_LINE_EVERY_MS,
   PEER_LINES_MAX,
+  STALE_DESTINATION_WORDS,
 } from '../../../../src/control/telemetry/log/ring-log.ts';
 import type { MergeAlarm } from '../../../../src/core/gossip/merge/alarms.ts';
 import type { MergeWarning } from '../../../../src/core/gossip/merge/warnings.ts';
@@ -27,7 +27,7 @@ t.test('one line for a finding, whatever happens again', async (t) => {
   const { lines, log } = recorder();
   const merges = createMergeLog(log);
   const ring = mergedRing();
-  for (let second = 3; second < 9; second++) merges.look('traces', ring, START_MS + second * 1_000);
+  for (let second = 3; second < 9; second++) merges.logChanges('traces', ring, START_MS + second * 1_000);
   t.equal(lines.length, 2);
   matches(t, lines[1], /^error \{"fence":"traces"\} To separate the rings, /, 'no finding of its own');
   matches(
@@ -35,12 +35,12 @@ t.test('one line for a finding, whatever happens again', async (t) => {
     lines[0],
     /^error \{"fence":"traces","finding":"merge_alarm"\} RINGS MERGED: b\\x07\\x221 at 10\.0\.0\.9:7946 .* introduced by/,
   );
-  for (let second = 20; second < 30; second++) merges.look('traces', ring, START_MS + second * 1_000);
+  for (let second = 20; second < 30; second++) merges.logChanges('traces', ring, START_MS + second * 1_000);
   t.equal(lines.length, 3, 'the warning, once it is due');
   matches(t, lines[2], /^warn .*not in admit\.cidrs/);
-  merges.look('traces', { alarms: () => [], warnings: () => [] }, START_MS + 40_000);
+  merges.logChanges('traces', { alarms: () => [], warnings: () => [] }, START_MS + 40_000);
   matches(t, lines.slice(3), [/^info .* 1 merge alarm cleared/, /^info .* 1 merge warning cleared/]);
-  merges.look('traces', ring, START_MS + 41_000);
+  merges.logChanges('traces', ring, START_MS + 41_000);
   t.equal(lines.length, 8, 'what comes back is said again');
 });
 
@@ -60,7 +60,7 @@ t.test('a whole cluster that merges is a few lines', async (t) => {
     leaving: false,
     sinceMs: 0,
   }));
-  for (let i = 0; i < 3; i++) merges.look('traces', { alarms: () => alarms, warnings: () => warnings }, 0);
+  for (let i = 0; i < 3; i++) merges.logChanges('traces', { alarms: () => alarms, warnings: () => warnings }, 0);
   t.equal(lines.length, 2 * (FINDING_LINES_MAX + 1) + 1);
   matches(t, lines[FINDING_LINES_MAX], /295 more members belong to other clusters/);
   matches(t, lines.at(-2), /295 more members or instances may belong to another cluster/);
@@ -77,14 +77,14 @@ t.test('outsiders that came with a ring of their own: what to do is said with th
     leaving: false,
   } as const;
   const alone: MergeWarning = { ...about, name: 'b-1', address: '10.0.0.9', sinceMs: 0 };
-  merges.look('traces', { alarms: () => [], warnings: () => [alone] }, 0);
+  merges.logChanges('traces', { alarms: () => [], warnings: () => [alone] }, 0);
   t.equal(lines.length, 1);
   const brought = { ...alone, name: 'b-2', broughtBy: { address: '10.0.0.8', port: 7946 } };
-  merges.look('traces', { alarms: () => [], warnings: () => [alone, brought] }, 0);
+  merges.logChanges('traces', { alarms: () => [], warnings: () => [alone, brought] }, 0);
   matches(t, lines.slice(1), [/b-2 .*introduced by 10\.0\.0\.8:7946/, /^error .*To separate the rings/]);
-  merges.look('traces', { alarms: () => [], warnings: () => [] }, 0);
+  merges.logChanges('traces', { alarms: () => [], warnings: () => [] }, 0);
   const instance = { ...alone, kind: 'instance', key: 'collectors/ring', fromOtherRing: true } as const;
-  merges.look('traces', { alarms: () => [], warnings: () => [instance] }, 0);
+  merges.logChanges('traces', { alarms: () => [], warnings: () => [instance] }, 0);
   matches(
     t,
     lines.slice(-2),
@@ -95,10 +95,10 @@ t.test('outsiders that came with a ring of their own: what to do is said with th
 
 // A line for each peer that falls back, at most one a minute, and never a flood of them.
 
-function warningRecorder(words = FELL_BACK) {
+function warningRecorder(words = LABEL_LOST_WORDS) {
   const lines: string[] = [];
   const warn = (fields: object, message: string) => void lines.push(`${JSON.stringify(fields)} ${message}`);
-  return { lines, look: createPeerLog('traces', () => words, warn).look };
+  return { lines, look: createPeerLog('traces', () => words, warn).logChanges };
 }
 
 t.test('once a minute a peer, and only while it goes on', async (t) => {
@@ -127,17 +127,17 @@ t.test('a whole cluster that goes back is a few lines', async (t) => {
 });
 
 t.test('who left DNS and is sent to', async (t) => {
-  const { lines, look } = warningRecorder(LEFT.dns);
+  const { lines, look } = warningRecorder(STALE_DESTINATION_WORDS.dns);
   look([{ name: 'a', address: '10.0.0.1', lastMs: 1_000 }], 2_000);
   matches(t, lines, [/STALE DESTINATION: a 10\.0\.0\.1 is no longer in DNS, but the app still sends to it/]);
 });
 
 t.test('the fences of one ring log a finding once', async (t) => {
   const { lines, log } = recorder();
-  const { look } = createMergeLog(log, (fence) => fence.charAt(0));
+  const { logChanges } = createMergeLog(log, (fence) => fence.charAt(0));
   const alarms = mergedRing().alarms(START_MS + 3_000);
   const after = (fence: string, found: readonly MergeAlarm[], nowMs = 0) => {
-    look(fence, { alarms: () => found, warnings: () => [] }, nowMs);
+    logChanges(fence, { alarms: () => found, warnings: () => [] }, nowMs);
     return lines.splice(0).length;
   };
   t.strictSame(

@@ -317,9 +317,9 @@ function run({ world, fences }: Life, ms: number): void {
   world.run(world.nowMs + ms, () => {
     if (world.nowMs % SECOND_MS !== 0) return;
     for (const { fence } of fences) {
-      const { foreigners } = fence.ring;
-      for (const suspect of foreigners.suspects(world.nowMs)) {
-        if (world.at(suspect.address)?.name === suspect.name) foreigners.answered(suspect, world.nowMs);
+      const { foreignMembers } = fence.ring;
+      for (const suspect of foreignMembers.suspects(world.nowMs)) {
+        if (world.at(suspect.address)?.name === suspect.name) foreignMembers.answered(suspect, world.nowMs);
       }
     }
   });

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { createNodeAddresses, parseResults } from '../../../../src/modes/gateway/node/node-addresses.ts';
+import { createNodeAddresses, parseCniResults } from '../../../../src/modes/gateway/node/node-addresses.ts';
 import { createFakeClock } from '../../../base/process/fake-clock.ts';
 
 const result = (uid: string | undefined, ...addresses: string[]) =>
@@ -20,7 +20,7 @@ t.test('reads what libcni keeps', async (t) => {
     'no JSON',
     '{"cniArgs":null}',
   ];
-  t.strictSame([...parseResults(lines.join('\n'))], [['a', ['10.0.0.1', 'fd00::1', '192.168.0.1']]]);
+  t.strictSame([...parseCniResults(lines.join('\n'))], [['a', ['10.0.0.1', 'fd00::1', '192.168.0.1']]]);
 });
 
 t.test('looks until every pod has an address, ever more seldom', async (t) => {
@@ -39,25 +39,25 @@ t.test('looks until every pod has an address, ever more seldom', async (t) => {
     onChange: () => changes++,
     onProblem: (why) => problems.push(why),
   });
-  addresses.find([]);
+  addresses.pollFor([]);
   await clock.pass(10_000);
   t.equal(reads, 0, 'nobody is missed');
-  addresses.find(['a', 'b']);
+  addresses.pollFor(['a', 'b']);
   await clock.pass(10_000);
   t.ok(reads > 6 && reads < 14, `${reads} times in 10 s`);
   t.strictSame(problems, ['no such right'], 'said once');
   text = result('a', '10.0.0.1/24');
   await clock.pass(2_000);
-  t.strictSame([addresses.of('a'), addresses.of('b'), changes], [['10.0.0.1'], [], 1]);
+  t.strictSame([addresses.addressesOf('a'), addresses.addressesOf('b'), changes], [['10.0.0.1'], [], 1]);
   t.strictSame(problems, ['no such right', undefined]);
   text += `\n${result('b', '10.0.0.2/24')}`;
-  addresses.find(['b']);
+  addresses.pollFor(['b']);
   await clock.pass(30);
-  t.strictSame([addresses.of('b'), changes], [['10.0.0.2'], 2]);
+  t.strictSame([addresses.addressesOf('b'), changes], [['10.0.0.2'], 2]);
   reads = 0;
   await clock.pass(10_000);
   t.equal(reads, 0, 'all are found');
-  addresses.find(['c']);
+  addresses.pollFor(['c']);
   addresses.stop();
   await clock.pass(10_000);
   t.equal(reads, 1);
@@ -65,7 +65,7 @@ t.test('looks until every pod has an address, ever more seldom', async (t) => {
 
 t.test("containerd's result for the loopback interface is no address of the pod", async (t) => {
   const loopback = JSON.stringify({ ...JSON.parse(result('a', '127.0.0.1/8', '::1/128')), ifName: 'lo' });
-  t.strictSame([...parseResults(loopback)], []);
+  t.strictSame([...parseCniResults(loopback)], []);
 });
 
 t.test('who was given the address of a pod', async (t) => {

@@ -69,13 +69,13 @@ export function fedFence({ stage = 'enforce', settings, members = 3, app = 0, un
     dns: { listed: () => [], hosts: () => [], isLeaving: () => false, sources: () => [] },
     probe: () => unmarked && probe({ ...LEG.answered, answeredMs: atMs }),
     fence: ({ name }) => reports.get(name),
-    fenceAsked: () => true,
+    wasFenceQueried: () => true,
     local: { has: () => false, port: 7946 },
     sealedWithoutKeys: () => false,
   });
   const hear = (message: Parameters<typeof ring.message>[1]) => {
     ring.message(frame({ atMs }), message);
-    evidence.renew();
+    evidence.invalidate();
   };
   /** Time passes, and then a push/pull names the members. */
   const pass = (ms: number) => {

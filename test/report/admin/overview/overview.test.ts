@@ -2,8 +2,8 @@
 
 import t from 'tap';
 import type { FenceState } from '../../../../src/control/fence/state.ts';
-import { countLiving } from '../../../../src/control/ring/members.ts';
-import { FLOOD_PER_SECOND, KNOCKERS_MAX } from '../../../../src/control/telemetry/knock-counts.ts';
+import { countAlive } from '../../../../src/control/ring/members.ts';
+import { FLOOD_PER_SECOND, REJECTED_SENDERS_MAX } from '../../../../src/control/telemetry/foreign-traffic-counts.ts';
 import { namePattern } from '../../../../src/report/admin/overview/merge.ts';
 import type { RingOverview } from '../../../../src/report/admin/overview/model.ts';
 import { overviewOf, ROWS_MAX } from '../../../../src/report/admin/overview/overview.ts';
@@ -79,8 +79,12 @@ t.test('counts that may be too low say so', async (t) => {
   const [fast, many] = [fedFence(), fedFence()];
   for (let i = 0; i < FLOOD_PER_SECOND; i++) fast.knock({});
   matches(t, await verdictOf(fast), containing(`at least ${FLOOD_PER_SECOND} packets`));
-  for (let i = 0; i <= KNOCKERS_MAX; i++) many.knock({ atMs: START_MS + 100 * i, text: `c-${i}` });
-  matches(t, await verdictOf(many), RegExp(`at least ${KNOCKERS_MAX} packets .* of ${KNOCKERS_MAX} other clusters`));
+  for (let i = 0; i <= REJECTED_SENDERS_MAX; i++) many.knock({ atMs: START_MS + 100 * i, text: `c-${i}` });
+  matches(
+    t,
+    await verdictOf(many),
+    RegExp(`at least ${REJECTED_SENDERS_MAX} packets .* of ${REJECTED_SENDERS_MAX} other clusters`),
+  );
 });
 
 t.test('a rejected member is no outsider, and a foreigner at its address is one', async (t) => {
@@ -391,7 +395,7 @@ t.test('a gateway has one entry for each ring, and misses no merge that one fenc
   });
   t.equal(rings[1]?.members.rows.filter(({ local }) => local).length, 6);
   t.strictSame(
-    countLiving((await ringsOf(tempo).reports())[0]?.members ?? []),
+    countAlive((await ringsOf(tempo).reports())[0]?.members ?? []),
     { own: 8, foreign: 1, unknown: 0 },
     'the metric agrees',
   );

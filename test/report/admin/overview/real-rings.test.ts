@@ -24,7 +24,7 @@ import { gatewayState } from '../gateway-state.ts';
 
 await skipFileIf(requireLoopbackRange());
 
-const READY = { of: () => [], notForwarding: () => [] };
+const READY = { notReady: () => [], notForwarding: () => [] };
 
 const NET = '127.0.69';
 const TOKEN = 'a-token-for-the-page';

@@ -1,0 +1,153 @@
+/**
+ * Classifies a member or dskit instance as ours, foreign or unknown. All code uses `standingOf` for this, and callers
+ * differ only in how much proof they require. No I/O.
+ */
+
+import { instanceIds } from '../../../core/gossip/gossip.ts';
+import { type GossipSigns, isAliveOrSuspect } from '../../../core/gossip/members.ts';
+import type { Outside } from '../../../core/policy/admission.ts';
+import { escapeBytes } from '../../../core/protocol/codec/text.ts';
+import type { Evidence } from './evidence.ts';
+
+type Owner =
+  | { readonly is: 'own'; readonly by: 'app' | 'fence' | 'label' }
+  /**
+   * Proven to belong to another ring. For another ring's pod there is no label, and only the gateway can identify the
+   * ring.
+   */
+  | { readonly is: 'foreign'; readonly by: 'label' | 'fence'; readonly label: Uint8Array }
+  | { readonly is: 'foreign'; readonly by: 'pod'; readonly label?: undefined }
+  /** A member of ours that died. Its address may have been reassigned. */
+  | { readonly is: 'former' }
+  /**
+   * It fails an allowlist rule, but nothing proves that it is foreign. It could be a new pod that DNS does not list
+   * yet.
+   */
+  | { readonly is: 'outside'; readonly by: Outside }
+  | { readonly is: 'unknown'; readonly why: 'unseen' | 'unproven' | 'shared_address' | 'other_fence' };
+
+export type Ownership = Owner & {
+  /** Whether quarantine is meant to remove this member (quarantined.ts). */
+  readonly isStripped: boolean;
+  /** Whether its name matches nothing in admit.names, regardless of the other facts. */
+  readonly isMisnamed: boolean;
+};
+
+/**
+ * Classifies any name at any address. The address is undefined for an instance that has a host name. If a port is
+ * given, only the member with exactly that name and port matches.
+ */
+export type OwnershipOf = (name: string, address: string | undefined, port?: number) => Ownership;
+
+type Observed = Pick<Evidence, 'fence' | 'hasRecentOwnLabel' | 'ambiguous' | 'quarantined'>;
+
+/**
+ * `signs` is what gossip reports about the member, and `shown` is what was observed directly. An `Evidence` row
+ * contains both.
+ */
+export function ownershipOf(signs: GossipSigns, shown: Observed | undefined): Ownership {
+  return Object.assign(ownerOf(signs, shown), {
+    isStripped: shown?.quarantined === true,
+    isMisnamed: signs.isMisnamed === true,
+  });
+}
+
+/**
+ * Being on the allowlist is no proof of ownership: rings share networks, and DNS keeps listing an address for a while
+ * after it has been reassigned.
+ */
+function ownerOf(
+  { app, foreignLabel, isOtherPod, isFormer, outside }: GossipSigns,
+  shown: Observed | undefined,
+): Owner {
+  const hasOwnFence = shown?.fence?.outcome === 'fence';
+  if (foreignLabel !== undefined)
+    return { is: 'foreign', by: hasForeignFence(shown) ? 'fence' : 'label', label: foreignLabel };
+  if (app) return { is: 'own', by: 'app' };
+  if (isOtherPod && !hasOwnFence) return { is: 'foreign', by: 'pod' };
+  if (isFormer) return { is: 'former' };
+  // The other ring's fence did not report this member's name, so it may be a member of ours that died and lost its
+  // address.
+  if (hasForeignFence(shown)) return { is: 'unknown', why: 'other_fence' };
+  if (outside !== undefined) return { is: 'outside', by: outside };
+  if (shown === undefined) return { is: 'unknown', why: 'unseen' };
+  if (hasOwnFence) return { is: 'own', by: 'fence' };
+  if (shown.hasRecentOwnLabel) return { is: 'own', by: 'label' };
+  return { is: 'unknown', why: shown.ambiguous ? 'shared_address' : 'unproven' };
+}
+
+/** Returns a classifier that applies the evidence about an alive member to its dskit instances too. */
+export function ownershipLookup(
+  signsOf: (name: string, address: string | undefined) => GossipSigns,
+  evidence: readonly Evidence[],
+): OwnershipOf {
+  const rows = new Map<string, Evidence>();
+  for (const row of evidence.filter(isAliveOrSuspect)) {
+    for (const id of instanceIds(row.name as string)) rows.set(`${row.address} ${id}`, row);
+  }
+  return (name, address, port) => {
+    const row = rows.get(`${address} ${name}`);
+    const isSame = port === undefined || (row?.name === name && row.port === port);
+    const signs = signsOf(name, address);
+    return isSame ? ownershipOf(signs, row) : ownershipOf({ ...signs, app: false }, undefined);
+  };
+}
+
+/** Whether the fence at a member's address belongs to another ring. */
+export function hasForeignFence(shown: Pick<Evidence, 'fence'> | undefined): boolean {
+  return shown?.fence?.outcome === 'unknown' && shown.fence.problem === 'other_cluster';
+}
+
+/**
+ * Whether the member is foreign, so that cutting it off is the purpose of a stage change. Another ring's pod counts
+ * only if quarantined.ts has marked it.
+ */
+export function isForeignMember(row: Evidence): boolean {
+  const standing = ownershipOf(row, row);
+  return standing.isStripped || (standing.is === 'foreign' && standing.by !== 'pod');
+}
+
+/** Whether the member's address belongs to another ring, even if the member itself may have been ours. */
+export function isAtForeignAddress(row: Evidence): boolean {
+  return isForeignMember(row) || hasForeignFence(row);
+}
+
+/** The classification in the form that the API and the metrics use. */
+export interface Belonging {
+  readonly belongs: 'own' | 'foreign' | 'unknown';
+  /** The reason, as an escaped sentence. */
+  readonly evidence: string;
+}
+
+const SENTENCES = {
+  app: "It is this fence's own app.",
+  fence: 'Its fence belongs to this ring.',
+  label: "It recently sent this ring's cluster label.",
+  pod: "It has the name and the address of another ring's pod.",
+  former: 'It was a member of this ring, but its address is no longer in DNS or the pod list.',
+  address: 'Its address is not on the allowlist.',
+  name: 'Its name does not match admit.names.',
+  unseen: 'No recent traffic was seen from it.',
+  unproven: "It has not sent this ring's cluster label, and no fence was found for it.",
+  shared_address: 'It shares its address with other members, so its traffic cannot be identified.',
+  other_fence: 'The fence at its address belongs to another cluster.',
+} as const;
+
+/** `belongs` is `foreign` only for the evidence that raises a merge alarm. */
+export function belongingOf(standing: Ownership): Belonging {
+  switch (standing.is) {
+    case 'own':
+      return { belongs: 'own', evidence: SENTENCES[standing.by] };
+    case 'foreign': {
+      if (standing.by === 'pod') return { belongs: 'unknown', evidence: SENTENCES.pod };
+      const how = standing.by === 'fence' ? 'Its fence belongs to' : 'It appeared in gossip labelled';
+      return { belongs: 'foreign', evidence: `${how} ${escapeBytes(standing.label)}.` };
+    }
+    case 'former':
+      return { belongs: 'unknown', evidence: SENTENCES.former };
+    case 'outside':
+      return { belongs: 'unknown', evidence: SENTENCES[standing.by] };
+    case 'unknown':
+      return { belongs: 'unknown', evidence: SENTENCES[standing.why] };
+  }
+}

@@ -1,0 +1,148 @@
+/**
+ * Probes an address whose member may be cut off (identity/cut-off.ts). The address may belong to a foreign member, so
+ * this sends as few probes as possible, and never a member's name.
+ *
+ * It first queries the fence at the address. If there is none, it pings the address once as the app's gossip leaves our
+ * fence, and once as the app would send it without a fence. A member that responds only to the second ping is cut off.
+ * Its member table, read with an empty push/pull, shows which ring it belongs to.
+ */
+
+import { addressText } from '../../core/gossip/gossip.ts';
+import { lacksListing } from '../../core/policy/admission.ts';
+import { isBelow, type Stage } from '../../core/policy/stage.ts';
+import { NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
+import { wouldCutOff } from '../adoption/readiness/readiness.ts';
+import { CUT_OFF_MS } from '../identity/cut-off.ts';
+import { type AddressFacts, type ExaminationResult, type Reply, shouldHaveFence } from '../identity/cut-off-cause.ts';
+import { isAlive, senderRowOf } from '../identity/join-retries.ts';
+import { type AnsweredFence, isOfRing } from '../probe/fleet.ts';
+import { pingAs } from '../probe/ping.ts';
+import { type PushPullOptions, pushPull } from '../probe/push-pull.ts';
+import type { FenceAdoption } from './adoption.ts';
+import { peerConnection, unfencedConnection, wireConnection } from './app-connection.ts';
+import type { FenceParts } from './parts.ts';
+
+/** The timeout for a ping. */
+const REPLY_MS = 2_000;
+
+export async function examine(
+  fence: FenceParts,
+  adoption: FenceAdoption,
+  suspicion: AddressFacts,
+  lastRead: ExaminationResult['unfencedTable'],
+): Promise<ExaminationResult> {
+  const { address, isAdmitted, isAppIsolated, refusal, hasLostJoin } = suspicion;
+  const ofFence = await queryFence(fence, adoption, address);
+  const isOurs = ofFence.fence === 'ours';
+  if (!isOurs && ofFence.fence !== 'foreign' && hidesOurFence(fence, suspicion)) {
+    const cause = { code: 'refused', reason: 'peer_not_admitted', address, isTold: true } as const;
+    return { fence: 'ours', reportedCause: { cause, isApp: false } };
+  }
+  // The address may be the second address of a healthy member.
+  const isHealthy = !isAppIsolated && fence.inspection.gossip?.stateOf(ofFence.member ?? '') === 'alive';
+  if (isHealthy && ofFence.reportedCause === undefined) return { ...ofFence, reply: 'absent' };
+  const labelMode = adoption.identity.labelMode();
+  const { sends, wire, appLabel } = fence.labelModes;
+  const changesLabel = adoption.machine.stage() !== 'observe' && (labelMode !== sends || appLabel !== undefined);
+  const isAccused = refusal !== undefined || hasLostJoin || ofFence.reportedCause !== undefined;
+  const mayBeHarmed = isAccused || (!isOurs && (changesLabel || shouldHaveFence(suspicion)));
+  const mayBeOurs = isOurs || isAdmitted || (isAppIsolated && refusal?.direction === 'outbound');
+  if (ofFence.fence === 'foreign' || !mayBeHarmed || !mayBeOurs) return ofFence;
+
+  const member = { address, port: adoption.own.port };
+  const transport = fence.app.transport() ?? 'native';
+  const replyTo = async (how: PushPullOptions): Promise<Reply> => {
+    const startMs = how.clock.now();
+    const result = await pingAs(how, member, REPLY_MS);
+    if (result.outcome === 'answered') return 'answers';
+    if (result.outcome === 'unable') return 'absent';
+    if (how.clock.now() - startMs >= 0.9 * REPLY_MS) return 'hangs';
+    return result.because === 'absent' ? 'absent' : 'rebuffs';
+  };
+  const reply = await replyTo(wireConnection(fence, adoption, transport));
+  // Unlabelled gossip from a pod that has one of our fences must have bypassed that fence, as happens when a service
+  // mesh takes the port.
+  const isKnown = isOurs && !(reply === 'rebuffs' && refusal?.reason === 'label_missing');
+  if (isKnown || reply === 'absent' || reply === 'hangs' || (reply === 'answers' && !isAccused))
+    return { ...ofFence, reply };
+
+  const bare = unfencedConnection(fence, transport);
+  if ((changesLabel ? await replyTo(bare) : reply) !== 'answers') {
+    const labelled = labelMode === 'own' ? reply : await replyTo(peerConnection(fence, transport, 'own'));
+    return { ...ofFence, reply, takesLabel: labelled === 'answers' && !fence.config.isLabelShared };
+  }
+  // Reuse the cached table only while the member still drops our pings. Once it responds, the join will be retried, and
+  // that needs a fresh check of who has the address.
+  if (lastRead !== undefined && reply === 'rebuffs') return { ...ofFence, reply, unfencedTable: lastRead };
+  const table = await pushPull(bare, member, []);
+  if (table.outcome !== 'table') return { ...ofFence, reply };
+  const signsOf = fence.inspection.gossip?.signs(fence.context.now());
+  const isUnknownMember = (row: PushPullNode) => {
+    const at = addressText(row.Addr);
+    const { isOtherPod, isMisnamed } = signsOf?.(row.Name, at) ?? {};
+    const isAliveOrSuspectRow = isAlive(row) || row.State === NODE_STATE.suspect;
+    return (
+      isAliveOrSuspectRow &&
+      (isOtherPod || isMisnamed || !(adoption.own.has(at) || fence.context.admission().admits(at)))
+    );
+  };
+  const writer = senderRowOf(table.rows, member.port, (at) => at === address)?.Name;
+  const endsAt = wire === sends && appLabel === undefined ? 'accept' : 'observe';
+  return { ...ofFence, reply, unfencedTable: { writer, hasUnknownMembers: table.rows.some(isUnknownMember), endsAt } };
+}
+
+/**
+ * Whether one of our fences appears to be behind the address, which may be a load balancer's. A fence whose app is cut
+ * off pings the addresses that its app dials, with and without the label. Through a load balancer, those pings are the
+ * only sign of that fence.
+ */
+function hidesOurFence({ inspection: { gossip }, config, context }: FenceParts, suspicion: AddressFacts): boolean {
+  const { address, isAdmitted, hasAliveMember, refusal } = suspicion;
+  if (gossip === undefined || config.isLabelShared || isAdmitted || hasAliveMember || refusal?.direction !== 'inbound')
+    return false;
+  const lastMs = Math.min(refusal.lastMs, gossip.labelledPingMs(address));
+  const goesOn = lastMs - refusal.firstMs > CUT_OFF_MS.confirmAfter && context.now() - lastMs < CUT_OFF_MS.clearAfter;
+  return goesOn && gossip.secondAddress(address)?.member === undefined;
+}
+
+async function queryFence(fence: FenceParts, adoption: FenceAdoption, address: string): Promise<ExaminationResult> {
+  const told = fence.ring.leader.fencesAt(address);
+  const answer = told ?? (fence.env.adminPort === 0 ? undefined : await adoption.probes.queryAdmin(address));
+  if (answer?.outcome !== 'fences') return { fence: answer?.outcome ?? 'unknown' };
+  const ours = answer.fences.find((one) => isOfRing(one, fence.config));
+  // A ring with the same name in another Kubernetes cluster is reported by a separate finding.
+  const isNamesake =
+    told === undefined &&
+    lacksListing(fence.context.admission(), address) &&
+    ours?.installation !== fence.config.installation;
+  if (ours === undefined || isNamesake) return { fence: 'foreign' };
+  return { fence: 'ours', member: ours.member ?? undefined, reportedCause: reportedCause(ours, fence, adoption) };
+}
+
+function reportedCause(
+  other: AnsweredFence,
+  fence: FenceParts,
+  adoption: FenceAdoption,
+): ExaminationResult['reportedCause'] {
+  const { refusals = [], stage, starting } = other;
+  const gap = starting ? undefined : stageGapTo(stage, fence, adoption);
+  if (gap !== undefined) return { cause: { code: 'stages_apart', ...gap }, isApp: gap.higher === stage };
+  const refusal = refusals.find(({ address, isApp }) => isApp || adoption.own.has(address));
+  if (refusal === undefined) return undefined;
+  const { isApp, ...what } = refusal;
+  return { cause: { code: 'refused', ...what, isTold: true }, isApp: !isApp };
+}
+
+/**
+ * Returns the two stages in order, if this fence and a fence at stage `other` drop each other's frames. Otherwise
+ * undefined.
+ */
+export function stageGapTo(
+  other: Stage,
+  { labelModes }: FenceParts,
+  { machine }: FenceAdoption,
+): Record<'lower' | 'higher', Stage> | undefined {
+  const own = machine.stage();
+  const [lower, higher] = isBelow(own, other) ? [own, other] : [other, own];
+  return !machine.starting() && wouldCutOff(lower, higher, labelModes) ? { lower, higher } : undefined;
+}

@@ -1,0 +1,56 @@
+/**
+ * Detects that members have never found each other. Such apps exchange nothing that a fence could read. Their fences
+ * cannot ping them either, because only gossip reveals which transport an app uses. So each fence reports when its own
+ * app is isolated, and two such reports prove the problem.
+ */
+
+/**
+ * How long the app must have listened without receiving gossip from any member. Alertmanager's push/pulls are a minute
+ * apart.
+ */
+export const ISOLATED_AFTER_MS = 70_000;
+/** An app with peers receives gossip more often than this. */
+const QUIET_MS = 20_000;
+
+export interface IsolationSources {
+  now(): number;
+  /** When gossip last arrived from a peer. Undefined if the fence might not see all gossip. */
+  lastGossipMs(): number | undefined;
+  /** The other addresses that should each have a member. */
+  expected(): readonly string[];
+  /**
+   * Whether the app is listening, and its traffic passes through the fence. This is known only while `isQuiet` is true.
+   */
+  isReady(): boolean;
+  /** Whether the fence at the address reports that its app is isolated. */
+  isIsolatedAt(address: string): boolean;
+}
+
+export class IsolationWatch {
+  readonly #sources: IsolationSources;
+  #sinceMs: number | undefined;
+
+  constructor(sources: IsolationSources) {
+    this.#sources = sources;
+  }
+
+  /** Whether the app receives no gossip, although other members are listed. */
+  isQuiet(): boolean {
+    const { now, lastGossipMs, expected } = this.#sources;
+    return now() - (lastGossipMs() ?? now()) > QUIET_MS && expected().length > 0;
+  }
+
+  /** Call it every few seconds. */
+  tick(): void {
+    this.#sinceMs = this.isQuiet() && this.#sources.isReady() ? (this.#sinceMs ?? this.#sources.now()) : undefined;
+  }
+
+  isIsolated(): boolean {
+    return this.#sinceMs !== undefined && this.#sources.now() - this.#sinceMs >= ISOLATED_AFTER_MS;
+  }
+
+  /** Returns the listed addresses whose apps are isolated too. Empty unless our app is isolated. */
+  unmet(): readonly string[] {
+    return this.isIsolated() ? this.#sources.expected().filter(this.#sources.isIsolatedAt) : [];
+  }
+}

@@ -1,0 +1,78 @@
+/**
+ * Chooses the members to probe in each round. A few members are probed in rotation, whatever the ring's size. In
+ * addition, a member is probed whenever its known facts change. No I/O.
+ */
+
+/**
+ * For how many consecutive rounds a member is probed after a change, until it gives the expected response. A fence that
+ * has just started knows neither its stage nor its member.
+ */
+export const TRIES = 3;
+
+export interface Candidate {
+  readonly key: string;
+  /**
+   * A fingerprint of the facts that are known without probing, such as the member's name and state. A change triggers a
+   * probe.
+   */
+  readonly known: string;
+  /** Whether its last response is the one expected in a stable ring. */
+  readonly isAsExpected: boolean;
+  /** Whether it must be probed in this round. */
+  readonly isDue?: boolean;
+}
+
+interface Turn extends Pick<Candidate, 'known' | 'isAsExpected'> {
+  /** The number of the last round that probed it. */
+  round: number;
+  triesLeft: number;
+  isUnasked?: boolean;
+}
+
+export class ProbeRotation {
+  #turns = new Map<string, Turn>();
+  #round = 0;
+
+  /** Treats every member as changed. */
+  reset(): void {
+    this.#turns.clear();
+  }
+
+  /**
+   * Records that the member's probe could not be sent. If a change had triggered it, the member gets its next remaining
+   * try.
+   */
+  repeat(key: string): void {
+    const turn = this.#turns.get(key);
+    if (turn !== undefined) turn.isUnasked = true;
+  }
+
+  /** Returns the keys of the members that have changed or are due, and of `quota` others. */
+  next(candidates: readonly Candidate[], quota: number): ReadonlySet<string> {
+    const [before, round] = [this.#turns, ++this.#round];
+    // Members with unexpected responses are usually waiting for the same event, such as a stage change. So when one
+    // recovers, probe the others again.
+    const hasOneRecovered = candidates.some(({ key, isAsExpected }) => {
+      const last = before.get(key);
+      return isAsExpected && last?.isAsExpected === false && last.triesLeft === 0;
+    });
+    this.#turns = new Map();
+    const resting: Turn[] = [];
+    for (const { key, known, isAsExpected, isDue } of candidates) {
+      const last = before.get(key);
+      const hasChanged = last?.known !== known;
+      const hasSurprised = last?.isAsExpected === true && !isAsExpected;
+      const isDone = isAsExpected && !last?.isUnasked;
+      const tries = hasChanged || hasSurprised ? TRIES : isDone ? 0 : Math.max(last.triesLeft, Number(hasOneRecovered));
+      const turn = { known, isAsExpected, round: last?.round ?? 0, triesLeft: Math.max(0, tries - 1) };
+      this.#turns.set(key, turn);
+      if (tries > 0 || isDue) turn.round = round;
+      else resting.push(turn);
+    }
+    resting.sort((a, b) => a.round - b.round);
+    // An unexpected response may be blocking a step, so half of the quota goes to those members.
+    const preferred = resting.filter(({ isAsExpected }) => !isAsExpected).slice(0, quota / 2);
+    for (const turn of [...new Set([...preferred, ...resting])].slice(0, quota)) turn.round = round;
+    return new Set([...this.#turns].flatMap(([key, turn]) => (turn.round === round ? key : [])));
+  }
+}

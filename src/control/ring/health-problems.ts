@@ -1,0 +1,141 @@
+/**
+ * One fence's observations of ring problems that involve neither foreign members nor fences: dead instances, lost
+ * datagrams, wrong addresses and other protocols.
+ */
+
+import { wallAheadMs } from '../../base/process/clock.ts';
+import { groups } from '../../base/process/group-by.ts';
+import { instanceIds } from '../../core/gossip/gossip.ts';
+import { hashRingRows } from '../../core/gossip/hash-ring-table.ts';
+import { isAliveOrSuspect } from '../../core/gossip/members.ts';
+import type { FlappingMember } from '../../core/gossip/suspicions.ts';
+import { keysWithHeartbeats, unusedKeys } from '../../core/gossip/unused-keys.ts';
+import { isHostLocal, type WrongAddress } from '../../core/gossip/wrong-addresses.ts';
+import { isWithinWindow, knowsMembers } from '../adoption/readiness/situation.ts';
+import type { FenceState } from '../fence/state.ts';
+import type { UnreachableMember } from '../identity/unreachable-members.ts';
+import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
+import { isStale, type ListedHashRing, type ListedInstance, withoutMember } from './orphans.ts';
+
+/** An instance that has no member, and whose heartbeat is overdue. Its strings are not escaped. */
+export interface Orphan extends ListedInstance {
+  readonly ring: ListedHashRing;
+  /** How long it has had neither a member nor a heartbeat. */
+  readonly silentMs: number;
+}
+
+/**
+ * If an instance had left together with its member, gossip would show that within this time. An instance that is still
+ * listed afterwards was left behind.
+ */
+const LEAVE_PROPAGATION_MS = 15_000;
+
+export function orphansOf({ inspection: { gossip }, adoption, context, env }: FenceState): Orphan[] {
+  const situation = adoption.evidence.situation();
+  const nowMs = context.now();
+  const aheadMs = wallAheadMs(env.clock);
+  const wallMs = nowMs + aheadMs;
+  const instances = gossip?.instances(nowMs).instances.filter(({ state }) => state !== 'LEFT') ?? [];
+  const isOverdue = ({ latestTimestamp }: (typeof instances)[number]) =>
+    isStale({ heartbeatS: latestTimestamp }, wallMs / 1_000);
+  if (gossip === undefined || !instances.some(isOverdue) || !knowsMembers(situation)) return [];
+  const members = gossip.members(nowMs);
+  const present = members.filter((member) => isAliveOrSuspect(member) && !member.isFormer);
+  const gone = members.filter((member) => !isAliveOrSuspect(member));
+  const keysInUse = keysWithHeartbeats(instances, wallMs);
+  const unused = unusedKeys(instances, wallMs);
+  return groups(instances, ({ key }) => key).flatMap((same) => {
+    const [{ key }] = same;
+    if (unused.has(key)) return [];
+    const listed = same.map((one) => ({ ...one, heartbeatS: one.latestTimestamp, isLeaving: one.state === 'LEAVING' }));
+    const ring = { key, instances: listed, rows: hashRingRows(key, keysInUse) };
+    return withoutMember(listed, present, wallMs / 1_000)
+      .filter(isOverdue)
+      .flatMap((one) => {
+        const sinceMs = gone
+          .filter(({ name, address }) => address === one.ip || instanceIds(name).includes(one.id))
+          .reduce(
+            (ms, { stateSinceMs }) => Math.max(ms, stateSinceMs),
+            Math.max(one.firstSeenMs, one.heartbeatS * 1_000 - aheadMs),
+          );
+        const isStillListed =
+          one.lastSeenMs - sinceMs >= LEAVE_PROPAGATION_MS && isWithinWindow(one.lastSeenMs, situation);
+        return isStillListed ? { ...one, ring, silentMs: nowMs - sinceMs } : [];
+      });
+  });
+}
+
+export interface HealthProblems {
+  /** The listed addresses whose apps are isolated, like the fence's own app. */
+  readonly unmet: readonly string[];
+  /** The members from which TCP connections arrive, but no UDP packets. */
+  readonly withoutDatagrams: readonly { readonly name: string; readonly address: string }[];
+  readonly wrongAddresses: readonly WrongAddress[];
+  readonly unreachable: readonly UnreachableMember[];
+  readonly flapping: readonly FlappingMember[];
+  readonly otherProtocol: string | undefined;
+}
+
+export function healthProblemsOf(fence: FenceState, nowMs: number): HealthProblems {
+  const { gossip } = fence.inspection;
+  const lost = new Set(gossip?.lostDatagrams.all(nowMs));
+  const alive = lost.size === 0 ? [] : fence.adoption.evidence.evidence().filter(({ state }) => state === 'alive');
+  const withoutDatagrams = alive.flatMap(({ name = '', address }) => (lost.has(address) ? { name, address } : []));
+  const wrong = gossip?.wrongAddresses.all(nowMs) ?? [];
+  const lacksAcks = alive.length > 0 && withoutDatagrams.length === alive.length;
+  return {
+    unmet: fence.adoption.loneApp.unmet(),
+    withoutDatagrams,
+    wrongAddresses: [...ownWrongAddress(fence, wrong, lacksAcks), ...wrong],
+    unreachable: fence.adoption.unreachable(),
+    flapping: gossip?.suspicions.flapping(nowMs) ?? [],
+    otherProtocol: otherProtocolOf(fence),
+  };
+}
+
+/**
+ * Detects that the app advertises a wrong address. An address that the app does not have may still reach it through
+ * NAT. So it counts as wrong only if the acks of all members are lost, or the app is split from its ring.
+ */
+function ownWrongAddress(
+  { inspection: { gossip }, adoption }: FenceState,
+  ofOthers: readonly WrongAddress[],
+  lacksAcks: boolean,
+): WrongAddress[] {
+  const [name, advertised] = [gossip?.app(), gossip?.appAddress()];
+  if (name === undefined || advertised === undefined) return [];
+  const others = adoption.evidence.evidence();
+  const isWrong = isHostLocal(advertised)
+    ? others.some(({ address }) => !isHostLocal(address))
+    : !adoption.own.has(advertised) &&
+      (lacksAcks || (!others.some(isAliveOrSuspect) && adoption.missing().some(({ isApart }) => isApart)));
+  // If another host advertises the app's address too, the app is also reported, but only if the address is not allowed.
+  const isShared =
+    ofOthers.some((other) => other.advertised === advertised) && gossip?.member(name)?.outside === 'address';
+  if (isShared) return [{ name: gossip?.wrongAddresses.appName() ?? name, advertised, sendsFrom: [] }];
+  return isWrong ? [{ name, advertised, sendsFrom: [] }] : [];
+}
+
+/**
+ * Returns an excerpt of the other protocol that the app sends to its peers' gossip port, if no gossip has ever been
+ * seen. Only outbound connections count, because anyone can connect to the app.
+ */
+export function otherProtocolOf({
+  inspection: { gossip },
+  rejections,
+  adoption,
+  path,
+}: FenceState): string | undefined {
+  if (gossip?.size() !== 0 || gossip.heardMs() > 0) return undefined;
+  const row = rejections
+    .rejections(REJECTION_ROWS_MAX)
+    .find(
+      ({ direction, reason, excerpt }) =>
+        direction === 'outbound' && reason === 'stream_unknown_type' && excerpt !== '',
+    );
+  // One HTTP/2 connection can last for days, so an open stream counts as ongoing.
+  const goesOn =
+    row !== undefined &&
+    (path.counts().streamsOutbound > 0 || isWithinWindow(row.lastMs, adoption.evidence.situation()));
+  return goesOn ? row.excerpt : undefined;
+}

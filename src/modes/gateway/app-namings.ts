@@ -1,0 +1,149 @@
+/**
+ * Records how each app's ring was named, and whether the ring is above `observe`. Above `observe`, renaming a ring or
+ * removing some of its fences cuts members off, so selection.ts prefers this record to what the pods alone imply. The
+ * GossipRings share the record between nodes, and the pod file keeps it across restarts. No I/O.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import { groupBy } from '../../base/process/group-by.ts';
+import { memoize } from '../../base/process/memoize.ts';
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { appIdOf } from './known-apps.ts';
+import type { PodOrigin, PodPlan } from './plan.ts';
+
+/**
+ * The ways in which a ring can be named:
+ * - `release`: by `gateway.cluster`.
+ * - `app`: with the app's name added, because another app in the same Helm release already has the default name.
+ * - `table`: by the app's row in KNOWN_APPS.
+ */
+export const NAMINGS = ['release', 'app', 'table'] as const;
+export type Naming = (typeof NAMINGS)[number];
+
+export interface AppRecord {
+  /** The app's ID, as returned by `appIdOf`. */
+  readonly id: string;
+  readonly naming: Naming;
+  /**
+   * Set if a configured selector matches the app's pods directly. The record then only takes effect once the selector
+   * is removed.
+   */
+  readonly isBySelector?: boolean;
+  /** Whether the app's ring is above `observe`. */
+  readonly isAdvanced: boolean;
+  /** The origin to give the app's siblings while none of its members is listed. It is not stored in the GossipRings. */
+  readonly ofSiblings?: PodOrigin | undefined;
+}
+
+interface AppMember {
+  readonly pod: Pod;
+  readonly origin?: PodOrigin;
+  readonly rings: PodPlan['rings'];
+}
+
+/** The naming that a GossipRing's status shows instead of `release` for an app with `isBySelector`. */
+export const BY_SELECTOR = 'selector';
+
+/** Groups members by their app's ID (`appIdOf`). */
+export function membersByApp<One extends AppMember>(members: readonly One[]): ReadonlyMap<string, readonly One[]> {
+  return groupBy(members, appOfMember);
+}
+
+/** Returns the ID of the member's app, or an empty list if the pod has finished, is skipped or has no app ID. */
+export function appOfMember({ pod, origin }: AppMember): string | readonly [] {
+  return pod.finished || origin?.whySkipped !== undefined ? [] : (appIdOf(pod) ?? []);
+}
+
+const summaryOf = memoize((members: readonly AppMember[]) => ({
+  naming: namingOf(members),
+  rings: [...new Set(members.flatMap(({ rings = [] }) => rings.map(({ cluster }) => cluster)))],
+  ofSiblings: members.find(({ origin }) => origin?.siblingOf !== undefined)?.origin,
+}));
+
+/** Whether a selector is configured and matches all these members directly, without automatic discovery. */
+export function isBySelector(members: readonly AppMember[], { selector }: Pick<GatewayFile, 'selector'>): boolean {
+  return selector !== undefined && members.every(({ origin = {} }) => Object.keys(origin).length === 0);
+}
+
+/** Whether the app's pods keep their fences even if a configured selector excludes them. */
+export function keepsFencesOutsideSelector(app: AppRecord | undefined): boolean {
+  return app?.isAdvanced === true && app.isBySelector !== true;
+}
+
+export function namingOf(members: readonly AppMember[]): Naming {
+  if (members.some(({ origin }) => origin?.app !== undefined)) return 'table';
+  return members.some(({ origin }) => origin?.hasAppName) ? 'app' : 'release';
+}
+
+export class AppNamings {
+  #local: ReadonlyMap<string, AppRecord> = new Map();
+  #fromGossipRings: ReadonlyMap<string, AppRecord> = new Map();
+  readonly #onChange: () => void;
+
+  /** `onChange` is called when `list` has changed. */
+  constructor(onChange = () => {}) {
+    this.#onChange = onChange;
+  }
+
+  /** Restores the records that the node's previous gateway got from `list`. */
+  restore(apps: readonly AppRecord[]): void {
+    this.#local = new Map(apps.map((app) => [app.id, app]));
+  }
+
+  /**
+   * Sets the records from the GossipRings. An app can appear in several of them. When the leader moves an app out of
+   * its release's ring, the new naming appears in the old GossipRing first.
+   */
+  setFromGossipRings(apps: readonly AppRecord[]): void {
+    const rank = (app: AppRecord) =>
+      3 * NAMINGS.indexOf(app.naming) + Number(app.isAdvanced) + Number(keepsFencesOutsideSelector(app));
+    this.#fromGossipRings = new Map(apps.toSorted((a, b) => rank(a) - rank(b)).map((app) => [app.id, app]));
+  }
+
+  /**
+   * Returns an app's record. The GossipRings take precedence over this gateway's own records, so that all nodes agree.
+   */
+  get(id: string | undefined): AppRecord | undefined {
+    const [local, shared] = [this.#local.get(id ?? ''), this.#fromGossipRings.get(id ?? '')];
+    if (local === undefined || shared === undefined) return local ?? shared;
+    if (local.naming !== shared.naming) return shared;
+    const isBySelector = local.isBySelector === true && shared.isBySelector === true;
+    return { ...local, isAdvanced: local.isAdvanced || shared.isAdvanced, isBySelector };
+  }
+
+  /** Whether any ring above `observe` may have pods that a configured selector excludes. */
+  needsDiscoveryWatch(): boolean {
+    return [...this.#local.values(), ...this.#fromGossipRings.values()].some(keepsFencesOutsideSelector);
+  }
+
+  list(): readonly AppRecord[] {
+    return [...this.#local.values()];
+  }
+
+  /**
+   * Rebuilds this gateway's own records from the current members. `advanced` contains only the rings that have a local
+   * fence whose stage is known.
+   */
+  update(
+    apps: ReadonlyMap<string, readonly AppMember[]>,
+    advanced: ReadonlyMap<string, boolean>,
+    settings: Pick<GatewayFile, 'selector'>,
+  ): void {
+    const next = new Map<string, AppRecord>();
+    for (const [id, members] of apps) {
+      const { naming, rings, ofSiblings } = summaryOf(members);
+      const [local, shared] = [this.#local.get(id), this.#fromGossipRings.get(id)].map((one) =>
+        one?.naming === naming ? one : undefined,
+      );
+      // The apps of a new release appear one after another, and each gateway may see a different app first. So an app
+      // is recorded only once one of its pods has an address.
+      if (local === undefined && members.every(({ pod }) => pod.addresses.length === 0)) continue;
+      const here = rings.flatMap((ring) => advanced.get(ring) ?? []);
+      const isAdvanced = here.length > 0 ? here.includes(true) : ((shared ?? local)?.isAdvanced ?? false);
+      next.set(id, { id, naming, isAdvanced, ofSiblings, isBySelector: isBySelector(members, settings) });
+    }
+    if (isDeepStrictEqual(next, this.#local)) return;
+    this.#local = next;
+    this.#onChange();
+  }
+}

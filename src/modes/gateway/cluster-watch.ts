@@ -1,0 +1,273 @@
+/**
+ * Provides the member pods of the whole cluster from the API server. If the API server is unreachable at startup, they
+ * come from the pod file that the previous gateway wrote.
+ */
+
+import type { Clock } from '../../base/process/clock.ts';
+import type { Log } from '../../control/telemetry/log/log.ts';
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
+import { createEndpointWatch } from '../../inputs/kubernetes/endpoint-watch.ts';
+import { createNamespaceWatch, type NamespaceWatch } from '../../inputs/kubernetes/namespace-watch.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import type { PodWatch } from '../../inputs/kubernetes/pod-watch.ts';
+import { createServiceWatch, type Service } from '../../inputs/kubernetes/service-watch.ts';
+import type { Watch } from '../../inputs/kubernetes/watch.ts';
+import type { AppNamings, AppRecord } from './app-namings.ts';
+import { appIdOf, hasMemberLabel } from './known-apps.ts';
+import { createMemberWatch } from './member-watch.ts';
+import { isGossipPort } from './membership.ts';
+import { watchOtherGateways } from './other-gateways.ts';
+import { type ClusterSnapshot, openPodFile, type PodFile } from './pod-file.ts';
+import type { PodHistory } from './pod-history.ts';
+import { isSelected } from './selection.ts';
+
+/** How long the gateway waits for the API server before it falls back to the pod file. */
+const API_WAIT_MS = 5_000;
+const NO_ANSWER = 'the API server has not responded yet';
+
+/** A read-only view of the GossipRings. */
+export interface GossipRingView {
+  /** Whether the initial list request is still in progress. */
+  isListing(): boolean;
+  /**
+   * The accepted spec and the cluster labels of each ring, keyed by GossipRing name. Undefined until they are known.
+   */
+  ringSettings(): ClusterSnapshot['specs'];
+  /** The names of the GossipRings whose rings have or once had fences. Undefined until they are known. */
+  ringNames(): readonly string[] | undefined;
+  /** How each app's ring was named, according to the statuses of the GossipRings. */
+  appRecords(): readonly AppRecord[];
+}
+
+interface ClusterWatchOptions {
+  readonly api: KubernetesApi;
+  readonly settings: Pick<GatewayFile, 'selector' | 'namespaces' | 'ports'>;
+  readonly clock: Clock;
+  readonly log: Pick<Log, 'info' | 'warn'>;
+  /** The path of the pod file, which caches the pods across restarts. Undefined if there is none. */
+  readonly file: string | undefined;
+  /** The pods' previous addresses, which are also stored in the pod file. */
+  readonly history: Pick<PodHistory, 'restore' | 'previous'>;
+  /** How each app's ring was named, which is also stored in the pod file. */
+  readonly appNamings: Pick<AppNamings, 'restore' | 'setFromGossipRings' | 'list' | 'needsDiscoveryWatch'>;
+  /** The Helm release of this gateway. Like `ringObjects`, it is undefined unless the chart installed the gateway. */
+  readonly installation?: { readonly namespace: string; readonly release: string } | undefined;
+  readonly gossipRings?: GossipRingView | undefined;
+  /** Called when the result of `known` may have changed. */
+  onChange(): void;
+  /** Called with a one-line reason when the pods cannot be watched, and with undefined once the watch recovers. */
+  onProblem(why: string | undefined): void;
+}
+
+export interface ClusterWatch {
+  /** Undefined until the pods and namespaces have been listed completely. */
+  snapshot(): ClusterSnapshot | undefined;
+  /** Whether `known` reflects the current state of the API server. */
+  isCurrent(): boolean;
+  /** Must be called whenever `ringObjects` or `kept` has changed. */
+  notifyChanged(): void;
+  /** The pods that the previous gateway stored in the pod file. */
+  readonly previousPods: ClusterSnapshot['pods'];
+  readonly watches: readonly [PodWatch, NamespaceWatch];
+  start(): void;
+  stop(): Promise<void>;
+  /** Deletes the pod file and stops writing it. Never rejects. */
+  discardFile(): Promise<void>;
+}
+
+export async function createClusterWatch(options: ClusterWatchOptions): Promise<ClusterWatch> {
+  const { api, clock, log, settings, gossipRings, history, appNamings, installation } = options;
+  let isStopped = false;
+  let hasSynced = false;
+  let hasTimedOut = false;
+  let isFromFile = false;
+  const onChange = () => {
+    if (isFromFile && fromApiServer() !== undefined) {
+      isFromFile = false;
+      options.onProblem(pods.problem());
+    }
+    options.onChange();
+    podFile?.scheduleWrite();
+  };
+  const watchOptions = { api, clock, onChange, namespaces: settings.namespaces };
+  const logPodProblem = createProblemLogger(log, 'the API server');
+  const pods = createMemberWatch(settings, {
+    ...watchOptions,
+    onProblem(why) {
+      options.onProblem(why ?? (isFromFile ? NO_ANSWER : undefined));
+      logPodProblem(why);
+    },
+  });
+  const namespaces = createNamespaceWatch({
+    ...watchOptions,
+    onProblem: createProblemLogger(log, 'watching namespaces'),
+  });
+  // The ClusterRole of an earlier release does not allow watching Services, so neither startup nor readiness depends on
+  // this watch.
+  const services = createServiceWatch({ ...watchOptions, onProblem: createServiceProblemLogger(log) });
+  /** Uses the Services from the pod file until the API server has listed them or has denied access. */
+  const knownServices = (): readonly Service[] =>
+    isSyncedOrForbidden(services)
+      ? services.objects().filter(({ ports }) => ports.length > 0)
+      : (podFile?.atStart?.services ?? []);
+  // Startup does not wait for this watch either. Without it, a pod of another ring is recognised only if it is
+  // selected.
+  const endpoints = createEndpointWatch({
+    ...watchOptions,
+    isGossipPort: (port) => isGossipPort(port, settings.ports),
+    onProblem: createProblemLogger(log, 'watching EndpointSlices (to find rings outside the selector)'),
+  });
+  const gateways =
+    installation &&
+    watchOtherGateways(installation, {
+      ...watchOptions,
+      onProblem: createProblemLogger(log, "watching other gateways' pods"),
+    });
+  /**
+   * Watches the automatically discovered pods although a selector is configured. A ring above `observe` keeps the pods
+   * that were discovered before the selector was set.
+   */
+  let discoveredPods: PodWatch | undefined;
+  const allPods = (): readonly Pod[] | undefined => {
+    if (
+      discoveredPods === undefined &&
+      settings.selector !== undefined &&
+      appNamings.needsDiscoveryWatch() &&
+      !isStopped
+    ) {
+      const onProblem = createProblemLogger(log, 'watching pods outside the selector');
+      discoveredPods = createMemberWatch({ namespaces: settings.namespaces }, { ...watchOptions, onProblem });
+      discoveredPods.start();
+    }
+    if (discoveredPods === undefined) return pods.pods();
+    if (!discoveredPods.synced()) return hasSynced ? pods.pods() : undefined;
+    return [...new Map([...discoveredPods.pods(), ...pods.pods()].map((pod) => [pod.uid, pod])).values()];
+  };
+  const fromApiServer = (): ClusterSnapshot | undefined => {
+    // Wait for the GossipRings too, because a fence that starts without its ring's settings could cut its member off.
+    if (!pods.synced() || !namespaces.synced() || (!hasTimedOut && gossipRings?.isListing() === true)) return undefined;
+    appNamings.setFromGossipRings(gossipRings?.appRecords() ?? []);
+    const all = allPods();
+    const otherGateways =
+      gateways && (gateways.known() ?? (hasTimedOut ? (podFile?.atStart?.otherGateways ?? {}) : undefined));
+    if (all === undefined || (gateways !== undefined && otherGateways === undefined)) return undefined;
+    hasSynced = true;
+    const specs = gossipRings && (gossipRings.ringSettings() ?? podFile?.atStart?.specs);
+    const ringNames = gossipRings?.ringNames() ?? podFile?.atStart?.ringNames;
+    const annotations = new Map(namespaces.namespaces().map((one) => [one.name, one.annotations]));
+    const slices = isSyncedOrForbidden(endpoints)
+      ? endpoints.objects().filter(({ pods }) => pods.length > 0)
+      : (podFile?.atStart?.slices ?? []);
+    return {
+      pods: all,
+      annotations,
+      services: knownServices(),
+      slices,
+      ...(specs && { specs }),
+      ...(ringNames && { ringNames }),
+      ...(otherGateways && { otherGateways }),
+    };
+  };
+  const podFile: PodFile | undefined =
+    options.file === undefined
+      ? undefined
+      : await openPodFile({
+          file: options.file,
+          clock,
+          snapshot() {
+            const cluster = fromApiServer();
+            return cluster && { ...cluster, previous: history.previous(), kept: appNamings.list() };
+          },
+          isSelected: (pod) => isSelected(pod, settings),
+          onProblem: createProblemLogger(log, 'the pod cache file'),
+        });
+  const { previous = [], pods: previousPods = [], slices: previousSlices = [] } = podFile?.atStart ?? {};
+  appNamings.restore(podFile?.atStart?.kept ?? recordsFromEarlierRelease(previousPods));
+  history.restore(previous);
+  history.restore([...previousPods, ...previousSlices.flatMap((slice) => slice.pods)]);
+  let fromPodFile: ClusterSnapshot | undefined;
+  let cancel = () => {};
+  const fallBackToPodFile = () => {
+    fromPodFile = podFile?.atStart;
+    hasTimedOut = true;
+    if (gossipRings?.isListing() === true || (gateways && gateways.known() === undefined)) options.onChange();
+    if (fromApiServer() !== undefined || fromPodFile === undefined) return;
+    const count = fromPodFile.pods.length;
+    isFromFile = true;
+    options.onProblem(pods.problem() ?? NO_ANSWER);
+    log.warn({}, `${NO_ANSWER}: using the ${count} pods that the previous gateway cached`);
+    options.onChange();
+  };
+  return {
+    // Once the API server has answered, never go back to the pod file: it was read at startup and lacks all newer pods.
+    snapshot: () => fromApiServer() ?? (hasSynced ? undefined : fromPodFile),
+    isCurrent: () => pods.synced() && namespaces.synced() && pods.problem() === undefined,
+    notifyChanged: onChange,
+    previousPods,
+    discardFile: async () => podFile?.discard(),
+    watches: [pods, namespaces],
+    start() {
+      pods.start();
+      namespaces.start();
+      services.start();
+      endpoints.start();
+      gateways?.start();
+      cancel = clock.after(API_WAIT_MS, fallBackToPodFile);
+    },
+    async stop() {
+      isStopped = true;
+      cancel();
+      pods.stop();
+      discoveredPods?.stop();
+      gateways?.stop();
+      namespaces.stop();
+      services.stop();
+      endpoints.stop();
+      await podFile?.stop();
+    },
+  };
+}
+
+/**
+ * Reconstructs the ring namings for a pod file of an earlier Ringfence release, which named every ring after its Helm
+ * release.
+ */
+function recordsFromEarlierRelease(pods: readonly Pod[]): readonly AppRecord[] {
+  const ids = pods.filter(hasMemberLabel).flatMap((pod) => appIdOf(pod) ?? []);
+  return ids.map((id) => ({ id, naming: 'release', isAdvanced: false }));
+}
+
+/** Logs once when the Service watch fails, even if the reason changes later, and once when it recovers. */
+function createServiceProblemLogger(log: Pick<Log, 'info' | 'warn'>): (why: string | undefined) => void {
+  const logProblem = createProblemLogger(log, 'watching Services');
+  let first: string | undefined;
+  return (why) => {
+    first = why === undefined ? undefined : (first ?? why);
+    logProblem(
+      first && `${first}. At accept or higher, joins through a ClusterIP that the gateway does not know are rejected`,
+    );
+  };
+}
+
+/**
+ * Whether the API server has listed the objects or has denied access to them. While it is merely unreachable, the list
+ * from the pod file is used.
+ */
+function isSyncedOrForbidden(watch: Watch<unknown>): boolean {
+  return watch.synced() || watch.isForbidden();
+}
+
+/** Returns a callback that logs each new failure of the component `about`, and its recovery. */
+export function createProblemLogger(
+  log: Pick<Log, 'info' | 'warn'>,
+  component: string,
+): (why: string | undefined) => void {
+  let lastLogged: string | undefined;
+  return (why) => {
+    if (why === lastLogged) return;
+    lastLogged = why;
+    if (why === undefined) log.info({}, `${component}: recovered`);
+    else log.warn({}, `${component}: ${why}`);
+  };
+}

@@ -1,0 +1,32 @@
+/**
+ * Adjusts the settings of a ring that was discovered only through the table of known apps. No user asked for its
+ * fences, which may appear merely because the gateway was upgraded. So the ring starts at `observe` whatever is
+ * configured, and advances only when that is known to be safe. No I/O.
+ */
+import { fenceFileOf, isPattern } from '../../inputs/config/gateway.ts';
+import type { GatewayFile, RingSettings } from '../../inputs/config/gateway-schema.ts';
+import { resolveFence } from '../../inputs/config/resolve.ts';
+
+/** The sources of settings that may have been intended for other rings. */
+interface SharedSettings {
+  readonly gateway: GatewayFile;
+  readonly entries: GatewayFile['rings'];
+  /** The settings from the annotations of the pod and its namespace. */
+  readonly annotated: RingSettings;
+}
+
+/** Drops label modes that are configured for many rings at once, if they would make `observe` impossible. */
+export function settingsForDiscoveredRing(configured: SharedSettings): SharedSettings {
+  const { gateway, entries, annotated } = configured;
+  const sample = fenceFileOf(gateway, entries, [annotated], { name: 'pod', cluster: 'ring', port: 1 });
+  if (resolveFence(sample).floor === 'observe') return configured;
+  return {
+    gateway: withoutLabelModes(gateway),
+    entries: entries.map((entry) => (isPattern(entry) ? withoutLabelModes(entry) : entry)),
+    annotated: withoutLabelModes(annotated),
+  };
+}
+
+function withoutLabelModes<Settings extends Pick<RingSettings, 'wire' | 'app'>>(settings: Settings): Settings {
+  return { ...settings, wire: undefined, app: { ...settings.app, sends: undefined, takes: undefined } };
+}

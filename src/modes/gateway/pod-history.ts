@@ -1,0 +1,155 @@
+/**
+ * Keeps the pod directory in sync with the selected pods and EndpointSlices from the API server, and records the
+ * previous addresses of pods. No I/O.
+ */
+
+import { isDeepStrictEqual } from 'node:util';
+import type { Clock } from '../../base/process/clock.ts';
+import { type Changes, Differences } from '../../base/process/differences.ts';
+import { groups } from '../../base/process/group-by.ts';
+import { type DirectoryPod, PodDirectory, type PodName } from '../../core/gossip/merge/pod-directory.ts';
+import type { EndpointSlice, PodAddresses } from '../../inputs/kubernetes/endpoint-watch.ts';
+
+/** A selected pod that has not finished. */
+export interface SelectedPod {
+  readonly pod: PodAddresses;
+  /** Undefined or empty if the pod's rings are unknown. */
+  readonly rings: readonly { readonly cluster: string }[] | undefined;
+}
+
+export interface PodHistory {
+  readonly directory: PodDirectory;
+  /**
+   * Restores previous addresses from the pod file. Call it before `take`: first with the stored result of `previous`,
+   * then with the stored list of pods.
+   */
+  restore(pods: readonly PodAddresses[]): void;
+  /** Returns the most recent addresses at which each pod is no longer listed. */
+  previous(): readonly PodAddresses[];
+  /**
+   * Applies the changes to the selected pods, and the full list of slices. A slice object that was also passed in the
+   * previous call is treated as unchanged.
+   */
+  update(selected: Changes<SelectedPod>, slices: readonly EndpointSlice[]): void;
+}
+
+/** The maximum number of pods that are remembered after they are no longer listed. */
+export const UNLISTED_MAX = 2_000;
+
+/** An object that lists a pod. */
+type Source = SelectedPod | EndpointSlice;
+
+interface Listing {
+  readonly source: Source;
+  readonly node: string | undefined;
+  readonly addresses: readonly string[];
+}
+
+export function createPodHistory(clock: Clock): PodHistory {
+  const directory = new PodDirectory();
+  const sliceChanges = new Differences<EndpointSlice>();
+  const listings = new Map<string, readonly Listing[]>();
+  /** The pods that are no longer listed, oldest first. */
+  const unlisted = new Map<string, PodName>();
+  return {
+    directory,
+    restore(pods) {
+      const changed = groups(pods, idOf).map((same): DirectoryPod => {
+        const [{ namespace, name }] = same;
+        const reported = same.flatMap(({ addresses }) => addresses);
+        const addresses = updatedAddresses(directory.get(same[0]), reported, clock.now());
+        return { namespace, name, rings: [], isSelected: false, services: [], listing: 'unlisted', addresses };
+      });
+      for (const pod of changed) unlisted.set(idOf(pod), pod);
+      directory.apply({ changed, forgotten: [] });
+    },
+    previous: () =>
+      [...directory.all()].flatMap(({ namespace, name, listing, addresses }) => {
+        const left = addresses.filter(({ isPrevious }) => isPrevious === (listing === 'placed'));
+        return left.length > 0 ? { namespace, name, addresses: left.map(({ address }) => address) } : [];
+      }),
+    update(selected, slices) {
+      const { added, removed } = sliceChanges.take(slices);
+      const touched = new Map<string, PodName>();
+      const edit = (source: Source, change: (all: readonly Listing[], pod: PodAddresses) => readonly Listing[]) => {
+        for (const pod of 'pods' in source ? source.pods : [source.pod]) {
+          const id = idOf(pod);
+          touched.set(id, pod);
+          listings.set(id, change(listings.get(id) ?? [], pod));
+        }
+      };
+      for (const source of [...selected.removed, ...removed])
+        edit(source, (all) => all.filter((one) => one.source !== source));
+      for (const source of [...selected.added, ...added])
+        edit(source, (all, { addresses, node }) => all.concat({ source, addresses, node }));
+
+      const changed = [...touched].flatMap(([id, name]) => {
+        const last = directory.get(name);
+        const pod = updatedPod(name, last, listings.get(id) ?? [], clock.now());
+        unlisted.delete(id);
+        if (pod.listing === 'unlisted') {
+          listings.delete(id);
+          unlisted.set(id, pod);
+        }
+        return isDeepStrictEqual(pod, last) ? [] : pod;
+      });
+      const forgotten = [...unlisted.values()].slice(0, -UNLISTED_MAX);
+      for (const pod of forgotten) unlisted.delete(idOf(pod));
+      directory.apply({ changed, forgotten });
+    },
+  };
+}
+
+function updatedPod(
+  { namespace, name }: PodName,
+  last: DirectoryPod | undefined,
+  listings: readonly Listing[],
+  nowMs: number,
+): DirectoryPod {
+  if (last !== undefined && listings.length === 0) return { ...last, listing: 'unlisted' };
+  const [selected] = listings.flatMap(({ source }) => ('pod' in source ? source : []));
+  const services = listings.flatMap(({ source }) => ('service' in source ? source.service : [])).sort();
+  // Prefer the pod's own addresses, because an EndpointSlice lags behind its pods.
+  const reported = selected?.pod.addresses ?? listings.flatMap(({ addresses }) => addresses);
+  const node = selected?.pod.node ?? listings[0]?.node;
+  return {
+    namespace,
+    name,
+    ...(node !== undefined && { node }),
+    rings: selected?.rings?.map(({ cluster }) => cluster) ?? [],
+    isSelected: selected !== undefined,
+    services: services.length > 0 ? services : (last?.services ?? []),
+    listing: reported.length > 0 ? 'placed' : 'pending',
+    addresses: updatedAddresses(last, reported, nowMs),
+  };
+}
+
+/** Returns the pod's current and previous addresses. A pod that is listed without an address keeps its last ones. */
+function updatedAddresses(
+  last: DirectoryPod | undefined,
+  reported: readonly string[],
+  nowMs: number,
+): DirectoryPod['addresses'] {
+  const known = last?.addresses ?? [];
+  const knownAddresses = (isPrevious: boolean) =>
+    known.flatMap((one) => (one.isPrevious === isPrevious ? one.address : []));
+  const current = reported.length > 0 ? reported : knownAddresses(false);
+  const left = knownAddresses(false).filter((address) => !current.includes(address));
+  // A dual-stack pod's addresses change in two separate slices, one after the other. So a previous address is only
+  // replaced by one of the same family.
+  const kept = knownAddresses(true).filter((old) => !left.some((address) => isIPv6(address) === isIPv6(old)));
+  const listed = last?.listing === 'unlisted' ? [] : known;
+  return [...new Set([...current, ...left, ...kept])].map((address) => ({
+    address,
+    isPrevious: !current.includes(address),
+    sinceMs: listed.find((one) => one.address === address)?.sinceMs ?? nowMs,
+  }));
+}
+
+function idOf({ namespace, name }: PodName): string {
+  return `${namespace}/${name}`;
+}
+
+function isIPv6(address: string): boolean {
+  return address.includes(':');
+}

@@ -1,0 +1,448 @@
+/**
+ * Reconciles the fences of one local pod with the gateway's plan. It opens, reconfigures and closes them, one operation
+ * at a time.
+ */
+
+import { Backoff } from '../../base/process/backoff.ts';
+import type { Clock } from '../../base/process/clock.ts';
+import { oneLine } from '../../base/process/exit.ts';
+import type { FenceStart } from '../../control/adoption/first-stage.ts';
+import type { Fence } from '../../control/fence/fence.ts';
+import type { Rings } from '../../control/ring/rings.ts';
+import type { Log } from '../../control/telemetry/log/log.ts';
+import { TRY_AGAIN_MS } from '../../inputs/config/reload.ts';
+import type { FenceConfig } from '../../inputs/config/resolve.ts';
+import { whyMeshTakes } from '../../inputs/kubernetes/mesh.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { StartError } from '../../proxy/contract.ts';
+import { takenText } from '../../proxy/transparent/kernel/port-watch.ts';
+import type { Family } from '../../proxy/transparent/syscalls.ts';
+import type { AppNamings } from './app-namings.ts';
+import { AppPorts, type ListenerCheck } from './app-ports.ts';
+import { fenceStarts } from './fence-starts.ts';
+import type { Guard } from './guard.ts';
+import { appIdOf } from './known-apps.ts';
+import { applyLiveSettings, differsOnlyInStage } from './live-settings.ts';
+import type { NetworkNamespaces } from './node/network-namespaces.ts';
+import type { NodeAddresses } from './node/node-addresses.ts';
+import { hasStaleAddress, netnsPathOf, type Placement } from './placement.ts';
+import type { PodFacts, PodPlan } from './plan.ts';
+import { familyOf, gossipFamilies } from './rules-watch.ts';
+
+/** How often each pod is reconciled: its nftables rules are checked, and failed attempts to fence it are retried. */
+export const TICK_MS = 1_000;
+/** The maximum backoff between two attempts to fence a pod. */
+const RETRY_MAX_MS = 30_000;
+/**
+ * The CNI plugin writes a pod's result shortly after its namespace gets the address. So the results are checked once
+ * more, this long after the guard was opened.
+ */
+const PLACEMENT_RECHECK_MS = 1_000;
+/** The maximum number of guards that are opened concurrently. Each spawns child processes to install its rules. */
+const OPEN_CONCURRENCY = 4;
+/**
+ * The StartError codes which mean that the pod has another program's rules, or that our rules do not work in it. No
+ * gateway could fence such a pod, so an upgrade must not wait for it.
+ */
+const UNFENCEABLE_CODES = ['other_fence', 'routing_clash', 'rules_harm'];
+
+export interface PodReconcilerOptions {
+  readonly namespaces: Pick<NetworkNamespaces, 'find' | 'has'>;
+  readonly addresses: Pick<NodeAddresses, 'addressesOf' | 'pollFor' | 'ownersOf'>;
+  readonly listens: ListenerCheck;
+  /** The registry of running fences. */
+  readonly rings: Pick<Rings<Fence>, 'add' | 'remove'>;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Opens a guard for the pod whose network namespace is at the path `file`. */
+  guard(file: string, fences: readonly FenceConfig[], startContext: GuardStartContext): Promise<Guard>;
+  readonly appNamings: Pick<AppNamings, 'get' | 'update'>;
+}
+
+/** The state that all PodKeepers of one node share. */
+export interface SharedNodeState {
+  /** The number of pods whose guards are currently being opened or replaced. */
+  opening: number;
+  isStopped: boolean;
+  isRetired: boolean;
+  listedPod(uid: string): Pod | undefined;
+  /** Whether a pod's guard is using the namespace, or leftover rules are being removed from it. */
+  isInUse(file: string): boolean;
+  /** Whether this gateway saw the ring before any of its pods was running. */
+  isRingNew(ring: string): boolean;
+  reconcileAll(): void;
+}
+
+export interface GuardStartContext {
+  readonly podUid: string;
+  /** Whether the pod was already running, so that its app may already be gossiping. */
+  readonly foundRunning: boolean;
+  /**
+   * Whether new rules must be tested before they are installed. This is the case if the last rules blocked the pod's
+   * gossip, or another program intercepted its gossip port.
+   */
+  readonly needsRuleTest: boolean;
+  /** The last attempt failed because the kernel lacks something that the rules need. */
+  readonly wasRefusedByKernel: boolean;
+  /** The address families in which the app is assumed to gossip. */
+  readonly families: readonly Family[];
+  /** The facts that determine the initial stage of each fence, keyed by ring name. */
+  readonly starts: ReadonlyMap<string, FenceStart>;
+}
+
+/** A pod of this node, as the status shows it. */
+export interface LocalPod {
+  readonly pod: Pod;
+  readonly plan: PodPlan;
+  /** Why the pod has no fence, phrased to follow its name. Undefined if it has one. */
+  readonly why: string | undefined;
+  /** Why the pod's changed settings have not been applied yet, phrased to follow its name. */
+  readonly pendingSettings: string | undefined;
+  /** Set if the only pending change is the pod's stage. */
+  readonly isOnlyStagePending?: true;
+  /** Set if the pod has no fence because nothing listens on its gossip ports. */
+  readonly hasNoListener?: true;
+  /** Set if the pod has no fence because another program intercepts its gossip port. No gateway could fence it. */
+  readonly isPortTaken?: true;
+  /**
+   * Set if the pod has no fence because the node's kernel rejects the rules. Describes what the kernel lacks and how to
+   * fix it.
+   */
+  readonly kernelProblem?: string;
+}
+
+type PlannedPod = PodFacts & { readonly plan: PodPlan };
+
+/** The desired state of a pod. */
+interface DesiredState {
+  readonly pod: Pod;
+  readonly plan: PodPlan;
+  /** Whether the pod is a sibling that does not listen on a gossip port. The status omits such pods. */
+  readonly isNonMemberSibling: boolean;
+  /** The path of the pod's network namespace. Undefined until one is found. */
+  readonly file: string | undefined;
+  /** All settings of the pod's fences, serialised for comparison. */
+  readonly settings: string;
+}
+
+export class PodReconciler {
+  readonly #options: PodReconcilerOptions;
+  readonly #node: SharedNodeState;
+  readonly #onGone: () => void;
+  /** Undefined if the pod is gone or no longer selected. */
+  #desired: DesiredState | undefined;
+  #ports: AppPorts | undefined;
+  #guard: (Guard & Placement & { readonly fixedSettings: string }) | undefined;
+  /**
+   * The namespace in which this pod's guard is opening, running or closing. No other pod's guard may open there in the
+   * meantime.
+   */
+  #netnsInUse: string | undefined;
+  /** When to verify once more that the namespace belongs to this pod. */
+  #recheckPlacementMs = Number.POSITIVE_INFINITY;
+  /** The settings that are currently applied, serialised like `Wanted.settings`. */
+  #settings = '';
+  /** The settings that the fences have refused, with the reason and the time of the next retry. */
+  #refused: { readonly settings: string; readonly why: string; readonly retryAtMs: number } | undefined;
+  /** The pod's previous fences. */
+  #previousFences: readonly Fence[] = [];
+  /** Whether the pod was terminating when the API server last reported it. */
+  #isTerminating = false;
+  #wasGuarded = false;
+  #isBusy = false;
+  #problem: string | undefined;
+  /** Whether `#problem` has one of the codes in TAKEN. */
+  #hasForeignRules = false;
+  /** What the kernel lacks, if that is the cause of `#problem`. */
+  #kernelProblem: string | undefined;
+  /**
+   * Set if the last rules blocked gossip, or the port was intercepted. New rules are then tested before they are
+   * installed.
+   */
+  #needsRuleTest = false;
+  /** Whether the last guard had no fences because another program intercepted a gossip port. */
+  #wasPortIntercepted = false;
+  /**
+   * The address families in which the app was gossiping when its rules were removed. They are saved because a test of
+   * new rules sees no gossip from which to infer them.
+   */
+  #families: readonly Family[] = [];
+  readonly #backoff = new Backoff(2 * TICK_MS, RETRY_MAX_MS);
+  #notBeforeMs = 0;
+
+  /** `onGone` is called once the pod is released and its fences are closed. */
+  constructor(options: PodReconcilerOptions, node: SharedNodeState, onGone: () => void) {
+    this.#options = options;
+    this.#node = node;
+    this.#onGone = onGone;
+  }
+
+  get desired(): DesiredState | undefined {
+    return this.#desired;
+  }
+
+  get fences(): readonly Fence[] {
+    return this.#guard?.fences ?? [];
+  }
+
+  usesNetns(file: string): boolean {
+    return this.#netnsInUse === file;
+  }
+
+  /** Stores the pod's latest plan, which `work` then applies. */
+  setPlan(one: PlannedPod): void {
+    const { clock, namespaces, appNamings, listens } = this.#options;
+    const file = netnsPathOf(one.pod, this.#guard, namespaces);
+    // A failure in the previous namespace is irrelevant to the new one, so retry immediately.
+    if (file !== this.#desired?.file) this.#notBeforeMs = 0;
+    if (this.#ports === undefined || this.#ports.file !== file) this.#ports = new AppPorts(file, listens, clock.now());
+    this.#ports.check(one, this.fences, clock.now());
+    const plan = this.#ports.dropUnneededFences(one, appNamings.get(appIdOf(one.pod))?.isAdvanced);
+    const settings = this.#desired?.plan === plan ? this.#desired.settings : JSON.stringify(configsOf(plan));
+    this.#desired = { pod: one.pod, plan, file, settings, isNonMemberSibling: this.#ports.isNonMemberSibling(one) };
+    this.#isTerminating = one.pod.leaving;
+  }
+
+  clearPlan(): void {
+    this.#desired = undefined;
+  }
+
+  /** Checks which ports the app listens on. Returns whether the pod must be planned again. */
+  checkPorts(one: PlannedPod): boolean {
+    return this.#ports?.check(one, this.fences, this.#options.clock.now()) ?? false;
+  }
+
+  reinstallRules(): void {
+    const { log } = this.#options;
+    this.#guard
+      ?.reinstallRules()
+      .catch((error: Error) => log.warn({}, `cannot update the nftables rules: ${oneLine(error.message)}`));
+  }
+
+  status(): LocalPod | undefined {
+    // A finished pod no longer gossips, so it is not reported as lacking a fence.
+    if (this.#desired === undefined || this.#desired.pod.finished || this.#desired.isNonMemberSibling) return undefined;
+    const { pod, plan, file } = this.#desired;
+    const pendingSettings = this.#refused && `has new settings that are not applied yet: ${this.#refused.why}`;
+    const interceptedPorts = this.#guard?.interceptedPorts;
+    if (interceptedPorts !== undefined)
+      return { pod, plan, why: whyIntercepted(pod, interceptedPorts), pendingSettings, isPortTaken: true };
+    if (this.#guard !== undefined) {
+      const isOnlyStagePending =
+        pendingSettings !== undefined && differsOnlyInStage(this.#guard.fences, configsOf(plan));
+      return { pod, plan, why: undefined, pendingSettings, ...(isOnlyStagePending && { isOnlyStagePending }) };
+    }
+    const noFile = file === undefined ? 'has no network namespace here yet' : 'is getting its fence';
+    const why = plan.skipped?.why ?? this.#problem ?? noFile;
+    const hasNoListener = plan.fences.length === 0 && this.#ports?.whyUnused(plan) !== undefined;
+    const kernelProblem = this.#kernelProblem;
+    return {
+      pod,
+      plan: this.#hasForeignRules ? { ...plan, fences: [] } : plan,
+      why,
+      pendingSettings,
+      ...(hasNoListener && { hasNoListener }),
+      ...(kernelProblem !== undefined && { kernelProblem }),
+    };
+  }
+
+  /** Closes the fences and removes their rules. If that fails, it resolves with the pod's name and the reason. */
+  retire(): Promise<readonly string[]> {
+    this.#problem = 'no longer has a fence, because the gateway has retired';
+    return this.close(false).then(
+      () => [],
+      (error: Error) => [`${this.#desired?.pod.name}: ${oneLine(error.message)}`],
+    );
+  }
+
+  /**
+   * Closes the guard. Pass `keepsRules` if a new fence will replace the rules, or if the namespace is about to be
+   * deleted.
+   */
+  async close(keepsRules: boolean): Promise<void> {
+    const guard = this.#guard;
+    if (guard === undefined) return;
+    this.#guard = undefined;
+    this.#refused = undefined;
+    this.#previousFences = guard.fences;
+    for (const fence of guard.fences) this.#options.rings.remove(fence);
+    await (keepsRules ? guard.stop() : guard.removeRulesAndStop()).finally(() => {
+      this.#netnsInUse = undefined;
+    });
+    // Another pod may be waiting for this namespace.
+    queueMicrotask(this.#node.reconcileAll);
+  }
+
+  async reconcile(): Promise<void> {
+    if (this.#isBusy) return;
+    this.#isBusy = true;
+    try {
+      while (!this.#node.isStopped && (await this.#reconcileOnce()));
+    } catch (error) {
+      this.#options.log.warn(
+        {},
+        `cannot release a pod: ${oneLine(error instanceof Error ? error.message : String(error))}`,
+      );
+    } finally {
+      this.#isBusy = false;
+    }
+    if (this.#desired === undefined && this.#guard === undefined) this.#onGone();
+  }
+
+  /** Performs the next operation that the pod needs. Returns false if there is nothing to do. */
+  async #reconcileOnce(): Promise<boolean> {
+    const { clock, namespaces, addresses } = this.#options;
+    const [desired, guard] = [this.#desired, this.#guard];
+    const file = desired?.file;
+    if (guard !== undefined && (desired === undefined || file !== guard.file)) {
+      // The namespace outlives the guard if the pod was merely deselected, or if the namespace turned out to be another
+      // pod's. The rules must then be removed, or they would keep blocking gossip.
+      const isNetnsAlive = !this.#isTerminating && desired?.pod.finished !== true && namespaces.has(guard.file);
+      await this.close(!isNetnsAlive);
+      return true;
+    }
+    if (desired === undefined || file === undefined) return false;
+    if (guard !== undefined && clock.now() >= this.#recheckPlacementMs) {
+      this.#recheckPlacementMs = Number.POSITIVE_INFINITY;
+      if (await hasStaleAddress(desired.pod, addresses, this.#node.listedPod)) await this.close(false);
+      return true;
+    }
+    // Close an outdated guard only when a new one can be opened, so that the pod is not left with rules but no guard.
+    if (this.#node.opening < OPEN_CONCURRENCY && guard?.isOutdated()) {
+      this.#node.opening++;
+      await this.close(desired.plan.fences.length > 0).finally(() => this.#node.opening--);
+      return true;
+    }
+    const blockingError = guard?.blockingError();
+    if (blockingError !== undefined) {
+      this.#needsRuleTest = true;
+      this.#families = gossipFamilies(guard?.fences ?? [], this.#families);
+      this.#recordFailure(desired.pod, blockingError);
+      await this.close(false);
+      return true;
+    }
+    const { fences: planned, skipped } = desired.plan;
+    // A misconfigured pod keeps its existing fence, because removing the fence could cut it off from its ring.
+    if (skipped?.isMisconfigured === true && guard !== undefined) return false;
+    if (guard !== undefined && guard.fixedSettings !== desired.plan.fixedSettings) {
+      // Keep the old fences until new ones can be opened, because the pod's gossip may stop in between.
+      if (planned.length > 0 && this.#node.opening >= OPEN_CONCURRENCY) return false;
+      this.#node.opening++;
+      // If there will be new fences, leave the rules in place for them to replace.
+      await this.close(planned.length > 0).finally(() => this.#node.opening--);
+      return true;
+    }
+    if (guard !== undefined) return this.#applySettings(guard, desired);
+    if (planned.length === 0) return false;
+    if (clock.now() < this.#notBeforeMs || this.#node.opening >= OPEN_CONCURRENCY || this.#node.isInUse(file))
+      return false;
+    await this.#open(desired, file);
+    return true;
+  }
+
+  async #open({ pod, plan }: DesiredState, file: string): Promise<void> {
+    const { clock, log, rings, appNamings, addresses } = this.#options;
+    const name = `${pod.namespace}/${pod.name}`;
+    const startMs = clock.now();
+    this.#node.opening++;
+    this.#netnsInUse = file;
+    try {
+      if (await hasStaleAddress(pod, addresses, this.#node.listedPod))
+        throw new Error(
+          `is listed at ${pod.addresses.join(' and ')}, but the node has reassigned that address to another pod`,
+        );
+      const app = appNamings.get(appIdOf(pod));
+      const { configs, starts } = fenceStarts(configsOf(plan), {
+        uid: pod.uid,
+        foundRunning: pod.running,
+        wasGuarded: this.#wasGuarded,
+        ranWithoutRules: this.#needsRuleTest,
+        wasPortTaken: this.#wasPortIntercepted,
+        wasNotAdvanced: app !== undefined && app.naming !== 'release' && !app.isAdvanced,
+        previousFences: this.#previousFences,
+        isStageAnnotated: plan.isStageAnnotated === true,
+        isRingNew: this.#node.isRingNew,
+      });
+      // By default, an app advertises its pod's first address.
+      const families = this.#families.length > 0 ? this.#families : pod.addresses.slice(0, 1).map(familyOf);
+      const startContext: GuardStartContext = {
+        podUid: pod.uid,
+        foundRunning: pod.running,
+        needsRuleTest: this.#needsRuleTest,
+        wasRefusedByKernel: this.#kernelProblem !== undefined,
+        families,
+        starts,
+      };
+      const guard = await this.#options.guard(file, configs, startContext);
+      if (this.#node.isStopped) return await (this.#node.isRetired ? guard.removeRulesAndStop() : guard.stop());
+      this.#guard = { ...guard, file, addresses: pod.addresses.join(), fixedSettings: plan.fixedSettings };
+      this.#recheckPlacementMs = clock.now() + PLACEMENT_RECHECK_MS;
+      this.#settings = JSON.stringify(configs);
+      this.#previousFences = [];
+      this.#wasGuarded = true;
+      for (const fence of guard.fences) rings.add(fence);
+      this.#problem = undefined;
+      this.#hasForeignRules = false;
+      this.#kernelProblem = undefined;
+      this.#wasPortIntercepted = guard.interceptedPorts !== undefined;
+      this.#needsRuleTest = this.#wasPortIntercepted;
+      this.#backoff.reset();
+      if (guard.interceptedPorts)
+        log.warn({ pod: name }, `cannot fence ${name}: ${whyIntercepted(pod, guard.interceptedPorts)}`);
+      else log.info({ pod: name }, `guards ${name}, ${Math.round(clock.now() - startMs)} ms after it was found`);
+    } catch (error) {
+      this.#recordFailure(pod, error);
+    } finally {
+      this.#node.opening--;
+      this.#netnsInUse = this.#guard?.file;
+      // Another pod may be waiting to open its guard.
+      queueMicrotask(this.#node.reconcileAll);
+    }
+  }
+
+  /** Applies the desired settings to the running fences. Returns whether it made an attempt. */
+  async #applySettings(guard: Guard, { pod, plan, settings }: DesiredState): Promise<boolean> {
+    const { clock, log } = this.#options;
+    const refused = this.#refused;
+    const isDue =
+      refused === undefined
+        ? settings !== this.#settings
+        : settings !== refused.settings || clock.now() >= refused.retryAtMs;
+    // An annotated stage can only be checked for safety once the fences know their ring's stage.
+    if (!isDue || (plan.isStageAnnotated && guard.fences.some(({ adoption }) => adoption.machine.starting())))
+      return false;
+    const name = `${pod.namespace}/${pod.name}`;
+    const why = await applyLiveSettings(guard.fences, configsOf(plan));
+    this.#refused = why === undefined ? undefined : { settings, why, retryAtMs: clock.now() + TRY_AGAIN_MS };
+    if (why === undefined) {
+      this.#settings = settings;
+      log.info({ pod: name }, `applied the new settings of ${name}`);
+    } else if (settings !== refused?.settings) {
+      log.warn({ pod: name }, `the new settings are not applied yet, and will be retried: ${oneLine(why)}`);
+    }
+    return true;
+  }
+
+  /** Records and logs why the pod has no fence, and delays the next attempt. */
+  #recordFailure(pod: Pod, error: unknown): void {
+    const { clock, log } = this.#options;
+    const name = `${pod.namespace}/${pod.name}`;
+    this.#notBeforeMs = clock.now() + this.#backoff.next();
+    const message = oneLine(error instanceof Error ? error.message : String(error));
+    this.#kernelProblem = error instanceof StartError && error.code === 'kernel_lacks' ? message : undefined;
+    const why = this.#kernelProblem === undefined ? message : `has no fence, because ${message}`;
+    if (why !== this.#problem) log.warn({ pod: name }, `cannot fence ${name}: ${message}`);
+    this.#problem = why;
+    this.#hasForeignRules = error instanceof StartError && UNFENCEABLE_CODES.includes(error.code);
+  }
+}
+
+function whyIntercepted({ mesh }: Pod, ports: readonly number[]): string {
+  const ofMesh = whyMeshTakes(ports, mesh);
+  return `has no fence, because ${ofMesh === undefined ? takenText(ports) : `it ${ofMesh}`}`;
+}
+
+/** Returns the planned fence configurations, with the ring's pods added to each allowlist. */
+function configsOf({ fences }: PodPlan): readonly FenceConfig[] {
+  return fences.map((fence) => ({ ...fence, sources: [...fence.sources, { kind: 'pods', name: fence.cluster }] }));
+}

@@ -1,0 +1,111 @@
+/**
+ * Decides when a gateway is ready. A DaemonSet update stops a node's old gateway as soon as the new one is ready, so
+ * ready means that no pod loses protection when the old gateway stops. The new gateway does not wait for pods that the
+ * old one does not fence either.
+ */
+
+import type { Clock } from '../../base/process/clock.ts';
+import { oneLine } from '../../base/process/exit.ts';
+import type { ApiServerState } from '../../control/telemetry/gateway-state.ts';
+import type { Log } from '../../control/telemetry/log/log.ts';
+import { sampleFence } from '../../inputs/config/gateway.ts';
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import { resolveFence } from '../../inputs/config/resolve.ts';
+import { findUnusableFiles } from '../../inputs/config/secrets/unusable-files.ts';
+import type { LocalPod } from './pod-reconciler.ts';
+import type { Predecessor } from './predecessors.ts';
+import { qualifiedName } from './survey.ts';
+
+/**
+ * The gateway waits this long for all pods to be fenced, counted from the first probe after the pods were listed. As a
+ * result, the fences are running when `helm install --wait` returns.
+ */
+export const INITIAL_FENCE_WAIT_MS = 15_000;
+
+export interface ReadinessOptions {
+  readonly clock: Clock;
+  readonly log: Pick<Log, 'warn'>;
+  readonly settings: GatewayFile;
+  /** Set to the reason if this gateway is unlikely to find the network namespace of any pod. */
+  readonly namespacesProblem: string | undefined;
+  apiServer(): ApiServerState;
+  pods(): readonly LocalPod[];
+  /** Queries the node's other gateways. Never rejects. */
+  predecessors(): Promise<readonly Predecessor[]>;
+}
+
+/**
+ * Returns the readiness probe. It resolves with one line for each reason why the gateway is not ready. Concurrent
+ * probes share one result.
+ */
+export function createReadinessProbe(options: ReadinessOptions): () => Promise<readonly string[]> {
+  const { clock, log } = options;
+  let pendingProbe: Promise<readonly string[]> | undefined;
+  let listedMs: number | undefined;
+  let logged: string | undefined;
+
+  const probe = async (): Promise<readonly string[]> => {
+    const { isKnown, problem } = options.apiServer();
+    if (!isKnown) return [`the API server has not listed the pods yet${problem === undefined ? '' : `: ${problem}`}`];
+    listedMs ??= clock.now();
+    const waiting = options.pods().filter(isWaiting);
+    if (waiting.length > 0 && clock.now() - listedMs < INITIAL_FENCE_WAIT_MS)
+      return waiting.map(({ pod, why }) => oneLine(`${qualifiedName(pod)} ${why}`));
+    const reasons = (await findTakeoverBlockers(options)).map((reason) => oneLine(reason));
+    if (reasons[0] !== undefined && reasons[0] !== logged) log.warn({}, `this gateway is not ready: ${reasons[0]}`);
+    [logged] = reasons;
+    return reasons;
+  };
+
+  return async () => {
+    pendingProbe ??= probe();
+    const reasons = await pendingProbe;
+    // Once ready, a gateway stays ready. During an update, Kubernetes immediately deletes an old gateway that is not
+    // ready, even if the new one is not ready either.
+    if (reasons.length > 0) pendingProbe = undefined;
+    return reasons;
+  };
+}
+
+async function findTakeoverBlockers({
+  settings,
+  namespacesProblem,
+  pods,
+  predecessors,
+}: ReadinessOptions): Promise<readonly string[]> {
+  const fileProblems = await findFileProblems(settings);
+  const hasFences = pods().some(({ why }) => why === undefined);
+  const ownProblems =
+    hasFences || namespacesProblem === undefined ? fileProblems : [namespacesProblem, ...fileProblems];
+  // A pod whose settings have become invalid keeps its fence in the old gateway, but gets none from a new gateway.
+  const unfenced = pods().filter(
+    (one) => isWaiting(one) || (one.why !== undefined && one.plan.skipped?.isMisconfigured),
+  );
+  if (ownProblems.length === 0 && unfenced.length === 0) return [];
+  const others = await predecessors();
+  const losses = unfenced.flatMap(({ pod, why }) =>
+    others.flatMap(({ name, fencedPods }) => {
+      if (typeof fencedPods === 'string')
+        return `${name} may be protecting ${qualifiedName(pod)} (${fencedPods}), but this gateway has no fence for it: ${why}`;
+      return fencedPods.has(qualifiedName(pod))
+        ? `${name} protects ${qualifiedName(pod)}, but this gateway has no fence for it: ${why}`
+        : [];
+    }),
+  );
+  // The gateway's own configuration problems would also affect pods that are scheduled to this node later.
+  const doProblemsBlock = others.length > 0 || (!hasFences && unfenced.length > 0);
+  return doProblemsBlock ? [...ownProblems, ...losses] : losses;
+}
+
+function isWaiting({ why, plan, isPortTaken }: LocalPod): boolean {
+  return why !== undefined && plan.fences.length > 0 && !isPortTaken;
+}
+
+/** Returns an error for each unusable key or certificate of any ring, whether or not a local pod currently needs it. */
+async function findFileProblems(settings: GatewayFile): Promise<readonly string[]> {
+  const samples = [[], ...settings.rings.map((entry) => [entry])].map((rings) =>
+    resolveFence(sampleFence(settings, rings)),
+  );
+  const errors = (await Promise.all(samples.map(findUnusableFiles))).flat();
+  return [...new Set(errors.map(({ setting, message }) => `${setting}: ${message}`))];
+}

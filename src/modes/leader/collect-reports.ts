@@ -1,0 +1,186 @@
+/**
+ * Collects reports for the leader from the gateways of all nodes that have members. The requests go directly from pod
+ * to pod, so they put no load on the API server.
+ */
+
+import { randomUUID } from 'node:crypto';
+import { request } from 'node:http';
+import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
+import { inLanes } from '../../base/process/lanes.ts';
+import type { GatewayAddress } from '../../control/fence/leader.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import { fieldsOf } from '../../inputs/kubernetes/pod.ts';
+import { isWrongToken, signBody, validTokens, type WriteToken } from '../../report/admin/auth.ts';
+import { QUESTION_MAX_BYTES, REPORT_PATH } from '../../report/admin/http.ts';
+import { readBody } from '../../report/admin/server.ts';
+import {
+  hasValidSignature,
+  type NodeReport,
+  type ReportRequest,
+  type Roster,
+  reportSchema,
+  SIGNATURE_HEADER,
+} from './messages.ts';
+
+/** The timeout of a request, from dialling the gateway to the end of its report. */
+const QUERY_TIMEOUT_MS = 3_000;
+/** A report needs about 300 bytes per fence. */
+const REPORT_MAX_BYTES = 4 * 1024 * 1024;
+/** The number of nodes that are queried concurrently. If a tenth of 500 nodes hang, a round takes two timeouts. */
+const QUERY_CONCURRENCY = 32;
+/**
+ * A node counts as silent (unresponsive) once it has not responded for this long. A gateway that misses a single
+ * request may just be busy or being replaced.
+ */
+export const UNRESPONSIVE_AFTER_MS = 15_000;
+
+/** Resolves with the report of the gateway at `address`, or with an escaped error message. Never rejects. */
+export type QueryGateway = (
+  address: string,
+  rosters: ReportRequest['rosters'],
+  pod?: ReportRequest['pod'],
+) => Promise<NodeReport | string>;
+
+/**
+ * If a gateway does not know the newest write token, the request is retried with each previous token that is still
+ * valid.
+ */
+export function createGatewayClient(port: number, writeToken: WriteToken, clock: Clock): QueryGateway {
+  return (host, rosters, pod) =>
+    queryWithTokens(
+      validTokens(writeToken),
+      { host, port, clock, signal: timeoutSignal(clock, QUERY_TIMEOUT_MS) },
+      { rosters, pod },
+    );
+}
+
+interface Call {
+  readonly host: string;
+  readonly port: number;
+  readonly clock: Clock;
+  readonly signal: AbortSignal;
+}
+
+async function queryWithTokens(
+  [token, ...previousTokens]: readonly string[],
+  call: Call,
+  about: Omit<ReportRequest, 'nonce'>,
+): ReturnType<QueryGateway> {
+  if (token === undefined) return 'there is no write token to sign the request';
+  const { host, port, clock, signal } = call;
+  const nonce = randomUUID();
+  const requestBody = JSON.stringify({ nonce, ...about } satisfies ReportRequest);
+  const headers = { 'content-type': 'application/json', authorization: signBody(token, requestBody, clock.wallNow()) };
+  const asked = request({ host, port, method: 'POST', path: REPORT_PATH, headers, signal, agent: false });
+  try {
+    const response = await new Promise<Parameters<typeof readBody>[0]>((resolve, reject) => {
+      asked.on('response', resolve).on('error', reject).on('close', reject).end(requestBody);
+    });
+    const body = (await readBody(response, REPORT_MAX_BYTES)) ?? '';
+    if (response.statusCode === 404) return 'its gateway runs an earlier release';
+    if (response.statusCode !== 200) {
+      const errorBody = parseErrorBody(body);
+      if (isWrongToken(errorBody) && previousTokens.length > 0) return queryWithTokens(previousTokens, call, about);
+      return `its gateway refused the request: ${escapeText(String(errorBody['error']), 200)}`;
+    }
+    if (!hasValidSignature(token, nonce, body, String(response.headers[SIGNATURE_HEADER])))
+      return "the response from its gateway's address is not signed with the write token";
+    return reportSchema.safeParse(JSON.parse(body)).data ?? "its gateway's report cannot be read";
+  } catch (error) {
+    if (signal.aborted) return `its gateway did not respond within ${QUERY_TIMEOUT_MS / 1_000} s`;
+    return `its gateway cannot be reached: ${(error as NodeJS.ErrnoException | undefined)?.code ?? 'no response'}`;
+  } finally {
+    asked.destroy();
+  }
+}
+
+function parseErrorBody(body: string): ReturnType<typeof fieldsOf> {
+  try {
+    return fieldsOf(JSON.parse(body));
+  } catch {
+    return { error: 'no reason given' };
+  }
+}
+
+/** The result of querying one node. */
+export interface NodeResult {
+  /** The node's last report, and the address of the gateway that sent it. Undefined once the node is silent. */
+  readonly last: { readonly report: NodeReport; readonly address: string } | undefined;
+  readonly isFresh: boolean;
+  /** The reason, if the node is silent. */
+  readonly whyUnresponsive: string | undefined;
+  /** When the node last responded, or when it was first queried if it never has. */
+  readonly sinceMs: number;
+}
+
+export interface DigestedRoster {
+  readonly digest: string;
+  readonly bytes: number;
+  readonly roster: Roster;
+}
+
+export interface Round {
+  readonly queryGateway: QueryGateway;
+  readonly clock: Clock;
+  /** The rings that have pods on each node. */
+  readonly nodes: ReadonlyMap<string, readonly string[]>;
+  readonly gateways: ReadonlyMap<string, readonly GatewayAddress[]>;
+  readonly rosters: ReadonlyMap<string, DigestedRoster>;
+  readonly before: ReadonlyMap<string, NodeResult>;
+}
+
+/** Queries every node once. */
+export async function collectReports(round: Round): Promise<ReadonlyMap<string, NodeResult>> {
+  const results = new Map<string, NodeResult>();
+  await inLanes(round.nodes.keys(), QUERY_CONCURRENCY, async (node) => results.set(node, await queryNode(node, round)));
+  return results;
+}
+
+async function queryNode(node: string, round: Round): Promise<NodeResult> {
+  const { queryGateway, clock, gateways } = round;
+  const before = round.before.get(node);
+  const rosters = rostersFor(round.nodes.get(node) ?? [], round.rosters, before?.last?.report);
+  const asked = (gateways.get(node) ?? []).map(async ({ address }) => ({
+    address,
+    report: await queryGateway(address, rosters),
+  }));
+  const all = await Promise.all(asked);
+  // Check the node name, because after a power cut the listed address may belong to another node's gateway. During an
+  // upgrade a node has two gateways, one of which is still opening or closing its fences, so use the report with more
+  // fences.
+  const [last] = all
+    .flatMap(({ address, report }) => (typeof report !== 'string' && report.node === node ? { address, report } : []))
+    .sort((a, b) => countFences(b.report) - countFences(a.report));
+  const nowMs = clock.now();
+  if (last !== undefined) return { last, isFresh: true, whyUnresponsive: undefined, sinceMs: nowMs };
+  const sinceMs = before?.sinceMs ?? nowMs;
+  if (before?.last !== undefined && nowMs - sinceMs < UNRESPONSIVE_AFTER_MS) return { ...before, isFresh: false };
+  const why = all[0]?.report ?? 'no gateway is running there';
+  const whyUnresponsive = typeof why === 'string' ? why : "another node's gateway responds at its gateway's address";
+  return { last: undefined, isFresh: false, whyUnresponsive, sinceMs };
+}
+
+/**
+ * Returns the rosters to send to a node. For a roster that the node already has, only the digest is sent. Rosters that
+ * do not fit into this request are sent with the next one.
+ */
+function rostersFor(
+  rings: readonly string[],
+  all: Round['rosters'],
+  report: NodeReport | undefined,
+): ReportRequest['rosters'] {
+  const has = new Map(report?.rings.map(({ ring, roster }) => [ring, roster]));
+  let remainingBytes = QUESTION_MAX_BYTES * 0.9;
+  return rings.flatMap((ring) => {
+    const known = all.get(ring);
+    if (known === undefined) return [];
+    const { digest, bytes, roster } = known;
+    if (has.get(ring) === digest || bytes > remainingBytes) return { ring, digest };
+    remainingBytes -= bytes;
+    return { ring, digest, roster };
+  });
+}
+
+function countFences({ rings }: NodeReport): number {
+  return rings.reduce((sum, { fences }) => sum + fences.length, 0);
+}

@@ -1,0 +1,263 @@
+/** Decides which GossipRing represents which ring, and whether its spec is accepted. Pure. */
+
+import { groupBy, groups } from '../../base/process/group-by.ts';
+import { STAGES } from '../../core/policy/stage.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import { isPattern } from '../../inputs/config/gateway.ts';
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import { type RingSpec, readRingSpec } from '../../inputs/config/ring-spec.ts';
+import { handoversOf, objectNameOf, type RingObject, rulingFirst } from '../../inputs/kubernetes/gossip-ring.ts';
+import { listOf, textOf } from '../../inputs/kubernetes/pod.ts';
+import { BY_SELECTOR, isBySelector, membersByApp, namingOf } from '../gateway/app-namings.ts';
+import type { PlannedMember } from '../gateway/gateway.ts';
+import { planPod } from '../gateway/plan.ts';
+import { qualifiedName } from '../gateway/survey.ts';
+import { appsNeedingOwnRing } from '../gateway/umbrella.ts';
+import type { NodeFacts, RingFacts } from './ring-facts.ts';
+import type { LabelFacts } from './ring-label.ts';
+import { digestOf, type RingStatus, readStatus } from './status.ts';
+
+const APP_MAX_BYTES = 63;
+/**
+ * The maximum number of entries in `status.namings`, which must stay small because every gateway watches every
+ * GossipRing. A ring with more apps has an explicit name, which does not need to be recorded.
+ */
+const NAMINGS_MAX = 20;
+const SPEC_ERROR_MAX_BYTES = 500;
+
+/** A ring, as derived from the list of pods. */
+export interface ListedRing {
+  readonly ring: string;
+  /** The ring's pods, excluding siblings. */
+  readonly pods: readonly PlannedMember[];
+  /** The pods that are members if they listen on the gossip port. Only the gateways on their nodes can check that. */
+  readonly siblings: readonly PlannedMember[];
+  /** The nodes whose gateways should run fences for the ring. */
+  readonly nodes: readonly string[];
+  /** The namespace in which the GossipRing exists or will be created. */
+  readonly namespace: string;
+  readonly object: RingObject | undefined;
+  /** The namespaces in which the ring's members run, or last ran. */
+  readonly namespaces: readonly string[];
+  readonly handovers: number;
+}
+
+/**
+ * Lists the rings. In their own namespace, anyone can create a GossipRing with any name, or a pod that claims any ring.
+ * So only GossipRings and pods in the ring's own namespaces are considered.
+ */
+export function listRings(pods: readonly PlannedMember[], objects: readonly RingObject[]): readonly ListedRing[] {
+  const byName = groupBy(objects.toSorted(rulingFirst), ({ name }) => name);
+  const rings = groupBy(pods, ({ rings = [] }) => rings.map(({ cluster }) => cluster));
+  return [...rings].flatMap(([ring, claimants]) => {
+    const named = byName.get(objectNameOf(ring)) ?? [];
+    const last = named.find(({ status }) => 'ring' in status) ?? named.find(({ status }) => 'stages' in status);
+    const namespaces = namespacesOf(ring, claimants, last);
+    const all = claimants.filter(({ pod }) => isRingNamespace(namespaces, pod.namespace));
+    if (all.length === 0) return [];
+    const members = all.filter(({ origin }) => origin?.siblingOf === undefined);
+    const siblings = all.filter(({ origin }) => origin?.siblingOf !== undefined);
+    const podNamespaces = all.map(({ pod }) => pod.namespace);
+    const object = chooseGossipRing(named, last, podNamespaces);
+    const handovers = last === undefined ? 0 : handoversOf(last) + Number(object !== last);
+    // A misconfigured pod keeps its existing fence.
+    const guarded = members.filter(({ plan }) => plan.fences.length > 0 || plan.skipped?.isMisconfigured === true);
+    const nodes = [...new Set(guarded.flatMap(({ pod }) => pod.node ?? []))].sort();
+    return {
+      ring,
+      pods: members,
+      siblings,
+      nodes,
+      namespace: object?.namespace ?? mostCommon(podNamespaces),
+      object,
+      namespaces,
+      handovers,
+    };
+  });
+}
+
+/**
+ * Returns the namespaces in which the ring's members run, or last ran. An automatically derived ring name contains the
+ * namespace, so a pod in such a ring counts even before it is running.
+ */
+function namespacesOf(ring: string, pods: readonly PlannedMember[], last: RingObject | undefined): readonly string[] {
+  // A status from an earlier release lists no namespaces. If its ring has ever run, assume the GossipRing's namespace.
+  const presumed = listOf(last?.status['stages']).length > 0 ? [last?.namespace] : [];
+  const before = listOf(last?.status['namespaces'] ?? presumed).map(textOf);
+  const counts = ({ pod, rings = [] }: PlannedMember): boolean =>
+    pod.running ||
+    before.includes(pod.namespace) ||
+    rings.some(({ cluster, isWritten }) => cluster === ring && !isWritten);
+  const now = new Set(pods.filter(counts).map(({ pod }) => pod.namespace));
+  return now.size > 0 ? [...now].sort() : before;
+}
+
+/**
+ * Whether `namespace` is among a ring's `namespaces`. A ring that has never run has none, and any namespace may claim
+ * it.
+ */
+export function isRingNamespace(namespaces: readonly string[], namespace: string): boolean {
+  return namespaces.length === 0 || namespaces.includes(namespace);
+}
+
+/**
+ * Chooses the GossipRing that represents a ring. A ring that spans namespaces keeps its GossipRing even while that
+ * namespace has no pod, because the members may depend on its settings. In that state the GossipRing accepts no new
+ * spec (`acceptSpec`), and it is replaced if a spec is written in one of the namespaces in `homes`.
+ */
+function chooseGossipRing(
+  named: readonly RingObject[],
+  last: RingObject | undefined,
+  podNamespaces: readonly string[],
+): RingObject | undefined {
+  const own = named.filter(({ namespace }) => podNamespaces.includes(namespace));
+  if (last === undefined || own.includes(last)) return last ?? own[0];
+  // A status from an earlier release lists no namespaces.
+  const hasSpanned = listOf(last.status['namespaces'] ?? podNamespaces).some((one) =>
+    podNamespaces.includes(textOf(one)),
+  );
+  if (!hasSpanned) return own[0];
+  return (
+    own.find(
+      ({ spec, generation, status }) => Object.keys(spec).length > 0 && generation !== status['observedGeneration'],
+    ) ?? last
+  );
+}
+
+/**
+ * Returns the GossipRings of the rings that have no fences while an older gateway is running. A pod can only suspend a
+ * GossipRing in its own namespace.
+ */
+export function suspendedGossipRings(
+  pods: readonly PlannedMember[],
+): readonly Pick<RingObject, 'namespace' | 'name'>[] {
+  return pods.flatMap(({ pod: { namespace }, plan: { suspendedRings = [] } }) =>
+    suspendedRings.map(({ cluster }) => ({ namespace, name: objectNameOf(cluster) })),
+  );
+}
+
+/** Returns the nodes that have only siblings of the ring, and therefore may have no fence in it. */
+export function siblingNodesOf({ siblings, nodes }: ListedRing): readonly string[] {
+  const all = new Set(siblings.flatMap(({ pod }) => pod.node ?? []));
+  return [...all].filter((node) => !nodes.includes(node)).sort();
+}
+
+/** The number of the ring's pods. A sibling counts once its gateway reports a fence for it. */
+export function countMembers({ pods, siblings }: ListedRing, fences: readonly { readonly name: string }[]): number {
+  // A fence is named after its pod, with a `:port` suffix if the pod has several fences.
+  const fenced = new Set(fences.map(({ name }) => name.split(':')[0]));
+  return pods.length + siblings.filter(({ pod }) => fenced.has(qualifiedName(pod))).length;
+}
+
+/** Returns the stage that the chart's values or the annotations configure for each pod that should have a fence. */
+export function configuredStagesOf({ ring, pods, siblings }: ListedRing): RingFacts['podStages'] {
+  return (pods.length > 0 ? pods : siblings).flatMap(({ plan }) =>
+    plan.fences.flatMap(({ cluster }, i) => (cluster === ring ? [plan.written?.[i]] : [])),
+  );
+}
+
+/**
+ * Returns the addresses of the explicitly selected pods, excluding those that were discovered only through the table of
+ * known apps.
+ */
+export function selectedAddresses(pods: readonly PlannedMember[]): ReadonlySet<string> {
+  return new Set(
+    pods.flatMap(({ pod, origin, rings }) => (origin?.app === undefined && rings?.length ? pod.addresses : [])),
+  );
+}
+
+/**
+ * Returns how the ring was named, for each of its apps (gateway/app-namings.ts).
+ *
+ * An earlier release may have put several apps of an umbrella chart into one ring. They get separate rings here once
+ * all fences are known to be at `observe`, where renaming cuts nobody off. A ring is not separated if its stage was
+ * lowered manually or it has its own settings, because those would not carry over to the new rings.
+ */
+export function namingsOf(
+  { pods, siblings }: ListedRing,
+  gateway: Pick<GatewayFile, 'selector'>,
+  nodes: readonly NodeFacts[],
+  { stages = [], step, heldAt, settings = {} }: Pick<RingStatus, 'stages' | 'step' | 'heldAt' | 'settings'>,
+): RingStatus['namings'] {
+  // Do not record a known app before its ring has had fences. Only its addresses show whether it already belongs to
+  // another ring, and a recorded naming would give it its own ring permanently.
+  const apps = [...membersByApp([...pods, ...siblings])].filter(
+    ([, members]) => stages.length > 0 || namingOf(members) !== 'table',
+  );
+  const isKnown = nodes.every(({ isFresh, report }) => isFresh && report?.otherStages.length === 0);
+  const isAtObserve = isKnown && step === undefined && stages.join() === 'observe';
+  const isWritten = pods.some(({ rings = [] }) => rings.some((ring) => ring.isWritten));
+  const hasEntry = pods.some(({ rings = [] }) => rings.some(({ entries }) => !entries.every(isPattern)));
+  const hasSettings = hasEntry || heldAt !== undefined || Object.keys(settings).length > 0;
+  const candidates = isAtObserve && !isWritten && !hasSettings && gateway.selector === undefined ? apps : [];
+  const separated = appsNeedingOwnRing(
+    new Map(candidates.map(([id, members]) => [id, members.map(({ pod }) => pod)])),
+    () => undefined,
+  );
+  const namings = apps.map(([id, members]) => {
+    const naming = isBySelector(members, gateway) ? BY_SELECTOR : namingOf(members);
+    return [id, separated.has(id) ? 'app' : naming] as const;
+  });
+  return namings.length === 0 ? undefined : Object.fromEntries(namings.sort().slice(0, NAMINGS_MAX));
+}
+
+export function appNameOf({ pods }: ListedRing): string {
+  const names = pods.map(
+    ({ pod }) => pod.labels['app.kubernetes.io/name'] ?? pod.labels['app'] ?? pod.containers.at(-1)?.name ?? '',
+  );
+  return escapeText(mostCommon(names), APP_MAX_BYTES);
+}
+
+export function labelFactsOf({
+  ring,
+  pods,
+}: ListedRing): Pick<LabelFacts, 'ring' | 'hasExplicitName' | 'configuredStages'> {
+  const fences = pods.flatMap(({ plan }) => plan.fences).filter(({ cluster }) => cluster === ring);
+  return {
+    ring,
+    hasExplicitName: pods.some(({ rings = [] }) =>
+      rings.some(({ cluster, isWritten }) => cluster === ring && isWritten),
+    ),
+    configuredStages: STAGES.filter((stage) => fences.some((fence) => fence.stage === stage)),
+  };
+}
+
+function mostCommon(texts: readonly string[]): string {
+  return groups(texts.toSorted(), (text) => text).sort((a, b) => b.length - a.length)[0]?.[0] ?? '';
+}
+
+/** Returns the spec that applies to the ring. If the current spec is invalid, this is the last accepted one. */
+export function acceptSpec(
+  { spec, status, namespace }: RingObject,
+  { pods, namespaces }: ListedRing,
+  gateway: GatewayFile,
+): Pick<RingFacts, 'rawSpec' | 'spec' | 'specError'> {
+  const mayApply = isRingNamespace(namespaces, namespace) || digestOf(spec) === digestOf(status['settings']);
+  const read = mayApply
+    ? readRingSpec(spec)
+    : { why: `no member runs in this namespace, so set the spec on the GossipRing in ${namespaces[0]}` };
+  const why = 'why' in read ? read.why : specConflictOf(read.settings, pods, gateway);
+  if ('settings' in read && why === undefined) return { rawSpec: spec, spec: read.settings, specError: undefined };
+  const rawSpec = readStatus(status)?.settings;
+  const kept = readRingSpec(rawSpec);
+  return {
+    rawSpec,
+    spec: 'settings' in kept ? kept.settings : {},
+    specError: escapeText(why ?? '', SPEC_ERROR_MAX_BYTES),
+  };
+}
+
+/**
+ * Returns why the spec conflicts with the pods' annotations or the gateway's settings. It tests one pod for each
+ * distinct combination of namespace and annotations.
+ */
+function specConflictOf(spec: RingSpec, pods: readonly PlannedMember[], gateway: GatewayFile): string | undefined {
+  if (Object.keys(spec).length === 0) return undefined;
+  for (const [known] of groups(pods, ({ pod }) => JSON.stringify([pod.namespace, pod.annotations]))) {
+    // Use a placeholder address, because a pod without an address gets no fences.
+    const pod = { ...known.pod, addresses: ['192.0.2.1'] };
+    const { specConflict } = planPod({ ...known, pod }, gateway, () => spec);
+    if (specConflict !== undefined) return `it conflicts with the settings of ${qualifiedName(pod)}: ${specConflict}`;
+  }
+  return undefined;
+}

@@ -1,0 +1,46 @@
+/**
+ * Queries the gateway on a pod's node for whether the pod has a given address. It works without a leader, because it is
+ * needed after power cuts.
+ */
+
+import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
+import type { FenceEnv } from '../../control/fence/parts.ts';
+import { createSingleFlight } from '../../control/probe/shared-answers.ts';
+import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { listGatewaysOn } from '../gateway/other-gateways.ts';
+import type { Installation } from './coordination.ts';
+import type { FollowerOptions } from './follower.ts';
+
+const LIST_TIMEOUT_MS = 3_000;
+
+interface PodAddressCheckOptions extends Pick<FollowerOptions, 'node' | 'queryGateway' | 'isPlacedHere'> {
+  readonly api: KubernetesApi;
+  readonly clock: Clock;
+  /** Undefined if the chart did not install the gateway. Only pods on this node can then be confirmed. */
+  readonly installation: Installation | undefined;
+}
+
+/** The returned function rejects with an ApiError if the gateways cannot be listed. */
+export function createPodAddressCheck({
+  node: localNode,
+  api,
+  clock,
+  installation,
+  queryGateway,
+  isPlacedHere,
+}: PodAddressCheckOptions): NonNullable<FenceEnv['podHasAddress']> {
+  const [queryOnce, listOnce] = [createSingleFlight<boolean>(), createSingleFlight<readonly Pod[]>()];
+  return ({ namespace, name, node = localNode }, address) =>
+    queryOnce(`${namespace}/${name} ${address}`, async () => {
+      const pod = { namespace, name, address };
+      if (node === localNode || installation === undefined) return isPlacedHere(pod);
+      const gateways = await listOnce(node, () =>
+        listGatewaysOn(api, installation, node, timeoutSignal(clock, LIST_TIMEOUT_MS)),
+      );
+      const answers = await Promise.all(
+        gateways.flatMap(({ addresses: [at] }) => (at === undefined ? [] : queryGateway(at, [], pod))),
+      );
+      return answers.some((answer) => typeof answer !== 'string' && answer.hasPod === true);
+    });
+}

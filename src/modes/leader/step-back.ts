@@ -1,0 +1,64 @@
+/** Decides when `auto` lowers a ring to `accept` because a member without a fence is cut off. Pure. */
+import { highestOf, isBelow, type Stage } from '../../core/policy/stage.ts';
+import { rowOf } from '../../report/findings/finding.ts';
+import { nameList } from '../../report/findings/words.ts';
+import type { ReportedFence, ReportedRing } from './messages.ts';
+import type { RingFacts } from './ring-facts.ts';
+import type { RingStatus } from './status.ts';
+
+/** The lowest stage that still rejects foreign members, which it does by their addresses. */
+export const STEP_BACK_STAGE = 'accept' satisfies Stage;
+
+/**
+ * Returns the value of `status.wentBack`. It stays set until the ring is back at `enforce`, or a user has chosen a
+ * stage.
+ */
+export function decideStepBack({
+  nodes,
+  before,
+  spec,
+}: Pick<RingFacts, 'nodes' | 'before' | 'spec'>): RingStatus['wentBack'] {
+  const { configured, heldAt, wentBack } = before ?? {};
+  if ((spec.stage ?? configured?.stage) !== 'auto' || heldAt !== undefined) return undefined;
+  const reports = nodes.flatMap(({ report }) => report ?? []);
+  const stages = reports.flatMap(({ fences }) => fences.flatMap(({ stage, starting }) => (starting ? [] : stage)));
+  const isAbove = isBelow(STEP_BACK_STAGE, highestOf(stages) ?? STEP_BACK_STAGE);
+  const members = reports.flatMap(({ unfencedMembers = [] }) => unfencedMembers).sort();
+  const isAllowed = nodes.every(({ report, isFresh }) => report === undefined || (isFresh && allowsStepBack(report)));
+  if (isAbove && isAllowed && members.length > 0) return { members: nameList(members), isUnderWay: true };
+  const isBackAtEnforce = stages.length > 0 && stages.every((stage) => stage === 'enforce');
+  if (wentBack === undefined || isBackAtEnforce) return undefined;
+  // A fence whose annotation pins it to a higher stage is never lowered, so it must not keep the ring from advancing
+  // again.
+  const isDue = reports.some(({ fences }) =>
+    fences.some((fence) => !fence.starting && isBelow(STEP_BACK_STAGE, fence.stage) && !isPinned(fence)),
+  );
+  // The step also stays in progress while a gateway is down, because its fences would otherwise return at their
+  // previous stage.
+  const isUnderWay = wentBack.isUnderWay && (isDue || nodes.some(({ isFresh }) => !isFresh));
+  return { members: wentBack.members, ...(isUnderWay && { isUnderWay }) };
+}
+
+/**
+ * Whether a node's report allows lowering the stage. A gateway of an earlier release does not report `canGoBack`, and
+ * would not retry the member's join.
+ */
+function allowsStepBack({ canGoBack = false, fences, hasAlarms, findings = [] }: ReportedRing): boolean {
+  const mayBeMerged = findings.some(
+    (one) =>
+      rowOf(one).verdict === 'merged' || ['merge_suspected', 'several_rings', 'outside_rules'].includes(one.code),
+  );
+  return canGoBack && !hasAlarms && !mayBeMerged && !fences.some(isPinned);
+}
+
+function isPinned(fence: ReportedFence): boolean {
+  return isBelow(STEP_BACK_STAGE, pinnedStage(fence) ?? STEP_BACK_STAGE);
+}
+
+/**
+ * Returns the stage below which `auto` must not lower this fence. The pod annotation `auto` sets `ownStage` to
+ * `enforce`, but does not pin the fence there.
+ */
+export function pinnedStage({ auto, ownStage }: Pick<ReportedFence, 'auto' | 'ownStage'>): Stage | undefined {
+  return auto ? undefined : ownStage;
+}

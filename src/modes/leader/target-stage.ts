@@ -1,0 +1,113 @@
+/**
+ * Determines a ring's target stage and where it comes from. Pure. docs/reference/stage-sources.md lists the sources.
+ */
+import type { FleetStep } from '../../control/adoption/manual-step.ts';
+import { stageAbove } from '../../control/adoption/stage-guard.ts';
+import { highestOf, isBelow, lowestOf, type Stage } from '../../core/policy/stage.ts';
+import { type ConfiguredStage, STAGE_SOURCES } from '../gateway/configured-stage.ts';
+import type { ReportedFence } from './messages.ts';
+import type { RingStatus } from './status.ts';
+
+export interface TargetStageFacts {
+  /** The stage in the accepted spec. */
+  readonly specStage: Stage | 'auto' | undefined;
+  /** The stage that the chart's values or the annotations configure for each pod that should have a fence. */
+  readonly podStages: readonly (ConfiguredStage | undefined)[];
+  readonly fences: readonly Pick<ReportedFence, 'stage' | 'ownStage' | 'isRaised'>[];
+  readonly heldAt: Stage | undefined;
+  /** The `--fleet` command that was issued since the last status, if any. */
+  readonly newCommand?: Pick<FleetStep, 'kind' | 'stage'> | undefined;
+  readonly before: Pick<RingStatus, 'stages' | 'raisedTo' | 'configured'> | undefined;
+}
+
+export interface TargetStage {
+  readonly stage: Stage;
+  readonly source: string;
+  /**
+   * Fences are raised to `atLeast` and lowered to `atMost`. The two differ after a manual stage change, which may be
+   * intended for only one gateway.
+   */
+  readonly atLeast: Stage;
+  readonly atMost: Stage;
+  /** The stage that is configured for the ring, even if something else overrides it. */
+  readonly configured: RingStatus['configured'];
+  readonly raisedTo?: RingStatus['raisedTo'];
+}
+
+/**
+ * Returns the ring's target stage. Undefined if no stage was configured or set manually, in which case the ring stays
+ * where it is.
+ */
+export function targetStageOf(facts: TargetStageFacts): TargetStage | undefined {
+  const { fences, heldAt } = facts;
+  const configured = configuredStage(facts);
+  const written = configured && finalStageOf(configured.stage);
+  // A pod stays at its annotated stage, and fences two stages above it would cut it off, so the annotation limits the
+  // whole ring. A fence that started above its annotation is lowered together with the ring, unless it was raised
+  // manually.
+  const lowestOwnStage = lowestOf(
+    fences.map(({ stage, ownStage, isRaised }) => (isRaised ? ownStage && highestOf([stage, ownStage]) : ownStage)),
+  );
+  const podCeiling = lowestOwnStage && stageAbove(lowestOwnStage);
+
+  const raisedTo = raisedStage(facts, configured);
+  if (raisedTo !== undefined) {
+    const atLeast = lowestOf([highestOf([raisedTo, written]), heldAt, podCeiling]) as Stage;
+    const stage = heldAt ?? (highestOf([atLeast, ...fences.map((fence) => fence.stage)]) as Stage);
+    const source = isBelow(stage, raisedTo) ? 'pod annotation' : 'operator';
+    return { stage, source, atLeast, atMost: 'enforce', configured, raisedTo };
+  }
+  if (configured === undefined)
+    return heldAt && { stage: heldAt, source: 'operator', atLeast: 'observe', atMost: 'enforce', configured };
+
+  const stage = lowestOf([written, podCeiling]) as Stage;
+  if (heldAt !== undefined && isBelow(heldAt, stage))
+    return { stage: heldAt, source: 'operator', atLeast: heldAt, atMost: stage, configured };
+  const source = stage === written ? configured.source : 'pod annotation';
+  return { stage, source, atLeast: stage, atMost: stage, configured };
+}
+
+/** Returns the final stage that a configured value leads to. */
+export function finalStageOf(stage: Stage | 'auto'): Stage {
+  return stage === 'auto' ? 'enforce' : stage;
+}
+
+/**
+ * Returns the stage that is configured for the ring. If the pods differ, the lowest stage from the source with the
+ * highest precedence wins. Pod annotations set the ring's stage only if every pod has one.
+ */
+function configuredStage({ specStage, podStages, before }: TargetStageFacts): TargetStage['configured'] {
+  if (specStage !== undefined) return { stage: specStage, source: 'spec' };
+  // Pods are planned only once they have addresses, so keep the previous value until then.
+  if (podStages.length === 0) return before?.configured;
+  const general = podStages.filter((written) => written?.source !== 'pod annotation');
+  const all = (general.length > 0 ? general : podStages).filter((written) => written !== undefined);
+  const best = STAGE_SOURCES.find((source) => all.some((written) => written.source === source));
+  const counted = all.filter(({ source }) => source === best);
+  const lowest = lowestOf(counted.map(({ stage }) => finalStageOf(stage)));
+  return counted.find(({ stage }) => finalStageOf(stage) === lowest);
+}
+
+/**
+ * Returns the value of `status.raisedTo`. A manually raised stage lasts until the configured stage changes. It never
+ * overrides the GossipRing's spec.
+ */
+function raisedStage(
+  { fences, heldAt, newCommand, before }: TargetStageFacts,
+  configured: TargetStage['configured'],
+): Stage | undefined {
+  const isReconfigured = before !== undefined && before.configured?.stage !== configured?.stage;
+  if (configured?.source === 'spec' || isReconfigured) return undefined;
+  const written = finalStageOf(configured?.stage ?? 'observe');
+  const stages = fences.map(({ stage }) => stage);
+  const raised = fences.flatMap(({ stage, isRaised }) => (isRaised ? stage : []));
+  // A node that has not received the new values yet still reports a manual change from before them. So only a fence
+  // that was newly raised counts.
+  const previousHighest = highestOf(before?.stages ?? []) ?? written;
+  if (before?.raisedTo === undefined && !raised.some((stage) => isBelow(previousHighest, stage))) return undefined;
+  // A fence that missed a `--fleet` command to raise the stage catches up one stage at a time, with safety checks.
+  const fleetStage = newCommand?.kind === 'up' ? newCommand.stage : undefined;
+  const commonStage = raised.find((stage) => stage === lowestOf(stages) || stage === fleetStage);
+  const raisedTo = lowestOf([highestOf([written, before?.raisedTo, commonStage]), heldAt]) as Stage;
+  return [raisedTo, ...stages].some((stage) => isBelow(written, stage)) ? raisedTo : undefined;
+}

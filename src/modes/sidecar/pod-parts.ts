@@ -1,0 +1,131 @@
+/** Adds a sidecar's containers, volumes and annotations to a pod, and removes them again. */
+import * as z from 'zod';
+import { valueAt } from '../../inputs/config/file/fields.ts';
+import { ANNOTATION_PREFIX, fieldsOf, listOf, textOf } from '../../inputs/kubernetes/pod.ts';
+import { FENCE_CONTAINER } from '../gateway/plan.ts';
+import { type Fields, isEmpty, withValue } from './changes.ts';
+import { CONFIG_ANNOTATION, CONTAINER_NAMES, type SidecarParts, VOLUME_NAMES } from './containers.ts';
+import type { InjectionTarget, SidecarOptions } from './target.ts';
+
+export const RECORD_ANNOTATION = `${ANNOTATION_PREFIX}injected`;
+/** Without this annotation, `kubectl logs` and `kubectl exec` use the first container. */
+const DEFAULT_CONTAINER = 'kubectl.kubernetes.io/default-container';
+
+/** The fields that injection modifies. Each is listed before its parent. */
+const FIELDS = {
+  annotations: ['metadata', 'annotations'],
+  metadata: ['metadata'],
+  initContainers: ['spec', 'initContainers'],
+  containers: ['spec', 'containers'],
+  volumes: ['spec', 'volumes'],
+} as const;
+
+const recordSchema = z.object({
+  /** The entries of FIELDS that were present but empty before injection. */
+  empty: z.record(z.string(), z.unknown().refine(isEmpty)).optional(),
+  /** Whether the injection added the DEFAULT_CONTAINER annotation. */
+  defaultContainer: z.boolean().optional(),
+  /** The annotations that were passed on the command line (`Surroundings.settings`). */
+  settings: z.record(z.string(), z.string()).optional(),
+});
+type InjectionRecord = z.output<typeof recordSchema>;
+
+export function annotationOf(pod: unknown, key: string): unknown {
+  return valueAt(pod, [...FIELDS.annotations, key]);
+}
+
+/**
+ * Reads the record of an earlier injection. A corrupt record is ignored, because the sidecar's parts can still be found
+ * by name.
+ */
+export function recordOf(pod: unknown): InjectionRecord {
+  try {
+    return recordSchema.parse(JSON.parse(textOf(annotationOf(pod, RECORD_ANNOTATION))));
+  } catch {
+    return {};
+  }
+}
+
+export function isInjected(pod: unknown): boolean {
+  return injectedWith(pod) !== undefined;
+}
+
+/** The options that can be read from the pod's injected sidecar, if it has one. */
+export function injectedWith(pod: unknown): SidecarOptions | undefined {
+  const [native, plain] = [FIELDS.initContainers, FIELDS.containers].map((path) =>
+    listOf(valueAt(pod, path)).find((one) => nameOf(one) === FENCE_CONTAINER),
+  );
+  const fence = native ?? plain;
+  if (fence === undefined || annotationOf(pod, RECORD_ANNOTATION) === undefined) return undefined;
+  return {
+    image: textOf(valueAt(fence, ['image'])),
+    plainContainer: native === undefined,
+    netAdmin: listOf(valueAt(fence, ['securityContext', 'capabilities', 'add'])).includes('NET_ADMIN'),
+  };
+}
+
+export function withSidecar(
+  target: InjectionTarget,
+  { rules, fence, volumes }: SidecarParts,
+  config: string | undefined,
+): unknown {
+  const isNative = isNativeSidecar(fence);
+  let pod = withValue(target.object, FIELDS.annotations, annotationsWith(target, config, isNative));
+  const insert = (path: readonly string[], at: number, items: readonly Fields[]) => {
+    if (items.length > 0) pod = withValue(pod, path, listOf(valueAt(pod, path)).toSpliced(at, 0, ...items));
+  };
+  // Ordinary init containers run as before. Another native sidecar may be the member, so the fence must start before it
+  // and stop after it.
+  const firstSidecar = listOf(valueAt(pod, FIELDS.initContainers)).findIndex(isNativeSidecar);
+  const start = isNative && firstSidecar >= 0 ? firstSidecar : Infinity;
+  insert(FIELDS.initContainers, start, [...(rules ? [rules] : []), ...(isNative ? [fence] : [])]);
+  insert(FIELDS.containers, 0, isNative ? [] : [fence]);
+  insert(FIELDS.volumes, Infinity, volumes);
+  return pod;
+}
+
+function annotationsWith(
+  { object, context: { settings = {} } }: InjectionTarget,
+  config: string | undefined,
+  isNative: boolean,
+): Fields {
+  const empty = Object.entries(FIELDS)
+    .map(([name, path]) => [name, valueAt(object, path)] as const)
+    .filter(([, value]) => isEmpty(value));
+  const defaultContainer = !isNative && annotationOf(object, DEFAULT_CONTAINER) === undefined;
+  const record: InjectionRecord = {
+    ...(empty.length > 0 && { empty: Object.fromEntries(empty) }),
+    ...(defaultContainer && { defaultContainer }),
+    ...(!isEmpty(settings) && { settings }),
+  };
+  return {
+    ...fieldsOf(valueAt(object, FIELDS.annotations)),
+    ...(defaultContainer && { [DEFAULT_CONTAINER]: nameOf(valueAt(object, [...FIELDS.containers, 0])) }),
+    ...(config !== undefined && { [CONFIG_ANNOTATION]: config }),
+    [RECORD_ANNOTATION]: JSON.stringify(record),
+  };
+}
+
+/** Returns the pod as it was before injection. A manually added sidecar is kept. */
+export function withoutSidecar(injected: unknown): unknown {
+  if (annotationOf(injected, RECORD_ANNOTATION) === undefined) return injected;
+  const { empty, defaultContainer } = recordOf(injected);
+  const injectedKeys = [RECORD_ANNOTATION, CONFIG_ANNOTATION, ...(defaultContainer ? [DEFAULT_CONTAINER] : [])];
+  let pod = injectedKeys.reduce((rest, key) => withValue(rest, [...FIELDS.annotations, key], undefined), injected);
+  for (const [name, path] of Object.entries(FIELDS)) {
+    const names = name === 'volumes' ? VOLUME_NAMES : CONTAINER_NAMES;
+    const value = valueAt(pod, path);
+    if (value === undefined || isEmpty(valueAt(injected, path))) continue;
+    const rest = Array.isArray(value) ? value.filter((one) => !names.includes(nameOf(one))) : value;
+    pod = withValue(pod, path, isEmpty(rest) ? empty?.[name] : rest);
+  }
+  return pod;
+}
+
+function nameOf(item: unknown): string {
+  return textOf(valueAt(item, ['name']));
+}
+
+function isNativeSidecar(container: unknown): boolean {
+  return valueAt(container, ['restartPolicy']) === 'Always';
+}

@@ -1,0 +1,50 @@
+/**
+ * The status sections about the kernel fallback, for one or more fences: when they were down, and which members' DSCP
+ * marks arrive. The keys are part of the API.
+ */
+import type { Marks } from '../../control/adoption/readiness/marks.ts';
+import { whoText } from '../../control/adoption/readiness/texts.ts';
+import type { FenceState } from '../../control/fence/state.ts';
+import { downtimeOf } from '../../control/telemetry/downtime.ts';
+import { downtimeFinding, marksFinding } from '../findings/of-kernel-fallback.ts';
+import { time } from './http.ts';
+
+/** The maximum number of members without DSCP marks that are listed. /api/v1/adoption lists all of them. */
+const MISSING_MAX = 20;
+
+/**
+ * Returns the downtime in the last hour, or null if there was none. `note` is null once the downtime is no longer
+ * reported as a finding.
+ */
+export function downtimeStatus(fences: readonly FenceState[]) {
+  const away = downtimeOf(fences);
+  const clock = fences[0]?.env.clock;
+  if (away === undefined || clock === undefined) return null;
+  const { count, ms, endMs, passed, dropped } = away;
+  const note = downtimeFinding(fences)?.text ?? null;
+  return {
+    fences: away.fences,
+    count,
+    seconds: Math.round(ms) / 1_000,
+    until: time(clock, endMs),
+    passed,
+    dropped,
+    note,
+  };
+}
+
+/**
+ * Returns null if DSCP marks are not used, or nothing is known about them yet. `note` is null if the missing marks have
+ * no effect.
+ */
+export function marksStatus(marks: Marks | undefined, fences: number) {
+  if (marks === undefined) return null;
+  const { arriving, missing, losses } = marks;
+  const note = marksFinding(marks, fences)?.text ?? null;
+  return {
+    arriving: arriving.length,
+    missing: { total: missing.length, shown: missing.slice(0, MISSING_MAX).map(whoText) },
+    losses,
+    note,
+  };
+}

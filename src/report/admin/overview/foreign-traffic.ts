@@ -1,0 +1,183 @@
+/**
+ * Summarises the senders whose traffic was rejected in the last hour, or would have been at `accept`. The API calls
+ * such a frame a knock.
+ */
+
+import type { Clock } from '../../../base/process/clock.ts';
+import { groups } from '../../../base/process/group-by.ts';
+import { trafficText } from '../../../control/adoption/readiness/texts.ts';
+import {
+  FOREIGN_TRAFFIC_WINDOW_MS,
+  isForeignTraffic,
+  type RejectedSender,
+} from '../../../control/telemetry/foreign-traffic-counts.ts';
+import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
+import { escapeBytes } from '../../../core/protocol/codec/text.ts';
+import type { RingReading } from '../../findings/reading.ts';
+import { foreignMembersIn } from '../../findings/reading.ts';
+import {
+  andList,
+  bounded,
+  compareText,
+  figure,
+  NAMED_MAX,
+  nameList,
+  sentences,
+  shortName,
+  some,
+  sum,
+} from '../../findings/words.ts';
+import { time } from '../http.ts';
+import type { ForeignTraffic, RingOverview } from './model.ts';
+
+const OUTSIDERS_MAX = 100;
+const CLUSTERS_MAX = 20;
+
+/** The summed counts of several senders. */
+type Total = Pick<RejectedSender, 'rejected' | 'letIn' | 'lastMs'>;
+
+interface Cluster extends Total {
+  /** Empty for senders without a label. */
+  readonly label: string;
+  readonly members: number;
+}
+
+export function foreignTrafficOf(ring: RingReading): Pick<RingOverview, 'knocks' | 'outsiders' | 'outsideClusters'> {
+  // Maps each alive member's address to its foreign label, or to an empty string if it is not foreign.
+  const inside = new Map(
+    ring.members
+      .filter(({ member }) => isAliveOrSuspect(member))
+      .map(({ member: { address, foreignLabel } }) => [address, foreignLabel ? escapeBytes(foreignLabel) : '']),
+  );
+  const knockers = joinKnockers(ring, inside);
+  const isInside = ({ address, label }: RejectedSender) => inside.get(address) === label;
+  const isMember = (knocker: RejectedSender) => knocker.label === '' && isInside(knocker);
+  const outsiders = knockers.filter((knocker) => !isInside(knocker));
+  const outside = clustersOf(knockers.filter((knocker) => !isMember(knocker)));
+  return {
+    knocks: answerOf(ring, outside, knockers.filter(isMember)),
+    outsiders: bounded(outsiders, OUTSIDERS_MAX, (row) => ({
+      name: ring.foreignName(row.address, row.label),
+      address: row.address,
+      ...showTotal(row, ring.clock),
+    })),
+    outsideClusters: bounded(clustersOf(outsiders), CLUSTERS_MAX, (row) => ({
+      ...showTotal(row, ring.clock),
+      members: row.members,
+    })),
+  };
+}
+
+function showTotal({ label, rejected, letIn, lastMs }: RejectedSender | Cluster, clock: Clock) {
+  return { cluster: label || null, rejected, letIn, last: time(clock, lastMs) };
+}
+
+/**
+ * Merges the fences' rows into one per address and label. Unlabelled frames are attributed to the cluster that their
+ * address is known to belong to.
+ */
+function joinKnockers({ fences, otherRingAt }: RingReading, inside: ReadonlyMap<string, string>): RejectedSender[] {
+  const all = fences.flatMap(({ foreignTraffic }) => foreignTraffic.senders);
+  const labels = new Map(all.filter(({ label }) => label !== '').map(({ address, label }) => [address, label]));
+  const labelOf = ({ address, label }: RejectedSender) =>
+    label || (inside.get(address) ?? labels.get(address) ?? otherRingAt(address) ?? '');
+  return groups(all, (row) => `${row.address} ${labelOf(row)}`)
+    .map((rows) => ({ address: rows[0].address, label: labelOf(rows[0]), ...totalOf(rows) }))
+    .sort((a, b) => compareText(a.label, b.label) || compareText(a.address, b.address));
+}
+
+function totalOf(rows: readonly Total[]): Total {
+  return {
+    rejected: sum(rows, ({ rejected }) => rejected),
+    letIn: sum(rows, ({ letIn }) => letIn),
+    lastMs: rows.reduce((latest, { lastMs }) => Math.max(latest, lastMs), 0),
+  };
+}
+
+/** Groups the senders by label, most traffic first. */
+function clustersOf(knockers: readonly RejectedSender[]): Cluster[] {
+  return groups(knockers, ({ label }) => label)
+    .map((rows) => ({ label: rows[0].label, members: rows.length, ...totalOf(rows) }))
+    .sort((a, b) => b.rejected + b.letIn - (a.rejected + a.letIn));
+}
+
+/**
+ * `members` are alive members of the ring whose unlabelled frames were rejected. They may be ours, so the text does not
+ * call them foreign.
+ */
+function answerOf(ring: RingReading, outside: readonly Cluster[], members: readonly RejectedSender[]): ForeignTraffic {
+  const { rejected, letIn } = totalOf([...outside, ...members]);
+  if (rejected + letIn === 0) return nobody(ring);
+  const isObserving = ring.lowest.stage === 'observe';
+  const isLetIn = letIn > 0 && (rejected === 0 || isObserving);
+  const outcome = isLetIn ? 'allowed' : 'rejected';
+  const inRing = members.length === 0 ? [] : [`${some(members.length, 'member')} of this ring`];
+  const labels = outside.map(({ label }) => label).filter((label) => label !== '');
+  const who = andList([...outsidersText(outside), ...inRing]);
+  const name = labels.length > 0 ? nameList(labels) : who;
+  const atLeast = ring.fences.every(({ foreignTraffic }) => foreignTraffic.isComplete) ? '' : 'at least ';
+  const traffic = `${atLeast}${trafficText(rejected + letIn, figure)} from ${who} ${periodOf(ring)}`;
+  const why = isObserving ? 'because observe does not filter' : 'while the ring was at observe';
+  const allowed =
+    rejected === 0
+      ? `Allowed ${traffic}, ${why}.`
+      : `Received ${traffic}, and allowed ${figure(letIn)} of them ${why}.`;
+  return {
+    kind: isLetIn ? 'let_in' : 'rejected',
+    head: `Traffic from ${name} was ${outcome}`,
+    text: letIn === 0 ? `Rejected ${traffic}.` : allowed,
+    short: `${name}, ${outcome}`,
+  };
+}
+
+function nobody(ring: RingReading): ForeignTraffic {
+  if (foreignMembersIn(ring).length > 0) {
+    const head = 'No senders rejected';
+    return {
+      kind: 'none',
+      head,
+      text: `Foreign members are in the ring, and none of their traffic was rejected here ${periodOf(ring)}.`,
+      short: head,
+    };
+  }
+  const others = ring.fences
+    .flatMap(({ rejections }) => rejections)
+    .filter(
+      (row) =>
+        !isForeignTraffic(row) &&
+        row.wouldRejectAt === undefined &&
+        ring.nowMs - row.lastMs <= FOREIGN_TRAFFIC_WINDOW_MS,
+    );
+  // If a fenced member dials a reused address, its own fence blocks the attempt. No inbound rejection records it, so it
+  // is reported here.
+  const dialled = others
+    .filter(({ reason }) => reason === 'peer_not_admitted' || reason === 'peer_foreign')
+    .map(({ peer: { address } }) => ring.otherRingAt(address) ?? address);
+  const text = sentences(
+    `No unexpected senders ${periodOf(ring)}.`,
+    dialled.length > 0 && `Gossip from this ring to ${nameList(dialled.sort())} was blocked.`,
+    others.length > dialled.length && 'Some traffic was rejected for other reasons.',
+  );
+  return { kind: 'none', head: 'No unexpected senders', text, short: 'None' };
+}
+
+/** Returns phrases such as "3 members of tempo.dev" and "2 unlabelled senders". */
+function outsidersText(outside: readonly Cluster[]): string[] {
+  const labelled = outside.filter(({ label }) => label !== '');
+  const bare = outside.filter(({ label }) => label === '');
+  return [
+    ...(labelled.length > NAMED_MAX
+      ? [
+          `${some(
+            sum(labelled, ({ members }) => members),
+            'member',
+          )} of ${figure(labelled.length)} other clusters`,
+        ]
+      : labelled.map(({ label, members }) => `${some(members, 'member')} of ${shortName(label)}`)),
+    ...bare.map(({ members }) => some(members, 'unlabelled sender')),
+  ];
+}
+
+function periodOf({ nowMs, startedMs }: RingReading): string {
+  return nowMs - startedMs >= FOREIGN_TRAFFIC_WINDOW_MS ? 'in the last hour' : 'since startup';
+}

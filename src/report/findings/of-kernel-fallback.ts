@@ -1,0 +1,28 @@
+/**
+ * The findings about the kernel fallback, for one or more fences: recent downtime, and what the ring would lose while a
+ * fence is down.
+ */
+import type { Marks } from '../../control/adoption/readiness/marks.ts';
+import { membersText } from '../../control/adoption/readiness/texts.ts';
+import type { FenceState } from '../../control/fence/state.ts';
+import { agoMs, downtimeText, reportableDowntime } from '../../control/telemetry/downtime.ts';
+import { type Finding, found } from './finding.ts';
+
+export function downtimeFinding(fences: readonly FenceState[]): Finding | undefined {
+  const away = reportableDowntime(fences);
+  return away && found('was_away', { agoMs: agoMs(away, fences), what: downtimeText(away, fences.length) }, '');
+}
+
+/** Reports the members whose DSCP marks do not arrive, if that weakens the kernel fallback. */
+export function marksFinding(marks: Marks | undefined, fences: number): Finding | undefined {
+  if (marks === undefined || marks.losses.length === 0) return undefined;
+  const { missing, losses } = marks;
+  const [them, their] = missing.length === 1 ? ['that member', 'its'] : ['those members', 'their'];
+  const here = fences === 1 ? 'this fence' : 'a fence here';
+  const stops = losses.includes('labelled_gossip')
+    ? `gossip with ${them} would stop while ${their} own fence or ${here} is down, because the app does not support the cluster label`
+    : losses.includes('gossip') && `gossip with ${them} would stop while ${here} is down`;
+  const whose = missing.length === 1 ? "that member's address" : 'one of their addresses';
+  const getsIn = losses.includes('new_owner') && `a pod or host that reuses ${whose} could join while ${here} is down`;
+  return found('marks_missing', { who: membersText(missing), losses: [stops || [], getsIn || []].flat() });
+}

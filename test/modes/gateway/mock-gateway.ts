@@ -1,0 +1,132 @@
+/** A gateway beside a cluster and a node that the test plays. */
+
+import type { Test } from 'tap';
+import type { FenceStart } from '../../../src/control/adoption/first-stage.ts';
+import type { Fence } from '../../../src/control/fence/fence.ts';
+import type { Log } from '../../../src/control/telemetry/log/log.ts';
+import type { Stage } from '../../../src/core/policy/stage.ts';
+import { parseConfig } from '../../../src/inputs/config/load.ts';
+import type { FenceConfig } from '../../../src/inputs/config/resolve.ts';
+import { createPodLists, type PodLists } from '../../../src/inputs/discovery/pod-lists.ts';
+import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
+import { AppNamings } from '../../../src/modes/gateway/app-namings.ts';
+import { createGateway } from '../../../src/modes/gateway/gateway.ts';
+import type { Guard } from '../../../src/modes/gateway/guard.ts';
+import type { OtherGateways } from '../../../src/modes/gateway/other-gateways.ts';
+import { createPodIndex } from '../../../src/modes/gateway/pod-index.ts';
+import { createGatewayView } from '../../../src/modes/gateway/view.ts';
+import { StartError } from '../../../src/proxy/contract.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { machineAt } from '../../control/adoption/stages.ts';
+
+/** A gateway on node-1 whose guards do nothing, and what it did. */
+export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordinated = false) {
+  const clock = createFakeClock();
+  const { gateway: settings } = parseConfig(`gateway: { ${written} }`, 'g.yaml', {});
+  if (settings === undefined) throw new TypeError('the file has no gateway');
+  const done: string[] = [];
+  const lines: string[] = [];
+  const say = (_: object, line: string) => lines.push(line);
+  /** Addresses by the file of their namespace. */
+  const spaces = new Map<string, string>();
+  const world = {
+    pods: undefined as Pod[] | undefined,
+    annotations: new Map<string, Record<string, string>>(),
+    /** What the node knows of its pods' addresses, by uid, and for whom it was asked. */
+    addresses: new Map<string, string[]>(),
+    asked: [] as string[],
+    specs: {} as Record<string, unknown>,
+    /** The open ports, as `FILE PORT`. */
+    listening: new Set<string>(),
+    otherGateways: {} as OtherGateways,
+    /** The stage at which new fences are. */
+    stage: 'label' as Stage,
+    code: 'tool_failed',
+    /** What the last guard was told. */
+    start: undefined as FenceStart | undefined,
+    isPortTaken: false,
+    fails: undefined as string | undefined,
+  };
+  const podLists = createPodLists(clock);
+  const fences = new Set<Fence>();
+  const gateway = createGateway({
+    settings: () => settings,
+    isCoordinated,
+    node: 'node-1',
+    appNamings: kept,
+    cluster: () =>
+      world.pods === undefined
+        ? undefined
+        : { pods: world.pods, annotations: world.annotations, specs: world.specs, otherGateways: world.otherGateways },
+    namespaces: {
+      find: (addresses) => [...spaces].find(([, address]) => addresses.includes(address))?.[0],
+      has: (file) => spaces.has(file),
+    },
+    addresses: {
+      addressesOf: (uid) => world.addresses.get(uid) ?? [],
+      pollFor: (uids) => world.asked.push(...uids),
+      ownersOf: async ({ addresses }) =>
+        [...world.addresses].flatMap(([uid, given]) => (given.some((one) => addresses.includes(one)) ? uid : [])),
+    },
+    listens: (file, port) => world.listening.has(`${file} ${port}`),
+    podLists,
+    rings: { add: (fence) => fences.add(fence), remove: (fence) => fences.delete(fence) },
+    clock,
+    log: { info: say, warn: say } as unknown as Log,
+    async guard(file, fences, { starts }) {
+      [world.start] = starts.values();
+      if (world.fails !== undefined) throw new StartError(world.code, world.fails);
+      done.push(`open ${file} ${fences.map(({ cluster }) => cluster).join()}`);
+      const { isPortTaken } = world;
+      return {
+        ...fakeGuard(file, isPortTaken ? [] : fences, done, podLists, world.stage),
+        interceptedPorts: isPortTaken ? [7946] : undefined,
+        isOutdated: () => world.isPortTaken !== isPortTaken,
+      };
+    },
+  });
+  t.teardown(() => gateway.stop());
+  /** What was done because of a change. */
+  const after = async (change: () => void) => {
+    done.length = 0;
+    change();
+    gateway.refresh();
+    await clock.pass(1);
+    return [...done];
+  };
+  const podIndex = createPodIndex({ warn: say } as unknown as Log, clock);
+  const view = createGatewayView({ node: 'node-1', gateway, podIndex, watches: [], cluster: () => ({ why: '' }) });
+  const states = () => view.pods().map(({ name, state, why }) => `${name} ${state}${why ? `: ${why}` : ''}`);
+  return { clock, gateway, fences, spaces, world, lines, after, done, podLists, states, kept, view };
+}
+
+export const LEARNED = { label: Uint8Array.of(1), wire: 'own' } as const;
+
+function fakeGuard(
+  file: string,
+  configs: readonly FenceConfig[],
+  done: string[],
+  podLists: PodLists,
+  stage: Stage,
+): Omit<Guard, 'isOutdated'> {
+  const watches = configs.map(({ name, cluster }) => podLists.of(cluster).watch(() => done.push(`refresh ${name}`)));
+  const end = (how: string) => async () => {
+    for (const watch of watches) watch.stop();
+    done.push(`${how} ${file}`);
+  };
+  return {
+    fences: configs.map(
+      (config) =>
+        ({
+          config,
+          inspection: {},
+          app: { learned: LEARNED },
+          adoption: { machine: machineAt(stage).machine },
+        }) as Fence,
+    ),
+    reinstallRules: async () => {},
+    blockingError: () => undefined,
+    stop: end('leave'),
+    removeRulesAndStop: end('remove'),
+  };
+}
