@@ -162,6 +162,17 @@ t.test('every file of src keeps to the architecture', async (t) => {
   for (const file of FILES) t.strictSame(faults(file, readFileSync(file, 'utf8')), [], path.relative(SRC, file));
 });
 
+t.test("no comment in src is wider than the formatter's line width", async (t) => {
+  const { lineWidth } = JSON.parse(readFileSync(path.join(ROOT, 'biome.json'), 'utf8')).formatter;
+  const isWideComment = (line: string) => line.length > lineWidth && /^\s*(\/\/|\/?\*)/.test(line);
+  const wide = FILES.filter((file) => /\.tsx?$/.test(file)).flatMap((file) =>
+    readFileSync(file, 'utf8')
+      .split('\n')
+      .flatMap((line, i) => (isWideComment(line) ? `${path.relative(ROOT, file)}:${i + 1}` : [])),
+  );
+  t.strictSame(wide, []);
+});
+
 t.test('every module of src has its place in the order', async (t) => {
   t.strictSame([...new Set(FILES.map(moduleOf))].sort(), [...MODULES].sort());
 });
