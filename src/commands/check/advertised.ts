@@ -25,9 +25,10 @@ interface Advertiser {
 }
 
 /**
- * Another address may still reach the pod through NAT. It therefore counts as wrong only if no other host can dial it,
- * if another member also advertises it, or if the member lists only itself. `listed` holds the ring's members that are
- * not proven to be foreign. `podCount` is the number of its pods that may gossip.
+ * Evaluates the members that advertise an address other than their pod's. Such an address may still reach the pod
+ * through NAT. It therefore counts as wrong only if no other host can dial it, if another member also advertises it, or
+ * if the member lists only itself. `listed` holds the ring's members that are not known to be foreign. `podCount` is
+ * the number of the ring's pods that may gossip.
  */
 export function judgeAdvertised(
   readers: readonly Reader[],

@@ -112,8 +112,8 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
     ? await optional('ClusterRoleBindings (they reveal deleted gateways)', listAll(api, [INSTALLATIONS]))
     : [];
   const installation = installations?.[0];
-  // Apps that may not gossip at all are reported as strays instead. Otherwise they would make the result permanently
-  // unknown.
+  // Apps that may not gossip at all are not read, and are only listed as unchecked pods with a gossip port (strays.ts).
+  // Otherwise they would make the result permanently unknown.
   const readable = gateway.selector === undefined ? pods.filter((pod) => !knownAppOf(pod)?.mayNotGossip) : pods;
   const watched = withNamespaces(readable, namespaces);
   const survey = surveyPods(watched, gateway);

@@ -15,7 +15,7 @@ import { type CheckedRing, type Peer, peerKey, peersOf, podsOf } from './rings.t
 
 export interface Facts {
   readonly rings: readonly CheckedRing[];
-  /** Keyed by `peerKey`. Pods that are not running have no entry. */
+  /** What was read from each pod, keyed by `peerKey`. Pods that are not running have no entry. */
   readonly readings: ReadonlyMap<string, Reading>;
   /** The pods outside all rings that `lookUpOtherPods` found. */
   readonly otherPods: readonly Pod[];
@@ -35,7 +35,7 @@ export interface Facts {
 export interface Reader extends Peer {
   readonly ring: CheckedRing;
   readonly app: AppName;
-  /** Keyed by `memberText`. */
+  /** The members that this peer lists, keyed by `memberText`. */
   readonly members: ReadonlyMap<string, ListedMember>;
   /** The entries of `members` that represent this pod, keyed by `memberText`. */
   readonly selves: ReadonlyMap<string, ListedMember>;

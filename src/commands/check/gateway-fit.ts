@@ -18,14 +18,19 @@ export interface Node extends NodeDescription {
 
 export interface GatewayFit {
   /**
-   * `partly`: some members would get no fence. `unknown`: the nodes could not be read, or a node's platform is not
-   * known to work.
+   * Whether gateways can run on the nodes that have running members, or on all nodes if no member runs. The first value
+   * that applies wins:
+   * - `installed`: gateways are already installed.
+   * - `no`: no member would get a fence.
+   * - `unknown`: the nodes could not be read, or a node's platform is not known to work.
+   * - `partly`: some members would get no fence.
+   * - `yes`: none of the above.
    */
   readonly fit: 'installed' | 'yes' | 'partly' | 'no' | 'unknown';
   /** Why members would get no fence. */
   readonly obstacles: readonly string[];
   readonly notes: readonly string[];
-  /** The shell command that installs the gateways, or null if there is nothing to install. */
+  /** The shell command that installs the gateways. Null if `fit` is `installed` or `no`. */
   readonly install: string | null;
 }
 

@@ -21,9 +21,9 @@ import type { PodClient, PodSession } from './pod-client.ts';
 import { type ReadPod, TIME_IS_OVER, whyUnread } from './read-pod.ts';
 import { type CheckedRing, podsOf } from './rings.ts';
 
-/** A hash ring of 500 instances with 512 tokens each takes about 3 MB. */
+/** The limits for reading one hash ring. With 500 instances of 512 tokens each, it takes about 3 MB. */
 const LIMITS: PageLimits = { maxMs: 5_000, maxBytes: ANSWER_MAX_BYTES };
-/** The apps have up to ten hash rings. */
+/** The maximum number of keys to read. The apps have up to ten hash rings. */
 const KEYS_MAX = 32;
 /**
  * How many members to try for the hash rings, and how many components to try for the page that can forget an instance.

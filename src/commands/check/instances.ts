@@ -27,7 +27,10 @@ import { someOf } from './some-of.ts';
 
 export interface HashRing extends ListedHashRing {
   readonly instances: readonly Instance[];
-  /** The page that can forget its instances. It is looked up only if an instance has neither a member nor a pod. */
+  /**
+   * The app's HTTP page on which instances of this hash ring can be forgotten. It is looked up only if an instance has
+   * neither a member nor a pod.
+   */
   readonly page: RingPage | undefined;
   /** Whether no instance has a recent heartbeat, and no component shows the key on a page. */
   readonly isUnused: boolean;
@@ -37,7 +40,7 @@ export interface HashRings {
   readonly rings: readonly HashRing[];
   /** The current time according to the queried member, in Unix seconds. */
   readonly nowS: number;
-  /** Set if some of them could not be read. */
+  /** The reason, if some hash rings could not be read. */
   readonly whyUnread: string | undefined;
   readonly partitionRings: readonly PartitionRing[];
   readonly whyPartitionsUnread: string | undefined;
@@ -52,7 +55,7 @@ export interface InstanceFacts extends HashRings, AddressFacts {
    * also looks dead, and a foreign member would restore its instance.
    */
   readonly areMembersWrong: boolean;
-  /** Returns the other ring or pod that the instance is proven to belong to. */
+  /** Returns the other ring or pod that the instance is known to belong to (owners.ts). */
   ownerOf(instance: Instance): string | undefined;
   /** The kubectl invocation to use in printed commands. */
   readonly kubectl: string;

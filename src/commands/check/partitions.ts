@@ -15,7 +15,7 @@ import { someOf } from './some-of.ts';
 
 const SEE_MANUAL = 'See docs/oncall/partition-rings.md.';
 
-/** `foreignMembers` is the subset of `facts.members` that is proven to belong to another ring. */
+/** `foreignMembers` is the subset of `facts.members` that is known to belong to another ring. */
 export function partitionVerdict(
   facts: InstanceFacts,
   foreignMembers: ReadonlySet<ListedMember>,
@@ -34,7 +34,7 @@ export function partitionVerdict(
     pods: facts.pods,
     nowS: facts.nowS,
   });
-  // An owner that is cut off, or in the other half of a split ring, only looks dead.
+  // If a partition's owner is cut off, or in the other half of a split ring, it looks dead although it is alive.
   const unowned = areMembersWrong ? [] : problems.unowned;
   const failing = unowned.filter(({ failsQueries }) => failsQueries);
   const inactive = unowned.filter(({ failsQueries }) => !failsQueries);

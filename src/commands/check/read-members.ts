@@ -30,7 +30,7 @@ function mainPort(ports: readonly number[]): number | undefined {
 }
 
 export class MemberReader {
-  /** Keyed by `peerKey`. Pods that are not running have no entry. */
+  /** What was read from each pod, keyed by `peerKey`. Pods that are not running have no entry. */
   readonly readings = new Map<string, Reading>();
   readonly #client: PodClient;
   readonly #onProgress: (read: number, total: number) => void;

@@ -22,7 +22,8 @@ import type { Peer } from './rings.ts';
 export type AppName = 'dskit' | 'alertmanager' | 'cortex_alertmanager';
 
 /**
- * `sibling`: the pod might not be a member. `second_port`: the pod is also a member of another ring, on another port.
+ * `sibling`: the pod is in the members' release, but might not be a member. `second_port`: the pod is also a member of
+ * another ring, on another port.
  */
 export type Role = 'member' | 'sibling' | 'second_port';
 
@@ -52,8 +53,8 @@ export interface UnreadPod {
 }
 
 /**
- * A list of 10,000 members takes about 2.5 MB. Many pods are queried concurrently, so a higher limit could exhaust
- * memory.
+ * The limits for reading one page. A list of 10,000 members takes about 2.5 MB. Many pods are queried concurrently, so
+ * a higher limit could exhaust memory.
  */
 const PAGE_LIMITS: PageLimits = { maxMs: 5_000, maxBytes: 4 * 1024 * 1024 };
 

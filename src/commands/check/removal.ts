@@ -74,9 +74,9 @@ function readInstallation(object: unknown): Installation {
 }
 
 /**
- * A ring splits if its rules are removed on only some nodes, and pods start many seconds apart. The pods therefore wait
- * at first. Once all have responded, they are given the same time at which to remove their node's rules. `kubectl` is
- * the kubectl invocation to use.
+ * Builds the removal commands. A ring splits if its rules are removed on only some nodes, and the removal pods start
+ * many seconds apart. So the pods first wait. Once all have responded, they all receive the same time at which to
+ * remove their node's rules. `kubectl` is the kubectl invocation to use.
  */
 export function removalOf(installation: Installation | undefined, nodes: readonly Node[], kubectl: string): Removal {
   const { namespace = NAME, image, netnsDir, pullSecrets = [] } = installation ?? {};

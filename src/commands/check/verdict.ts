@@ -191,7 +191,7 @@ function judgeStore(
 /**
  * Classifies the running pods that returned no member list. An unresponsive pod counts as unread, because it may be a
  * member that is cut off. A pod that definitely has no such page counts as unread only if a member lists it. Otherwise
- * it is a sibling such as a cache, or a component that never loads memberlist.
+ * it is another pod of the release, such as a cache, or a component that never loads memberlist.
  */
 function silentPods(
   ring: CheckedRing,

@@ -107,7 +107,7 @@ export class EmbeddedMember implements ExchangeHost {
     return pushPull(to, true, this);
   }
 
-  /** Broadcasts its leave for at most `timeoutMs`, then stops. */
+  /** Announces that this member is leaving, for at most `timeoutMs`, and then stops. */
   async leave(timeoutMs: number): Promise<void> {
     await within(this.table.leave(), timeoutMs);
     await this.stop();

@@ -20,7 +20,7 @@ const SUMMARY_MS = 10_000;
 const FORM_TIMEOUT_MS = 10_000;
 /** How long rings without fences may take to merge. */
 const MERGE_TIMEOUT_MS = 20_000;
-/** How many dials are printed. Later ones appear only in the summary's count. */
+/** How many connection attempts are printed. Later ones appear only in the summary's count. */
 const DIALS_TOLD_MAX = 3;
 
 /** What the fences have rejected so far. */

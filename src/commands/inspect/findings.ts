@@ -15,7 +15,7 @@ const TUPLES_MAX = 100_000;
 
 const FINDINGS_MAX = 10_000;
 
-/** The first evidence of each label. */
+/** For each cluster label, the first frame in which it was seen. */
 type FirstSeen = Map<LabelText, Evidence>;
 
 /** The addresses at which gossip has reported one member name as alive. */
@@ -43,7 +43,7 @@ export class Findings {
    */
   readonly #reached = new Map<string, FirstSeen>();
   readonly #answered = new Map<string, FirstSeen>();
-  /** The labels that a tuple was gossiped alive under. */
+  /** For each (name, address, port) tuple, the cluster labels under which gossip reported it as alive. */
   readonly #tuples = new Map<string, FirstSeen>();
   /** Keyed by label and member name. */
   readonly #places = new Map<string, Place>();
@@ -57,7 +57,10 @@ export class Findings {
     return [...this.#found.values()];
   }
 
-  /** `groups_met` observations come first, because a rolling restart may add many about changed names. */
+  /**
+   * Returns the observations. Those of the kind `groups_met` come first, because a rolling restart may add many about
+   * changed names.
+   */
   observations(): readonly Observation[] {
     return [...this.#observed.values()].sort(
       (a, b) => Number(b.kind === 'groups_met') - Number(a.kind === 'groups_met'),
@@ -74,7 +77,7 @@ export class Findings {
     this.#observed.delete(subject);
   }
 
-  /** Labels that a tuple was gossiped alive under. */
+  /** Returns the cluster labels under which gossip reported this name, address and port as alive. */
   labelsOf(tuple: Tuple): readonly LabelText[] {
     return [...(this.#tuples.get(tupleKey(tuple))?.keys() ?? [])];
   }

@@ -71,7 +71,9 @@ export function labelText(label: Uint8Array): LabelText {
 }
 
 interface KnownLabel {
-  /** A copy that frames share. A view would keep the capture's whole chunk alive in the ring's tables. */
+  /**
+   * A copy of the label, which frames share. A view would keep the capture's whole chunk alive in the ring's tables.
+   */
   readonly bytes: Uint8Array;
   readonly text: LabelText;
 }
@@ -172,7 +174,7 @@ export class Rings {
     );
   }
 
-  /** Members, keys and instances that were evicted. */
+  /** The number of members, keys and instances that were evicted. */
   evictions(): number {
     const counts = [...this.#rings.values()].flatMap(({ ring }) => Object.values(ring.evictions()));
     return counts.reduce((sum, count) => sum + count, 0);

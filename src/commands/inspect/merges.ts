@@ -40,7 +40,7 @@ type Handover = readonly [Sighting, Sighting];
 /** The maximum number of tracked names, and of tracked addresses. */
 const REMEMBERED_MAX = 100_000;
 
-/** A group with a single member is a joining member, not a ring. */
+/** The minimum size of a group that counts as a ring. A single member is merely joining. */
 const RING_MIN_MEMBERS = 2;
 const NAMES_SHOWN = 4;
 
@@ -178,8 +178,8 @@ function handoverBetween(one: readonly Member[], other: readonly Member[]): Hand
 }
 
 /**
- * Detects a reused address within one table. The previous owner's ring may reach the new owner before the new owner has
- * joined its own ring. The new owner's table then has two alive members at its address.
+ * Detects a reused address within one table. When a pod gets the address of another ring's member, that ring may reach
+ * the pod before the pod has joined its own ring. The pod's table then has two alive members at its address.
  */
 function handoverAtSender({ rows, evidence }: Table): Handover | undefined {
   const [one, other] = rows.filter((row) => row.isLiving && formatEndpoint(row) === evidence.from);

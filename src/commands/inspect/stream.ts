@@ -47,7 +47,10 @@ const NO_BYTES = new Uint8Array(0);
 /** A connection and its messages. memberlist opens one connection for each request and its response. */
 export class Exchange implements ConnectionSink {
   readonly connection: Connection;
-  /** Undefined when the connection began before the capture, or ended before its header was complete. */
+  /**
+   * The connection's transport and label. Undefined if the connection began before the capture, or ended before its
+   * header was complete.
+   */
   header: StreamHeader | undefined;
   /** The messages of each side. Undefined if they cannot be read, and for dskit's packet connections. */
   request: StreamSide | undefined;
@@ -205,7 +208,7 @@ class StreamSide {
   #reader: StreamReader | undefined;
   #shield: StreamShield | undefined;
   #pairs: KvReader | undefined;
-  /** For a push/pull: its rows so far, how many it announced, and how much of the budget they use. */
+  /** For a push/pull: its rows so far, how many rows it announced, and how much of the memory budget they use. */
   readonly #rows: TableRow[] = [];
   #rowsAnnounced: number | undefined;
   #rowBytes = 0;

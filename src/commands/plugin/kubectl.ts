@@ -8,7 +8,7 @@ import { KUBECTL_MAX_MS, missingPermission, spawnKubectl } from '../check/kubect
 import { flagsFor, type Target } from '../check/target.ts';
 import { failure } from './messages.ts';
 
-/** Enough for the gateway pods of 5,000 nodes. */
+/** The size limit of kubectl's output, which is enough for the gateway pods of 5,000 nodes. */
 const OUTPUT_MAX_BYTES = 256 * 1024 * 1024;
 const STDERR_MAX_LINES = 50;
 

@@ -10,7 +10,7 @@ import type { NetnsListener, NetworkNamespaces } from '../gateway/node/network-n
 import type { PodKernel } from '../gateway/node/pod-kernel.ts';
 import type { ConfigWatch } from '../run/reload.ts';
 
-/** Every `file` parameter is the path of a pod's network namespace, as returned by `Namespaces.find`. */
+/** Every `file` parameter is the path of a pod's network namespace, as returned by `NetworkNamespaces.find`. */
 export interface GatewayNode {
   /** The environment variables of the gateway's process. */
   readonly environment: NodeJS.ProcessEnv;

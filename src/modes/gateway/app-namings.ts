@@ -25,13 +25,16 @@ export interface AppRecord {
   readonly id: string;
   readonly naming: Naming;
   /**
-   * Set if a configured selector matches the app's pods directly. The record then only takes effect once the selector
-   * is removed.
+   * Set if a configured selector matches the app's pods directly. In that case, the record takes effect only once the
+   * selector is removed.
    */
   readonly isBySelector?: boolean;
   /** Whether the app's ring is above `observe`. */
   readonly isAdvanced: boolean;
-  /** The origin to give the app's siblings while none of its members is listed. It is not stored in the GossipRings. */
+  /**
+   * The origin (how a pod was discovered) for the app's siblings, which are its pods without the members' Kubernetes
+   * label. It is used while none of the members is listed, and is not stored in the GossipRings.
+   */
   readonly ofSiblings?: PodOrigin | undefined;
 }
 
@@ -121,8 +124,8 @@ export class AppNamings {
   }
 
   /**
-   * Rebuilds this gateway's own records from the current members. `advanced` contains only the rings that have a local
-   * fence whose stage is known.
+   * Rebuilds this gateway's own records from the current members. `advanced` tells whether each ring is above
+   * `observe`. It omits rings without a local fence whose stage is known.
    */
   update(
     apps: ReadonlyMap<string, readonly AppMember[]>,

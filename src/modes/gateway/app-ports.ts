@@ -39,8 +39,8 @@ export class AppPorts {
   #runningSinceMs: number | undefined;
   #notReadyAtMs = Number.NEGATIVE_INFINITY;
   /**
-   * Whether the pod is a sibling that is not ready, or became ready only recently. A pod without a readiness probe is
-   * ready before its app listens.
+   * Whether the pod is a sibling (a possible member from the same release) that is not ready, or became ready only
+   * recently. Recently ready pods count because a pod without a readiness probe is ready before its app listens.
    */
   #isStarting = false;
   #nextCheckMs = 0;
@@ -83,8 +83,8 @@ export class AppPorts {
   }
 
   /**
-   * Whether the pod is a sibling that has not been seen listening on any of its rings' ports. Such a pod is not a
-   * member.
+   * Whether the pod was selected only as a sibling (a possible member from the same release), and has not been seen
+   * listening on any of its rings' ports. Such a pod is not a member.
    */
   isNonMemberSibling({ origin }: PodFacts): boolean {
     return origin?.siblingOf?.every(({ port }) => this.#isOpen.get(port) !== true) ?? false;
@@ -101,10 +101,10 @@ export class AppPorts {
 
   /**
    * Returns the plan without the fences that the pod does not need:
-   * - A sibling gets a fence only once it listens on the gossip port.
+   * - A sibling (a possible member from the same release) gets a fence only once it listens on the gossip port.
    * - A pod of a known app gets its fence immediately. It loses the fence if it becomes ready without listening, as a
    *   single Alertmanager does.
-   * - An explicitly selected pod keeps its fence, and so does a pod of an app that has idle components.
+   * - An explicitly selected pod keeps its fence, and so does a pod of an app with components that never gossip.
    *
    * `isAdvanced` is true if the pod's ring is above `observe`.
    */

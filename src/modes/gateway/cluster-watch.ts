@@ -51,10 +51,13 @@ interface ClusterWatchOptions {
   readonly history: Pick<PodHistory, 'restore' | 'previous'>;
   /** How each app's ring was named, which is also stored in the pod file. */
   readonly appNamings: Pick<AppNamings, 'restore' | 'setFromGossipRings' | 'list' | 'needsDiscoveryWatch'>;
-  /** The Helm release of this gateway. Like `ringObjects`, it is undefined unless the chart installed the gateway. */
+  /**
+   * The Helm release of this gateway. This field and `gossipRings` are undefined unless the chart installed the
+   * gateway.
+   */
   readonly installation?: { readonly namespace: string; readonly release: string } | undefined;
   readonly gossipRings?: GossipRingView | undefined;
-  /** Called when the result of `known` may have changed. */
+  /** Called when the result of `snapshot` may have changed. */
   onChange(): void;
   /** Called with a one-line reason when the pods cannot be watched, and with undefined once the watch recovers. */
   onProblem(why: string | undefined): void;
@@ -63,9 +66,9 @@ interface ClusterWatchOptions {
 export interface ClusterWatch {
   /** Undefined until the pods and namespaces have been listed completely. */
   snapshot(): ClusterSnapshot | undefined;
-  /** Whether `known` reflects the current state of the API server. */
+  /** Whether `snapshot` reflects the current state of the API server. */
   isCurrent(): boolean;
-  /** Must be called whenever `ringObjects` or `kept` has changed. */
+  /** Must be called whenever the content of the options `gossipRings` or `appNamings` has changed. */
   notifyChanged(): void;
   /** The pods that the previous gateway stored in the pod file. */
   readonly previousPods: ClusterSnapshot['pods'];
@@ -111,8 +114,8 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
     isSyncedOrForbidden(services)
       ? services.objects().filter(({ ports }) => ports.length > 0)
       : (podFile?.atStart?.services ?? []);
-  // Startup does not wait for this watch either. Without it, a pod of another ring is recognised only if it is
-  // selected.
+  // Startup does not wait for the EndpointSlice watch. Until that watch has synced, a pod of another ring is recognised
+  // only if the gateway selects it.
   const endpoints = createEndpointWatch({
     ...watchOptions,
     isGossipPort: (port) => isGossipPort(port, settings.ports),
@@ -258,7 +261,7 @@ function isSyncedOrForbidden(watch: Watch<unknown>): boolean {
   return watch.synced() || watch.isForbidden();
 }
 
-/** Returns a callback that logs each new failure of the component `about`, and its recovery. */
+/** Returns a callback that logs each new failure of `component`, and its recovery. */
 export function createProblemLogger(
   log: Pick<Log, 'info' | 'warn'>,
   component: string,

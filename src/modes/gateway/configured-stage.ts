@@ -38,10 +38,10 @@ type StageSettings = Pick<FenceConfig, 'stage' | 'goal' | 'ownStage' | 'birthSta
 /**
  * Converts a configured stage into fence settings.
  *
- * Settings reach the nodes at different times, so a stage that is configured for a whole ring is only a target stage. A
- * pod's annotation sets that fence's own stage. So does every stage on a gateway that the chart did not install,
- * because no leader coordinates it. A ring that was only discovered automatically (unasked-rings.ts) never starts above
- * `observe`.
+ * Settings reach the nodes at different times, so a stage that is configured for a whole ring is only a target, to
+ * which the leader moves the fences. A pod's annotation sets that fence's stage directly. If the chart did not install
+ * the gateway there is no leader, so every configured stage applies directly. A ring that was only discovered
+ * automatically (discovered-rings.ts) never starts above `observe`.
  */
 export function stageSettings(
   { stage, source }: ConfiguredStage,

@@ -15,7 +15,10 @@ interface SharedSettings {
   readonly annotated: RingSettings;
 }
 
-/** Drops label modes that are configured for many rings at once, if they would make `observe` impossible. */
+/**
+ * Drops the label modes (whether the app and the network traffic carry a cluster label) that are configured for many
+ * rings at once, if they would make `observe` impossible.
+ */
 export function settingsForDiscoveredRing(configured: SharedSettings): SharedSettings {
   const { gateway, entries, annotated } = configured;
   const sample = fenceFileOf(gateway, entries, [annotated], { name: 'pod', cluster: 'ring', port: 1 });

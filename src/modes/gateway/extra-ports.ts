@@ -77,7 +77,7 @@ function namePrefix(port: number): string {
 
 /**
  * Explains an uncovered port and how to fence it, in sentences without the final full stop. `annotated` is the list of
- * ports that the annotation already has, and `how` returns the instruction for setting the annotation.
+ * ports that the annotation already has, and `instructionFor` returns the instruction for setting the annotation.
  */
 export function uncoveredPortAdvice(
   { port, isWan }: UncoveredPort,

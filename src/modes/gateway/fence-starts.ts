@@ -26,7 +26,7 @@ export interface FenceStarts {
 /**
  * Returns the configuration and the startup facts of each planned fence.
  *
- * A stage from an annotation is left out of the configuration, and `takeLiveSettings` requests it afterwards. The
+ * A stage from an annotation is left out of the configuration, and `applyLiveSettings` requests it afterwards. The
  * ring's running fences may have refused that stage, and a new fence that started at it would be cut off. A fence also
  * inherits what the fence that it replaces has learned about the app's cluster label.
  */
@@ -51,9 +51,9 @@ export function fenceStarts(planned: readonly FenceConfig[], facts: PodStartFact
 /**
  * Returns what the replaced fence has learned about the app's cluster label.
  *
- * At `accept`, a fence keeps sending in its app's previous label mode, for the sake of members without a fence. That
- * state is reset if the ring's label has changed. A ring adopts its apps' label only if it has no unfenced members, and
- * its fences at `observe` need frames in the mode that the apps use now.
+ * At `accept`, a fence keeps sending frames with or without a label as its app previously did, for the sake of members
+ * without a fence. That state is reset if the ring's label has changed: a ring adopts its apps' label only if it has no
+ * unfenced members, and its fences at `observe` need frames in the form that the apps use now.
  */
 function inheritedLabel({ app: { learned }, config }: Fence, plan: FenceConfig): LearnedLabel | undefined {
   if (learned === undefined || sameBytes(config.label, plan.label)) return learned;

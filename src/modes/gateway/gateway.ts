@@ -1,6 +1,6 @@
 /**
  * Plans the fences of this node's pods, and updates the plans as pods, settings and network namespaces change.
- * pod-keeper.ts carries out the plan of each pod.
+ * pod-reconciler.ts carries out the plan of each pod.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -94,8 +94,8 @@ export function createGateway(options: GatewayOptions): Gateway {
   const byApp = new LiveGroups<CachedMember>(appOfMember);
   const byRing = new LiveGroups<CachedMember>(({ rings = [] }) => rings.map(({ cluster }) => cluster));
   /**
-   * The pods to which a join through a ClusterIP may be forwarded, by namespace. Siblings are excluded, because they
-   * may not listen on the gossip port.
+   * The pods to which a join through a ClusterIP may be forwarded, by namespace. Siblings (possible members from the
+   * same release) are excluded, because they may not listen on the gossip port.
    */
   const joinTargets = new LiveGroups<CachedMember>(({ pod, origin }) => (origin?.siblingOf ? [] : pod.namespace));
   let selected: readonly CachedMember[] = [];
@@ -154,7 +154,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       const members = byRing.all.get(ring);
       if (members === undefined) {
         isFencedFromStartByRing.delete(ring);
-        // A ring that was refused because of the namespace's limit may fit now.
+        // This ring is gone, so a ring that was refused by the limit on rings per namespace may fit now.
         refresh();
       } else isFencedFromStartByRing.set(ring, isFencedFromStart(members, isFencedFromStartByRing.get(ring) === true));
     }

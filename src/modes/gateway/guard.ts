@@ -30,8 +30,8 @@ import { deferStartLog } from './start-log.ts';
 const OWNER = { fence: 'ringfence-gateway' };
 
 /**
- * The minimum interval between two installations of a pod's rules. It doubles for as long as the kernel fallback stays
- * unavailable, for example because the kernel lacks the required modules.
+ * The minimum interval between two installations of a pod's rules. It doubles for as long as the kernel fallback (the
+ * rules that handle gossip while a fence is down) stays unavailable, for example because kernel modules are missing.
  */
 const REINSTALL_INTERVAL_MS = 30_000;
 const REINSTALL_INTERVAL_MAX_MS = 3_600_000;
@@ -84,7 +84,7 @@ export interface Guard {
   blockingError(): StartError | undefined;
   /** Stops the fences and releases the namespace, but leaves the rules in place. */
   stop(): Promise<void>;
-  /** Like `leave`, but removes the rules first, so that the app keeps gossiping without a fence. */
+  /** Like `stop`, but removes the rules first, so that the app keeps gossiping without a fence. */
   removeRulesAndStop(): Promise<void>;
 }
 
@@ -130,8 +130,8 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
     const hasKernelFallback = fences.every(({ path }) => path.hasHold?.());
     if (hasKernelFallback) reinstallBackoff.reset();
     if (hasKernelFallback || isStopped || pendingRuleChange !== undefined || env.clock.now() < reinstallAtMs) return;
-    // Leave the rules alone while a second gateway fences this pod, because in a rollback that gateway is the one that
-    // stays.
+    // Leave the rules alone while a second gateway fences this pod. In a rollback, the second gateway is the one that
+    // keeps running.
     pendingRuleChange = hasSecondGateway(fences).then((isShared) => (isShared ? undefined : install()));
     await pendingRuleChange.finally(() => {
       pendingRuleChange = undefined;

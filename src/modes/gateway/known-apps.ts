@@ -17,7 +17,10 @@ export const COMPONENT_LABEL = 'app.kubernetes.io/component';
 export const MEMBER_LABEL = { key: 'app.kubernetes.io/part-of', value: 'memberlist' } as const;
 
 export interface KnownApp extends Pick<GatewayFile, 'ports' | 'cluster'> {
-  /** The value of APP_LABEL on the app's pods. All rows with a name share one watch; every other row needs its own. */
+  /**
+   * The value of APP_NAME_LABEL on the app's pods. All rows with a name share one pod watch. Each row without a name
+   * needs its own watch.
+   */
   readonly name?: string;
   /**
    * A selector for the members' other Kubernetes labels. It must require every label that the `cluster` template uses.
@@ -29,8 +32,8 @@ export interface KnownApp extends Pick<GatewayFile, 'ports' | 'cluster'> {
    */
   readonly mayNotGossip?: true;
   /**
-   * Set if some of the app's components never open the gossip port. Their pods keep their fences, so that they are
-   * recognised as idle pods.
+   * Set if some of the app's components never open the gossip port. Their pods keep their fences, so that they can be
+   * reported as idle (running, but not gossiping).
    */
   readonly hasIdlePods?: true;
   /** The revision of the table that added the row. Unset for revision 1. */
@@ -140,7 +143,7 @@ export const KNOWN_APPS: readonly KnownApp[] = [
  */
 export const TABLE_REVISION = Math.max(...KNOWN_APPS.map(({ since = 1 }) => since));
 
-/** Returns the values of APP_LABEL that `rows` use, plus those of the charts that set MEMBER_LABEL. */
+/** Returns the values of APP_NAME_LABEL that `rows` use, plus those of the charts that set MEMBER_LABEL. */
 export function appNamesOf(rows: readonly KnownApp[]): readonly string[] {
   return [...new Set(['cortex', 'loki', 'mimir', ...rows.flatMap(({ name }) => name ?? [])])].sort();
 }
@@ -173,7 +176,7 @@ export function releaseAppKeyOf({ namespace, labels }: Pick<Pod, 'namespace' | '
 }
 
 /**
- * Like `installationOf`, but also returns a key for known apps that have no release label. Undefined for other pods
+ * Like `releaseAppKeyOf`, but also returns a key for known apps that have no release label. Undefined for other pods
  * without that label.
  */
 export const appIdOf = memoize((pod: Pod): string | undefined => {

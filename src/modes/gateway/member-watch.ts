@@ -2,9 +2,10 @@
  * Watches the pods that may be members (selection.ts). Every node runs a gateway, so watching all pods would be too
  * expensive. Instead, the API server filters them by their Kubernetes labels.
  *
- * Without a configured selector there is one watch for LABELLED, one for each entry of KNOWN, and up to two for the
- * siblings of other apps. With a selector there is one watch for each of its entries. All watches are repeated for each
- * entry of `gateway.namespaces`.
+ * Without a configured selector there is one watch for MEMBER_SELECTORS, one for each entry of KNOWN_APP_SELECTORS, and
+ * up to two for the siblings of other apps. A sibling is a pod of a member's Helm release that lacks the members'
+ * Kubernetes label. With a selector there is one watch for each of its entries. All watches are repeated for each entry
+ * of `gateway.namespaces`.
  */
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
@@ -46,8 +47,8 @@ const KNOWN_APP_SELECTORS = [
 export const SIBLING_VALUES_MAX = 200;
 
 /**
- * The Kubernetes label values that identify the siblings that KNOWN does not cover: the names of other apps, and the
- * releases of members without an app name.
+ * The Kubernetes label values that identify the siblings that KNOWN_APP_SELECTORS does not cover: the names of other
+ * apps, and the releases of members without an app name.
  */
 interface SiblingValues {
   readonly names: readonly string[];
@@ -77,7 +78,7 @@ function selectorsOf({ names, releases }: SiblingValues): readonly string[] {
   return [...(names.length > 0 ? [byNames(names)] : []), ...(releases.length > 0 ? [byReleases(releases)] : [])];
 }
 
-/** Merges the results of the watches. A pod whose Kubernetes labels change briefly appears in two of them. */
+/** Merges the results of the watches. When a pod's Kubernetes labels change, the pod briefly appears in two watches. */
 function mergePods(labelled: readonly Pod[], others: readonly Pod[]): readonly Pod[] {
   const rest = new Map(others.filter((pod) => !hasMemberLabel(pod)).map((pod) => [pod.uid, pod]));
   if (rest.size > 0) for (const { uid } of labelled) rest.delete(uid);
@@ -101,8 +102,8 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
   let isUpdateQueued = false;
   let values = NO_VALUES;
   /**
-   * The last watch is the one for the current `values`. The previous watch keeps running until the last has listed its
-   * pods.
+   * The watches for sibling pods. The last one uses the current `values`. The previous one keeps running until the last
+   * one has listed its pods.
    */
   let siblings: readonly PodWatch[] = [];
 

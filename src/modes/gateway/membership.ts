@@ -28,8 +28,8 @@ export interface Failure {
 }
 
 /**
- * Returns the pod's rings, or why they cannot be determined. `settings` gives the names under which error messages
- * refer to the two settings.
+ * Returns the pod's rings, or why they cannot be determined. `settings` gives the names that error messages use for the
+ * port setting and the ring name setting.
  */
 export function findMemberships(
   pod: Pod,
@@ -79,14 +79,14 @@ export function findMemberships(
 
 /**
  * Returns the pod's gossip ports. A pod does not have to list its ports, so if no listed port matches, the numeric
- * entries of `wanted` are used anyway.
+ * entries of `portPatterns` are used anyway.
  */
 export function gossipPorts(pod: Pod, portPatterns: GatewayFile['ports']): readonly number[] {
   const listed = listedPorts(pod, portPatterns);
   return listed.length > 0 ? listed : [...new Set(portPatterns.filter((one) => typeof one === 'number'))];
 }
 
-/** Returns the container ports that match `wanted`. */
+/** Returns the container ports that match `portPatterns`. */
 export function listedPorts(pod: Pod, portPatterns: GatewayFile['ports']): readonly number[] {
   const listed = pod.containers.flatMap(({ ports }) =>
     ports.filter((one) => isGossipPort(one, portPatterns)).map(({ port }) => port),
@@ -94,7 +94,7 @@ export function listedPorts(pod: Pod, portPatterns: GatewayFile['ports']): reado
   return [...new Set(listed)];
 }
 
-/** Whether a port of a container or Service matches `wanted`, by number or by name. */
+/** Whether a port of a container or Service matches `portPatterns`, by number or by name. */
 export function isGossipPort({ name, port }: ContainerPort, portPatterns: GatewayFile['ports']): boolean {
   return portPatterns.some((one) => (typeof one === 'number' ? one === port : matchesName(one, name)));
 }

@@ -59,8 +59,8 @@ function selectorKeysOf(ring: RingSurvey, rings: readonly RingSurvey[], gateway:
 }
 
 /**
- * Returns the Kubernetes labels `keys` with the values that all members share. Undefined if a value differs or is
- * missing, or if `keys` is empty.
+ * Returns the Kubernetes labels with the given `keys`, if all members have the same values for them. Undefined if a
+ * value differs or is missing, or if `keys` is empty.
  */
 function commonLabels(
   members: readonly SurveyedMember[],

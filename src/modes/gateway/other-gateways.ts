@@ -76,8 +76,8 @@ export function watchOtherGateways(
     return watch;
   };
   const others = open(`${RELEASE_LABEL},${RELEASE_LABEL}!=${release}`, []);
-  // A gateway of an earlier release causes fences to be removed, so only pods in the gateways' own namespace are
-  // trusted.
+  // Detecting a gateway of an earlier release causes fences to be removed. So for that purpose, only pods in the
+  // gateways' own namespace are trusted.
   const earlier = open(`${RELEASE_LABEL}=${release},${REVISION_LABEL}!=${TABLE_REVISION}`, [namespace]);
   const watches = [others, earlier];
   return {

@@ -12,7 +12,7 @@ export interface Placement {
 }
 
 /**
- * Returns the path of a pod's network namespace. The pod keeps its `present` namespace until that disappears, or until
+ * Returns the path of a pod's network namespace. The pod keeps its `current` namespace until that disappears, or until
  * the pod gets new addresses that are found in another namespace.
  */
 export function netnsPathOf(

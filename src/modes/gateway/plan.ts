@@ -32,7 +32,10 @@ export interface PodOrigin {
   readonly hasAppName?: true;
   /** Why a pod of a known app gets no ring, phrased to follow the pod's name. */
   readonly whySkipped?: string;
-  /** Set together with `whySkipped` while gateways are running whose table does not include the app. */
+  /**
+   * Set together with `whySkipped` while older gateways are running whose table of known apps does not include this
+   * app.
+   */
   readonly isSuspended?: true;
   /**
    * Why the pod may already belong to another ring, phrased to follow the pod's name. Its own ring then stays at
@@ -286,7 +289,7 @@ export function hasSidecar({ containers }: Pod): boolean {
 
 /**
  * Returns one fence per ring, in the format of the configuration file. `isDiscovered` specifies, for each ring, whether
- * the rules in unasked-rings.ts apply.
+ * the rules in discovered-rings.ts apply.
  */
 function fenceFilesOf(
   pod: Pod,
@@ -303,7 +306,8 @@ function fenceFilesOf(
   const fences = rings.map(({ port, cluster, entries, isExtra }, i) => {
     // The state file and the metrics are keyed by fence name, so adding an extra ring must not rename the other fences.
     const name = `${pod.namespace}/${pod.name}${hasSeveral || isExtra ? `:${port}` : ''}`;
-    // Annotations that describe the app's transport and label mode do not apply to an extra ring.
+    // An extra ring (from `extra-ports`) ignores the annotations that describe the app's transport and whether its
+    // traffic carries a cluster label.
     const forRing = (settings: RingSettings) => (isExtra ? { ...settings, app: undefined, wire: undefined } : settings);
     const spec = withoutLabels(specOf(cluster) ?? {});
     const written = { gateway, entries, annotated: forRing(ringSettingsOf(annotations)) };

@@ -20,7 +20,7 @@ const WRITE_DELAY_MS = 10_000;
 const REWRITE_INTERVAL_MS = 60 * 60 * 1_000;
 /** The maximum age of a usable file. After that, too many of its addresses have been reused by other pods. */
 const AGE_MAX_MS = 24 * 60 * 60 * 1_000;
-/** For comparison, 20,000 pods take about 12 MB. */
+/** The size limit of the file. For comparison, 20,000 pods take about 12 MB. */
 const FILE_MAX_BYTES = 64 * 1024 * 1024;
 
 export interface ClusterSnapshot {
@@ -43,7 +43,7 @@ export interface ClusterSnapshot {
    * write them.
    */
   readonly previous?: readonly PodAddresses[];
-  /** How each app's ring was named (kept-apps.ts). Set only in the file. Earlier releases do not write it. */
+  /** How each app's ring was named (app-namings.ts). Set only in the file. Earlier releases do not write it. */
   readonly kept?: readonly AppRecord[];
   /** Undefined if the gateway was not installed by the Helm chart. */
   readonly otherGateways?: OtherGateways;
@@ -83,8 +83,8 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
     if (cluster === undefined || isDiscarded) return;
     const annotations = Object.fromEntries(cluster.annotations);
     const pods = cluster.pods.map((pod) => (options.isSelected(pod) ? pod : markOptedOut(pod)));
-    // These two keys are not stored. An earlier release rejects a spec that has them, and they only apply while the API
-    // server is reachable.
+    // The keys `needsListing` and `installation` are not stored. An earlier release rejects a spec that has them, and
+    // they only apply while the API server is reachable.
     const stored = (spec: unknown) => ({ ...fieldsOf(spec), needsListing: undefined, installation: undefined });
     const specs =
       cluster.specs && Object.fromEntries(Object.entries(cluster.specs).map(([name, spec]) => [name, stored(spec)]));

@@ -20,11 +20,11 @@ export interface SelectedPod {
 export interface PodHistory {
   readonly directory: PodDirectory;
   /**
-   * Restores previous addresses from the pod file. Call it before `take`: first with the stored result of `previous`,
-   * then with the stored list of pods.
+   * Restores previous addresses from the pod file. Call it twice before `update`: first with the stored result of
+   * `previous`, then with the stored list of pods.
    */
   restore(pods: readonly PodAddresses[]): void;
-  /** Returns the most recent addresses at which each pod is no longer listed. */
+  /** Returns each pod's previous addresses: the last ones that it had and no longer has. */
   previous(): readonly PodAddresses[];
   /**
    * Applies the changes to the selected pods, and the full list of slices. A slice object that was also passed in the

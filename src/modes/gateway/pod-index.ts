@@ -38,7 +38,7 @@ export interface PodIndex {
   isPod(address: string): boolean;
   readonly directory: PodHistory['directory'];
   readonly history: Pick<PodHistory, 'restore' | 'previous'>;
-  /** Whether `take` has been called at least once. */
+  /** Whether `update` has been called at least once. */
   hasSynced(): boolean;
   /** Returns a one-line reason for each ring that may really be several rings. */
   doubts(): ReadonlyMap<string, string>;

@@ -59,7 +59,7 @@ export interface PodReconcilerOptions {
   readonly appNamings: Pick<AppNamings, 'get' | 'update'>;
 }
 
-/** The state that all PodKeepers of one node share. */
+/** The state that all PodReconcilers of one node share. */
 export interface SharedNodeState {
   /** The number of pods whose guards are currently being opened or replaced. */
   opening: number;
@@ -117,7 +117,10 @@ type PlannedPod = PodFacts & { readonly plan: PodPlan };
 interface DesiredState {
   readonly pod: Pod;
   readonly plan: PodPlan;
-  /** Whether the pod is a sibling that does not listen on a gossip port. The status omits such pods. */
+  /**
+   * Whether the pod is only a possible member from the same release (a sibling), and does not listen on a gossip port.
+   * The status omits such pods.
+   */
   readonly isNonMemberSibling: boolean;
   /** The path of the pod's network namespace. Undefined until one is found. */
   readonly file: string | undefined;
@@ -140,7 +143,7 @@ export class PodReconciler {
   #netnsInUse: string | undefined;
   /** When to verify once more that the namespace belongs to this pod. */
   #recheckPlacementMs = Number.POSITIVE_INFINITY;
-  /** The settings that are currently applied, serialised like `Wanted.settings`. */
+  /** The settings that are currently applied, serialised like `DesiredState.settings`. */
   #settings = '';
   /** The settings that the fences have refused, with the reason and the time of the next retry. */
   #refused: { readonly settings: string; readonly why: string; readonly retryAtMs: number } | undefined;
@@ -151,7 +154,7 @@ export class PodReconciler {
   #wasGuarded = false;
   #isBusy = false;
   #problem: string | undefined;
-  /** Whether `#problem` has one of the codes in TAKEN. */
+  /** Whether `#problem` has one of the codes in UNFENCEABLE_CODES. */
   #hasForeignRules = false;
   /** What the kernel lacks, if that is the cause of `#problem`. */
   #kernelProblem: string | undefined;
@@ -170,7 +173,7 @@ export class PodReconciler {
   readonly #backoff = new Backoff(2 * TICK_MS, RETRY_MAX_MS);
   #notBeforeMs = 0;
 
-  /** `onGone` is called once the pod is released and its fences are closed. */
+  /** `onGone` is called once the pod's plan has been cleared and its fences are closed. */
   constructor(options: PodReconcilerOptions, node: SharedNodeState, onGone: () => void) {
     this.#options = options;
     this.#node = node;
@@ -189,7 +192,7 @@ export class PodReconciler {
     return this.#netnsInUse === file;
   }
 
-  /** Stores the pod's latest plan, which `work` then applies. */
+  /** Stores the pod's latest plan, which `reconcile` then applies. */
   setPlan(one: PlannedPod): void {
     const { clock, namespaces, appNamings, listens } = this.#options;
     const file = netnsPathOf(one.pod, this.#guard, namespaces);

@@ -1,7 +1,7 @@
 /**
- * Decides when a gateway is ready. A DaemonSet update stops a node's old gateway as soon as the new one is ready, so
- * ready means that no pod loses protection when the old gateway stops. The new gateway does not wait for pods that the
- * old one does not fence either.
+ * Decides when a gateway is ready. A DaemonSet update stops a node's old gateway as soon as the new one is ready. So
+ * the new gateway is ready once stopping the old one would leave no pod without its fence. Pods that the old gateway
+ * does not fence are not waited for.
  */
 
 import type { Clock } from '../../base/process/clock.ts';

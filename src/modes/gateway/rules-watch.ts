@@ -55,7 +55,7 @@ export function familyOf(address: string): Family {
 
 /**
  * Returns the address families in which the app has sent gossip, or has received it from an allowlisted peer. Returns
- * `presumed` until the fences have seen gossip.
+ * `defaultFamilies` until the fences have seen gossip.
  */
 export function gossipFamilies(fences: readonly Fence[], defaultFamilies: readonly Family[]): readonly Family[] {
   const peers = fences.flatMap(({ context }) =>
@@ -68,7 +68,7 @@ export function gossipFamilies(fences: readonly Fence[], defaultFamilies: readon
 
 /**
  * Tests the rules of all fences, and resolves with the first problem. Rejects if the test cannot run at the moment.
- * `presumed` gives the address families to test until the fences have seen gossip.
+ * `defaultFamilies` gives the address families to test until the fences have seen gossip.
  */
 export async function testFenceRules(
   fences: readonly Fence[],
@@ -80,8 +80,8 @@ export async function testFenceRules(
 }
 
 /**
- * Starts testing the rules, with the first test immediately. `presumed` gives the address families to test until the
- * fences have seen gossip.
+ * Starts testing the rules, with the first test immediately. `defaultFamilies` gives the address families to test until
+ * the fences have seen gossip.
  */
 export function watchRules(
   fences: readonly Fence[],

@@ -6,8 +6,8 @@
  * namespace as a member.
  *
  * A ring keeps the name under which it was discovered. Above `observe`, it also keeps the pods that were discovered for
- * it (kept-apps.ts). Only data from the API server is used. Gossip is ignored, because in a merged ring foreign members
- * gossip just like real ones.
+ * it (app-namings.ts). Only data from the API server is used. Gossip is ignored, because in a merged ring foreign
+ * members gossip just like real ones.
  */
 
 import { groupBy, groups } from '../../base/process/group-by.ts';
@@ -84,7 +84,8 @@ export function selectPods<One extends PlannedMember>(
   for (const [id, all] of byApp) {
     const known = kept?.get(id);
     const selected = all.filter((pod) => isSelected(pod, settings));
-    // If a selector excludes a pod that has MEMBER_LABEL, assume that the user wants to stop fencing that ring.
+    // Automatic discovery applies without a selector, and to a ring above `observe`. But if a selector excludes a pod
+    // that has MEMBER_LABEL, assume that the user wants to stop fencing that ring.
     const usesDiscovery =
       selector === undefined ||
       (keepsFencesOutsideSelector(known) && all.every((pod) => !hasMemberLabel(pod) || isSelected(pod, settings)));
@@ -186,8 +187,8 @@ interface ExtraAllowlist extends Pick<FenceConfig, 'cluster' | 'cidrs' | 'source
 }
 
 /**
- * Returns the fences with such an allowlist. Duplicates are removed, because every known app is compared with every
- * result.
+ * Returns the fences whose allowlist covers more than their ring's pods. Duplicates are removed, because every known
+ * app is compared with every result.
  */
 function extraAllowlistsOf(planned: readonly PlannedMember[]): readonly ExtraAllowlist[] {
   const all = planned.flatMap(({ pod: { namespace }, plan }) =>
@@ -207,8 +208,8 @@ function extraAllowlistsOf(planned: readonly PlannedMember[]): readonly ExtraAll
 }
 
 /**
- * Whether a gateway is running whose table lacks all the app's rows. That gateway would remove the app's fences on its
- * own node only.
+ * Whether an older gateway is running whose table of known apps has none of this app's rows. That gateway would remove
+ * the app's fences on its own node only, which would cut members off.
  */
 function isSuspended(app: App, { ofEarlierRevision }: OtherGateways): boolean {
   if (ofEarlierRevision === undefined) return false;

@@ -20,7 +20,10 @@ export interface RingSurvey {
   readonly cluster: string;
   /** The members, with unfenced ones first. */
   readonly members: readonly SurveyedMember[];
-  /** The pods that are members if they listen on the gossip port. Only the gateway on their node can check that. */
+  /**
+   * Other pods of the same release, which are members if they listen on the gossip port. Only the gateway on their node
+   * can check that.
+   */
   readonly siblings: readonly SurveyedMember[];
   /** A one-line reason why this may really be several rings. */
   readonly doubt: string | undefined;

@@ -48,8 +48,8 @@ export function createGatewayView({
     },
     cluster,
     doubts: () => new Map([...podIndex.doubts()].map(([cluster, doubt]) => [escapeRingName(cluster), doubt])),
-    // Anyone can cause a rejection, so rejections must not trigger requests to the API server. They always set
-    // `unlisted`, which leaves only members that block a stage change to be looked up.
+    // Anyone can cause a rejection, so rejections must not trigger requests to the API server. Rejections always set
+    // `unlisted`, so the only peers that are looked up are members that block a stage change.
     peerText: (about) =>
       podIndex.peerText(about) ?? (about.unlisted === undefined ? unselectedAt?.(about.peer.address) : undefined),
     podAt: podIndex.podAt,

@@ -24,13 +24,13 @@ import {
 
 /** The timeout of a request, from dialling the gateway to the end of its report. */
 const QUERY_TIMEOUT_MS = 3_000;
-/** A report needs about 300 bytes per fence. */
+/** The size limit of a report, which needs about 300 bytes per fence. */
 const REPORT_MAX_BYTES = 4 * 1024 * 1024;
 /** The number of nodes that are queried concurrently. If a tenth of 500 nodes hang, a round takes two timeouts. */
 const QUERY_CONCURRENCY = 32;
 /**
- * A node counts as silent (unresponsive) once it has not responded for this long. A gateway that misses a single
- * request may just be busy or being replaced.
+ * A node counts as unresponsive once it has not responded for this long. A gateway that misses a single request may
+ * just be busy or being replaced.
  */
 export const UNRESPONSIVE_AFTER_MS = 15_000;
 
@@ -104,10 +104,13 @@ function parseErrorBody(body: string): ReturnType<typeof fieldsOf> {
 
 /** The result of querying one node. */
 export interface NodeResult {
-  /** The node's last report, and the address of the gateway that sent it. Undefined once the node is silent. */
+  /**
+   * The node's last report, and the address of the gateway that sent it. Undefined once the node counts as
+   * unresponsive.
+   */
   readonly last: { readonly report: NodeReport; readonly address: string } | undefined;
   readonly isFresh: boolean;
-  /** The reason, if the node is silent. */
+  /** Why the node is unresponsive. Undefined if it is not. */
   readonly whyUnresponsive: string | undefined;
   /** When the node last responded, or when it was first queried if it never has. */
   readonly sinceMs: number;
@@ -161,8 +164,8 @@ async function queryNode(node: string, round: Round): Promise<NodeResult> {
 }
 
 /**
- * Returns the rosters to send to a node. For a roster that the node already has, only the digest is sent. Rosters that
- * do not fit into this request are sent with the next one.
+ * Returns the rosters (each ring's list of fences) to send to a node. For a roster that the node already has, only the
+ * digest is sent. Rosters that do not fit into this request are sent with the next one.
  */
 function rostersFor(
   rings: readonly string[],

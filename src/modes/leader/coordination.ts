@@ -61,7 +61,7 @@ export interface CoordinationOptions extends Omit<FollowerOptions, 'statusOf' | 
   readonly token: WriteToken;
   /** All selected pods. Undefined while the gateway's list may be out of date. */
   members(): readonly PlannedMember[] | undefined;
-  /** Called when `ringSettings`, `keptApps` or `isListing` may have changed. */
+  /** Called when `ringSettings`, `appRecords` or `isListing` may have changed. */
   onSettings(): void;
 }
 
@@ -85,7 +85,7 @@ export class Coordination implements GossipRingView {
   readonly #statusSources = new WeakMap<RingStatus, ClusterRing['object']>();
   #settings: { readonly digest: string; readonly byName: Readonly<Record<string, unknown>> } | undefined;
   #appRecords: readonly AppRecord[] = [];
-  /** The UID of the Lease that was used to filter `#keptApps`. */
+  /** The UID of the Lease that was used to filter `#appRecords`. */
   #appRecordsLeaseUid: string | undefined;
   #term: { readonly leader: Leader; readonly gateways: PodWatch; readonly installation: string } | undefined;
   /** Whether the CRD has been missing since startup, for longer than an API server takes to start. */
@@ -326,7 +326,7 @@ export class Coordination implements GossipRingView {
 
 /**
  * Whether one of the fences has just entered a stage that the status does not list yet. If the status lags for longer
- * than SILENT_AFTER_MS, it reports the node as unresponsive instead.
+ * than UNRESPONSIVE_AFTER_MS, it reports the node as unresponsive instead.
  */
 function isStatusOutdated({ stages = [] }: RingStatus, fences: readonly FenceState[], nowMs: number): boolean {
   return fences.some(({ adoption: { machine } }) => {

@@ -26,7 +26,7 @@ export function toFleetStepFields(step: FleetStep | undefined): FleetStepFields 
   return { manualStep: step, fleetStep: step?.kind === 'down' ? { stage: step.stage, atMs: step.atMs } : undefined };
 }
 
-/** Returns the command that takes precedence among those in `passed`. */
+/** Returns the command that takes precedence among those in `records`. */
 export function latestFleetStepOf(records: readonly (FleetStepFields | undefined)[]): FleetStep | undefined {
   const numbered = lastFleetStep(records.map((one) => one?.manualStep));
   // Commands from earlier releases have no sequence number. The newest of them applies, unless a numbered command is
@@ -74,8 +74,9 @@ export function ringFleetStep({ before, reported, lowest }: FleetStepFacts): Fle
 }
 
 /**
- * The placeholder that the status has while commands were only given to individual gateways. Without a record, the next
- * `--fleet` command would look like an old one that a leader of an earlier release had omitted.
+ * The placeholder that the status holds if stage commands have been given only to individual gateways, never with
+ * `--fleet`. Without it, the next `--fleet` command would look like an old one that a leader of an earlier release had
+ * left out of the status.
  */
 export const NO_FLEET_STEP: FleetStep = { kind: 'ended', stage: 'observe', sequence: 0, atMs: 0 };
 
@@ -88,12 +89,15 @@ export function newCommandSince(
   return known !== undefined && last !== undefined && last.atMs > known.atMs ? last : undefined;
 }
 
-/** Whether `passed` has a command that lowered the stage, and the ring's last command has withdrawn it. */
+/** Whether `records` has a command that lowered the stage, and the ring's last command has withdrawn it. */
 export function isWithdrawn(records: FleetStepFields | undefined, last: FleetStep | undefined): boolean {
   return records?.fleetStep !== undefined && last !== undefined && last.kind !== 'down';
 }
 
-/** Passes the ring's last command to `fences`. `heard` is the command that the leader or another gateway reported. */
+/**
+ * Passes the ring's last command to `fences`, taking into account the command that the leader or another gateway
+ * reported.
+ */
 export function applyFleetStep(
   ring: Ring,
   fences: readonly FenceState[],
@@ -116,8 +120,8 @@ export function applyFleetStep(
  * Queries the gateways of other nodes for the last command. It contacts them at the addresses of a few members, which
  * are known even without the API server. Only signed responses are accepted.
  *
- * The query is skipped if all fences are at their lowest stage, unless a `--fleet` command put them there. The only
- * relevant command that such fences can have missed is the withdrawal of that one.
+ * The query is skipped if all fences are at their lowest stage, because they cannot have missed a command to lower it.
+ * The exception is if a `--fleet` command put them there, because they may have missed its withdrawal.
  */
 export function queryPeersForFleetStep(ring: Ring, local: ReadonlySet<string>, queryGateway: QueryGateway): void {
   const isLoweredByFleet = ring.recordedFleetStep()?.kind === 'down';

@@ -47,7 +47,8 @@ import { needsStep } from './step.ts';
 import { pinnedStage, STEP_BACK_STAGE } from './step-back.ts';
 
 /**
- * A roster expires if the leader has not confirmed it for this long. The fences then query each other directly again.
+ * A roster (the leader's list of a ring's fences) expires if the leader has not confirmed it for this long. The fences
+ * then query each other directly again.
  */
 export const ROSTER_TTL_MS = 20_000;
 
@@ -296,8 +297,8 @@ function stepBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfe
   const names = new Set(
     unfenced.flatMap(({ hasLastingProof, name = '' }) => (hasLastingProof ? escapeText(name) : [])),
   );
-  // Whether a member is compatible with lowering the ring's stage. If its admin port refuses connections, no fence is
-  // running there, and the kernel fallback is compatible with every stage.
+  // Whether a member is compatible with lowering the ring's stage. If its admin port refuses connections, its fence is
+  // down. The kernel's nftables rules then handle its gossip, and they are compatible with every stage.
   const isCompatible = ({ address, listed, fence }: Evidence) =>
     listed &&
     (ring.leader.fencesAt(address) !== undefined ||
@@ -324,7 +325,7 @@ function hasSignsOfMerge(gossip: GossipView, nowMs: number): boolean {
 
 function allowlistFacts({ name, fences }: Ring, { isNew, statusOf }: FollowerOptions): AllowlistStatus {
   if (fences.some(({ config }) => config.needsListing)) return { needsListing: true };
-  // A ring that has been fenced from its very start cannot have pre-existing outside members.
+  // A ring that has been fenced from its very start cannot have had members outside its allowlist before it was fenced.
   const isFencedFromStart = isNew(name) && fences.every(({ env }) => env.foundRunning === false);
   return { outsideMembers: isFencedFromStart ? [] : findOutsideMembers(fences, statusOf(name)?.outsideMembers) };
 }
@@ -401,8 +402,8 @@ function reportOf(
           auto,
           isHeld: isManuallyLowered,
           floor: config.floor,
-          // An idle fence reports the step as not safe. Otherwise a leader of an earlier release would advance a ring
-          // in which no pod gossips.
+          // The fence of a pod that does not gossip reports the step as not safe. Otherwise a leader of an earlier
+          // release would advance a ring in which no pod gossips.
           isSafe: step?.readiness === 'safe' && !needsFreshAnswers && !isIdle,
           settleMs,
         },

@@ -28,9 +28,12 @@ const SPEC_ERROR_MAX_BYTES = 500;
 /** A ring, as derived from the list of pods. */
 export interface ListedRing {
   readonly ring: string;
-  /** The ring's pods, excluding siblings. */
+  /** The ring's pods, excluding those in `siblings`. */
   readonly pods: readonly PlannedMember[];
-  /** The pods that are members if they listen on the gossip port. Only the gateways on their nodes can check that. */
+  /**
+   * Other pods of the same release, which are members if they listen on the gossip port. Only the gateways on their
+   * nodes can check that.
+   */
   readonly siblings: readonly PlannedMember[];
   /** The nodes whose gateways should run fences for the ring. */
   readonly nodes: readonly string[];
@@ -101,9 +104,9 @@ export function isRingNamespace(namespaces: readonly string[], namespace: string
 }
 
 /**
- * Chooses the GossipRing that represents a ring. A ring that spans namespaces keeps its GossipRing even while that
- * namespace has no pod, because the members may depend on its settings. In that state the GossipRing accepts no new
- * spec (`acceptSpec`), and it is replaced if a spec is written in one of the namespaces in `homes`.
+ * Chooses the GossipRing that represents a ring. A ring that spans namespaces keeps its GossipRing even while the
+ * GossipRing's namespace has none of its pods, because the members may depend on its settings. In that state the
+ * GossipRing accepts no new spec (`acceptSpec`), and it is replaced if someone sets a spec in one of `podNamespaces`.
  */
 function chooseGossipRing(
   named: readonly RingObject[],
@@ -136,13 +139,15 @@ export function suspendedGossipRings(
   );
 }
 
-/** Returns the nodes that have only siblings of the ring, and therefore may have no fence in it. */
+/**
+ * Returns the nodes that have only possible members of the ring (`siblings`), and therefore may have no fence in it.
+ */
 export function siblingNodesOf({ siblings, nodes }: ListedRing): readonly string[] {
   const all = new Set(siblings.flatMap(({ pod }) => pod.node ?? []));
   return [...all].filter((node) => !nodes.includes(node)).sort();
 }
 
-/** The number of the ring's pods. A sibling counts once its gateway reports a fence for it. */
+/** The number of the ring's pods. A possible member from `siblings` counts once its gateway reports a fence for it. */
 export function countMembers({ pods, siblings }: ListedRing, fences: readonly { readonly name: string }[]): number {
   // A fence is named after its pod, with a `:port` suffix if the pod has several fences.
   const fenced = new Set(fences.map(({ name }) => name.split(':')[0]));

@@ -59,8 +59,8 @@ const COUNTS_REFRESH_MS = 300_000;
 /** A GossipRing with an empty spec is deleted once its ring has had no pods for this long. */
 export const DELETE_AFTER_MS = 600_000;
 /**
- * The corresponding delay for a ring above `observe`. Its GossipRing preserves the stage while the ring is scaled to
- * zero.
+ * A GossipRing with an empty spec whose ring is above `observe` is deleted only after this long without pods, because
+ * it preserves the stage while the ring is scaled to zero.
  */
 const DELETE_ADVANCED_AFTER_MS = 30 * 24 * 3_600_000;
 /** The maximum number of gateway problems in one ring's status. Problems on the ring's own nodes come first. */
@@ -108,7 +108,7 @@ interface ReconcileState {
   /** When the GossipRing was last reconciled. Within a namespace, the one that has waited longest goes first. */
   reconciledMs?: number;
   writtenMs?: number;
-  /** The `gist` that `ringStatusOf` returned for the last status that was written. */
+  /** The `messageDigest` that `ringStatusOf` returned for the last status that was written. */
   messageDigest?: string;
   notBeforeMs?: number;
   /** The error message, if the last status write failed for lack of RBAC permissions. */
@@ -214,16 +214,16 @@ export class Leader {
     for (const [name, ring] of used)
       work.set(keyOf({ ...ring, name }), (state) => this.#reconcileRing(ring, cluster, state));
     this.#states = new Map([...work.keys()].map((key) => [key, this.#states.get(key) ?? {}]));
-    // If a roster has changed, run the next round soon. Until the nodes receive it, they evaluate the next stage change
-    // against the other fences' previous stages.
+    // If a roster (a ring's list of fences and their stages) has changed, run the next round soon. Until the nodes
+    // receive it, they evaluate the next stage change against the other fences' previous stages.
     this.#needsFastRounds = [...this.#rosters].some(([ring, { digest }]) => rosters.get(ring)?.digest !== digest);
     const byNamespace = groupBy([...work], ([key]) => key.slice(0, key.indexOf('/')));
     await inLanes(byNamespace, WRITE_CONCURRENCY, (ofOne) => this.#reconcileNamespace(...ofOne));
   }
 
   /**
-   * Reconciles the GossipRings of one namespace, and returns within NAMESPACE_MAX_MS. A hanging write continues in the
-   * background and blocks only its own namespace.
+   * Reconciles the GossipRings of one namespace, and returns within NAMESPACE_BUDGET_MS. A hanging write continues in
+   * the background and blocks only its own namespace.
    */
   async #reconcileNamespace(namespace: string, work: readonly (readonly [string, Reconcile])[]): Promise<void> {
     const { clock } = this.#options;
@@ -348,8 +348,8 @@ export class Leader {
             : 'No selected pod in this namespace belongs to a ring with this name.',
           used === undefined,
         );
-    // The members of a suspended ring gossip without fences, so the ring must start at `observe` when its fences
-    // return.
+    // A ring is suspended while an older gateway is running. Its members then gossip without fences, so the ring must
+    // start at `observe` when its fences return.
     const status: RingStatus = isSuspended ? { ...idle, stages: undefined, raisedTo: undefined } : idle;
     const sinceMs = Date.parse(
       context.before?.verdict === status.verdict ? (status.conditions[0]?.lastTransitionTime ?? '') : '',

@@ -32,7 +32,10 @@ const rosterFence = z.object({
   cluster: z.string().optional(),
   label: z.string(),
   member: z.string().nullable(),
-  /** The address and port that the app advertises. Omitted if that is the fence's own, listed address. */
+  /**
+   * The address and port that the app advertises. Omitted if the app advertises the address at which its fence is
+   * listed.
+   */
   advertises: z.string().optional(),
   /** The cluster label that the app was found to use, in hex. Empty if the app uses none. */
   appLabel: z.string().max(510).optional(),
@@ -105,7 +108,7 @@ const reportedRing = z.object({
   fences: z.array(reportedFence),
   /** The digest of the GossipRing settings that were in effect when this report was built. */
   settings: z.string(),
-  /** The digest of the roster that the gateway currently has. */
+  /** The digest of the roster (the leader's list of the ring's fences) that the gateway currently has. */
   roster: z.string().optional(),
   verdict: verdictSchema,
   /** One finding per code, without purely informational notes. Earlier releases omit this field. */
@@ -129,15 +132,15 @@ const reportedRing = z.object({
   /** The addresses of alive members that are not on the allowlist. Omitted while no fence knows the members. */
   unadmitted: z.array(z.string()).optional(),
   /**
-   * These two fields mean the same as in the GossipRing's status. `outsideMembers` is omitted while they are unknown,
-   * and if `needsListing` is set.
+   * `needsListing`: the cluster label alone does not allow a peer. `outsideMembers`: the members that are not on the
+   * allowlist. The latter is omitted while they are unknown, and if `needsListing` is set.
    */
   needsListing: z.boolean().optional(),
   outsideMembers: z.array(z.string().max(64)).optional(),
   /** The details of the ring's first `cut_off` finding, escaped. */
   cutOff: z.object({ ring: z.string(), who: z.array(z.string()), why: z.string() }).optional(),
   /**
-   * The escaped names of members that are proven to belong to this ring, and are cut off only because they have no
+   * The escaped names of members that are confirmed to belong to this ring, and are cut off only because they have no
    * fence while the ring is above `accept`.
    */
   unfencedMembers: z.array(z.string()).optional(),
@@ -145,7 +148,7 @@ const reportedRing = z.object({
    * Whether the fences allow only the ring's pods, and the leader controls every running fence of the alive members.
    */
   canGoBack: z.boolean().optional(),
-  /** The stages of members' fences that are not in the roster. */
+  /** The stages of members' fences that are not in the leader's list of the ring's fences. */
   otherStages: z.array(stage),
   /** The next stage change of the fences that are at the node's lowest stage. */
   next: z
@@ -153,7 +156,7 @@ const reportedRing = z.object({
       to: stage,
       isUnsafe: z.boolean(),
       against: z.array(z.string()),
-      /** Earlier releases omit this field. */
+      /** The reasons that block the stage change. Earlier releases omit this field. */
       objections: objectionsSchema,
       againstTotal: z.number(),
       /**

@@ -11,7 +11,10 @@ import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import type { ReportedRing } from './messages.ts';
 import type { RingStatus } from './status.ts';
 
-/** The maximum number of outside members in a status. As they are added to the allowlist, others replace them. */
+/**
+ * The maximum number of outside members in a status. When listed ones are added to the allowlist, unlisted ones take
+ * their places.
+ */
 const OUTSIDE_MEMBERS_MAX = 32;
 /**
  * How long fences must observe traffic before they know all senders. It equals two of memberlist's push/pull intervals.
@@ -21,8 +24,8 @@ const OBSERVATION_MS = 60_000;
 export type AllowlistStatus = Pick<RingStatus, 'needsListing' | 'outsideMembers'>;
 
 /**
- * Returns the addresses that the fences of one node allow only because of the cluster label, plus those in `kept` that
- * are still not allowlisted. Undefined while the addresses are unknown.
+ * Returns the addresses that the fences of one node allow only because of the cluster label, plus those in `recorded`
+ * that are still not allowlisted. Undefined while the addresses are unknown.
  */
 export function findOutsideMembers(
   fences: readonly FenceState[],

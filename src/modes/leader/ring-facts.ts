@@ -28,7 +28,7 @@ export interface NodeFacts extends FleetStepFields {
   readonly isIdle?: boolean | undefined;
   /** Whether the node's gateway responded in this round. If not, `report` is from an earlier round. */
   readonly isFresh: boolean;
-  /** The reason, escaped, if the node has been unresponsive for SILENT_AFTER_MS or has never responded. */
+  /** The reason, escaped, if the node has been unresponsive for UNRESPONSIVE_AFTER_MS or has never responded. */
   readonly whyUnresponsive: string | undefined;
 }
 
@@ -53,7 +53,7 @@ export interface RingFacts {
   readonly hasOptedOut?: boolean;
   /** Why one of the ring's pods may already belong to another ring, starting with the pod's name. Escaped. */
   readonly doubt?: string | undefined;
-  /** The accepted spec in its raw form (`written`) and in its parsed form (`spec`). */
+  /** The accepted spec in its raw form (`rawSpec`) and in its parsed form (`spec`). */
   readonly rawSpec: RingStatus['settings'];
   readonly spec: RingSpec;
   /** Why the current spec was rejected, escaped. */

@@ -77,8 +77,8 @@ export function assessRing(
 }
 
 /**
- * Drops the reports of nodes that have only idle pods of the ring, unless there are no other reports. Such a node knows
- * nothing about the ring.
+ * Drops the reports of nodes on which none of the ring's pods gossips, unless there are no other reports. Such a node
+ * knows nothing about the ring.
  */
 function withoutIdleNodes(reports: readonly ReportedRing[]): readonly ReportedRing[] {
   const active = reports.filter(({ verdict }) => verdict.code !== 'idle');

@@ -64,15 +64,16 @@ interface WireLabels {
   readonly second?: string | undefined;
 }
 
-/** Returns the label fields of the status. `isInForce` is true if all fences already use them. */
+/** Returns the label fields of the status. `isApplied` is true if all fences already use them. */
 export function decideLabel(facts: LabelFacts): { readonly status: LabelStatus; readonly isApplied: boolean } {
   const { ring, fences, allowedOnlyByLabel, othersWith } = facts;
   const [first] = fences;
   const before: LabelStatus = facts.before ?? (first === undefined ? {} : wireLabelsOf(first));
   const current = { label: before.label ?? ring, second: before.secondLabel };
   const { label, second } = nextLabels(facts, current);
-  // Marking the label as shared would cut off members that are allowed only by the label. At `observe` that is
-  // harmless, because such members block the next stage change instead.
+  // If the label is marked as shared with another ring, it no longer allows a peer on its own. That would cut off
+  // members that are allowed only by the label. At `observe` this is harmless, because such members block the next
+  // stage change instead.
   const isSafeToMarkShared = before.isLabelShared || isObserving(facts) || allowedOnlyByLabel?.length === 0;
   const isShared =
     othersWith(label).length > 0 ? isSafeToMarkShared : second !== undefined && before.isLabelShared === true;
@@ -97,7 +98,7 @@ function nextLabels(facts: LabelFacts, current: WireLabels): WireLabels {
   const { fences, isComplete, configuredStages, isFullyFenced, othersWith } = facts;
   const { label, second } = current;
   const wanted = wantedLabel(facts) ?? label;
-  // A new label replaces the fences, which must not change their stage as a side effect.
+  // Changing the label replaces the fences, and that must not change their stages as a side effect.
   const keepsStages = fences.every((fence) => keepsStage(fence, configuredStages));
   if (keepsStages && isObserving(facts)) return { label: wanted };
   if (!isComplete || !fences.every((fence) => usesLabels(fence, current))) return current;

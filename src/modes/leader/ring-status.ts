@@ -94,8 +94,8 @@ export function ringStatusOf(facts: RingFacts): {
   });
   // While no fence knows its stage, for example after a power cut of all nodes, the status keeps the previous stages.
   const isKnown = fences.some(({ starting }) => !starting);
-  // The exception is a ring in which a service mesh intercepts every pod's port. It gossips without fences, so a new
-  // fence at the previous stage would be cut off.
+  // The previous stages are not kept if a service mesh intercepts every pod's port. Such a ring gossips without fences,
+  // so a new fence at the previous stage would be cut off.
   const portsTaken = nodes.reduce((sum, node) => sum + (node.interceptedPods ?? 0), 0);
   const isUnfenced = portsTaken > 0 && portsTaken >= facts.pods;
   const stages = isKnown || isUnfenced ? [...decision.stages] : (before?.stages ?? []);
@@ -408,8 +408,8 @@ function whyReconciling(
 }
 
 /**
- * Whether two statuses differ in anything but their messages, whose numbers change constantly. Compare the `gist` to
- * find out whether the messages have changed in meaning.
+ * Whether two statuses differ in anything but their messages, whose numbers change constantly. Compare their
+ * `messageDigest` to find out whether the messages have changed in meaning.
  */
 export function differsBeyondMessages(a: RingStatus | undefined, b: RingStatus): boolean {
   const comparable = (status: RingStatus | undefined) =>

@@ -17,7 +17,10 @@ const condition = z.object({
 });
 export type Condition = z.output<typeof condition>;
 
-/** One answer in the web UI's overview. `kind` is any string, because a later release may add kinds. */
+/**
+ * One summary in the web UI's overview, such as the verdict. `kind` is any string, because a later release may add
+ * kinds.
+ */
 export const answerSchema = z.object({ kind: z.string(), head: z.string(), text: z.string(), short: z.string() });
 
 export const verdictSchema = answerSchema.extend({ code: z.string().optional() });
@@ -186,7 +189,7 @@ export function readStatus(status: unknown): RingStatus | undefined {
   return statusSchema.safeParse(status).data;
 }
 
-/** The maximum length of a message. Every gateway watches every GossipRing, so they must stay small. */
+/** The maximum length of a message. Every gateway watches every GossipRing, so GossipRings must stay small. */
 const MESSAGE_MAX_CHARS = 1_000;
 
 export function truncateMessage(text: string): string {

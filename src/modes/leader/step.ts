@@ -36,7 +36,7 @@ export interface StepFacts extends Pick<TargetStageFacts, 'specStage' | 'podStag
   readonly isComplete: boolean;
   readonly before: (Pick<RingStatus, 'step' | 'heldAt'> & TargetStageFacts['before']) | undefined;
   readonly settling: Settling | undefined;
-  /** The stage to which `auto` is lowering the ring (way-back.ts). */
+  /** The stage to which `auto` is lowering the ring (step-back.ts). */
   readonly stepBackTo?: Stage | undefined;
 }
 
@@ -51,7 +51,7 @@ export interface StepDecision {
   readonly target: TargetStage | undefined;
   /** The lowest stage of the fences that a step up would move. */
   readonly lowestMovableStage: Stage | undefined;
-  /** Whether it is safe to advance the fences at `behindAt`, or at the lowest stage if that is undefined. */
+  /** Whether it is safe to advance the fences at `lowestMovableStage`, or at the lowest stage if that is undefined. */
   readonly isSafe: boolean;
   readonly heldAt: Stage | undefined;
   readonly step: Step | undefined;
@@ -74,8 +74,8 @@ export function decideStep(facts: StepFacts): StepDecision {
   const behind = (lowestMovableStage === undefined ? fences : movable).filter(
     ({ stage }) => stage === (lowestMovableStage ?? lowest),
   );
-  // If only the fences of idle pods know their stage, use the evidence of the fences that are still starting. This
-  // happens in a ring with a single member, for example.
+  // If the only fences that know their stage belong to pods that do not gossip, use the evidence of the fences that are
+  // still starting. This happens in a ring with a single member, for example.
   const evidenceFences = fences.some(isInUse) ? behind.filter(isInUse) : facts.fences.filter(isInUse);
   const isSafe =
     isComplete &&
@@ -116,8 +116,8 @@ export function decideStep(facts: StepFacts): StepDecision {
     return decided();
   const to = stageAbove(lowestMovableStage) as Stage;
   const settling = recordSafeCheck(facts.settling, to, nowMs);
-  // The step to an explicitly configured stage needs no settling time, because it is the user's decision, like a manual
-  // stage change.
+  // The step to an explicitly configured stage is taken as soon as it is safe, with no settling time. It is the user's
+  // decision, like a manual stage change.
   const waitMs = to === target.configured?.stage ? 0 : Math.max(0, ...evidenceFences.map(({ settleMs }) => settleMs));
   const isFresh = !evidenceFences.some(({ needsFreshAnswers }) => needsFreshAnswers);
   if (isFresh && settling.safeMs >= waitMs) return decided({ from: lowestMovableStage, to });
@@ -133,8 +133,8 @@ function isInUse({ isUnused }: StepFence): boolean {
 }
 
 /**
- * Returns the fences that a step up would move. The fences of idle pods only follow the others, so they never cause a
- * step.
+ * Returns the fences that a step up would move. The fences of pods that do not gossip only follow the others, so they
+ * never cause a step.
  */
 function movableAmong(fences: readonly StepFence[]): readonly StepFence[] {
   const free = fences.filter(({ stage, ownStage }) => ownStage === undefined || isBelow(stage, ownStage));
@@ -146,7 +146,10 @@ function capTarget(target: TargetStage | undefined, limit: Stage | undefined): T
   return target && { ...target, atLeast: cap(target.atLeast), atMost: cap(target.atMost) };
 }
 
-/** Whether the fence still has to take the step. A fence that translates cluster labels cannot go below its `floor`. */
+/**
+ * Whether the fence still has to take the step. A fence that translates cluster labels cannot go below its `floor`,
+ * which is its lowest possible stage.
+ */
 export function needsStep(
   { from, to, closesGap }: Step,
   { stage, floor, ownStage = to }: Pick<StepFence, 'stage' | 'floor' | 'ownStage'>,

@@ -101,8 +101,8 @@ function raisedStage(
   const written = finalStageOf(configured?.stage ?? 'observe');
   const stages = fences.map(({ stage }) => stage);
   const raised = fences.flatMap(({ stage, isRaised }) => (isRaised ? stage : []));
-  // A node that has not received the new values yet still reports a manual change from before them. So only a fence
-  // that was newly raised counts.
+  // A node that has not received the new configuration yet still reports a manual stage change from before that
+  // configuration. So only a fence that was newly raised counts.
   const previousHighest = highestOf(before?.stages ?? []) ?? written;
   if (before?.raisedTo === undefined && !raised.some((stage) => isBelow(previousHighest, stage))) return undefined;
   // A fence that missed a `--fleet` command to raise the stage catches up one stage at a time, with safety checks.

@@ -15,8 +15,8 @@ import { loadSyscalls } from '../../proxy/transparent/syscalls.ts';
 import { interceptOptionsOf } from './intercept-options.ts';
 
 /**
- * How often two cheap indicators are polled: whether the rules still accept the kernel fallback's lease, and whether a
- * routing rule has changed.
+ * How often two cheap indicators are polled: whether the rules still accept the lease with which the fence signals that
+ * it is running, and whether a routing rule has changed.
  */
 export const POLL_INTERVAL_MS = 100;
 /** How often a self-test checks for other damage. This is also the delay before a failed repair is retried. */

@@ -32,8 +32,8 @@ export interface ReadyChecks {
    */
   notReady(fence: string): readonly string[];
   /**
-   * Like `of`, but without the reasons that concern the app. `end` does not affect it, because a draining fence still
-   * forwards traffic.
+   * Like `notReady`, but without the reasons that concern the app. `stop` does not affect it, because a draining fence
+   * still forwards traffic.
    */
   notForwarding(fence: string): readonly string[];
   /** Checks all data paths now. Resolves when all have responded, or after CHECK_WAIT_MS. */
@@ -144,7 +144,8 @@ class PathCheck {
 }
 
 /**
- * A condition that is checked repeatedly. Once it is true, it becomes false only after MISSES_MAX consecutive failures.
+ * A condition that is checked repeatedly. Once it is true, it becomes false only after FAILURES_MAX consecutive
+ * failures.
  */
 class DebouncedCondition {
   /** Why the condition is false. Empty if it is true, and undefined before the first check. */

@@ -164,8 +164,8 @@ export class SidecarLabels {
 }
 
 /**
- * Returns `config` with the given label. A sidecar cannot know whether its app's label was copied from another ring, so
- * any label other than the ring's name is treated as shared.
+ * Returns `config` with the given label. A sidecar cannot know whether its app's label was copied from another ring. So
+ * any label other than the ring's name is treated as shared with other rings, and does not allow a peer on its own.
  */
 function withLabel(config: FenceConfig, label: Uint8Array): FenceConfig {
   const isLabelShared = !Buffer.from(config.cluster).equals(label);

@@ -170,9 +170,10 @@ function configFileOf(target: InjectionTarget, rings: readonly FencedRing[]): Fi
 }
 
 /**
- * Returns the annotation values for an extra ring, which starts at `observe`. The annotations for the app's transport
- * and label mode apply only to the first ring. The same goes for a DNS name or a selector: they list pods that never
- * join the extra ring, and those pods would block its stage changes.
+ * Returns the annotation values for an extra ring (from `extra-ports`), which starts at `observe`. The annotations for
+ * the app's transport, and for whether its traffic carries a cluster label, apply only to the first ring. The same goes
+ * for a DNS name or a selector: they list pods that never join the extra ring, and those pods would block its stage
+ * changes.
  */
 function valuesOfExtraRing({ values }: InjectionTarget): AnnotationValues {
   const { wire, sends, takes, transport, 'admit-dns': names, 'admit-pods': byPods, ...shared } = values;

@@ -25,7 +25,7 @@ const recordSchema = z.object({
   empty: z.record(z.string(), z.unknown().refine(isEmpty)).optional(),
   /** Whether the injection added the DEFAULT_CONTAINER annotation. */
   defaultContainer: z.boolean().optional(),
-  /** The annotations that were passed on the command line (`Surroundings.settings`). */
+  /** The annotations that were passed on the command line (`InjectionContext.settings`). */
   settings: z.record(z.string(), z.string()).optional(),
 });
 type InjectionRecord = z.output<typeof recordSchema>;

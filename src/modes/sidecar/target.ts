@@ -119,8 +119,8 @@ function knownAppFor(pod: Pod, values: AnnotationValues): KnownApp | undefined {
   const hasName = values.cluster !== undefined || RELEASE_LABEL in pod.labels;
   if (isMember && hasName) return undefined;
   const app = knownAppOf(pod);
-  // Before its row was added to the table, such a pod could only get a sidecar with an explicitly configured ring.
-  // Those settings must not change.
+  // Before the app was added to the table, its pods could only get a sidecar with an explicitly configured ring. Those
+  // settings must not change.
   return app?.since !== undefined && !hasDefaultName({ values }) ? undefined : app;
 }
 

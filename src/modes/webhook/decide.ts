@@ -63,7 +63,8 @@ export function decide(pod: NewPod, namespace: Namespace, policy: Policy): Decis
 }
 
 /**
- * Warns about a likely sibling. The webhook sees one pod at a time, so it can only recognise siblings of known apps.
+ * Warns about a likely sibling: a pod that lacks the members' Kubernetes label but may gossip with them. The webhook
+ * sees one pod at a time, so it can only recognise siblings of known apps.
  */
 function siblingWarning({ object, summary }: NewPod): Pick<Decision, 'warnings'> {
   const name = summary.labels[APP_NAME_LABEL] ?? '';
@@ -127,8 +128,8 @@ function gatewayConflict(
   injection: Injection,
   gateway: GatewayFile | undefined,
 ): string | undefined {
-  // Known apps are exempt, because one that has opted in may have had sidecars before the gateway learned to discover
-  // it.
+  // Known apps are exempt from this check. A known app that has opted in may have had sidecars before gateways were
+  // able to discover it.
   const rings = gateway && isSelectedPod(pod, gateway) ? gatewayRingsOf(pod, namespace, gateway) : undefined;
   if (rings === undefined) return undefined;
   if (parseAnnotations(pod.annotations, namespace.annotations).values.inject === undefined) {

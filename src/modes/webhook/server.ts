@@ -12,20 +12,23 @@ import { boundConnections, ConnectionLimiter } from '../../report/admin/connecti
 import { type AdminResponse, failure } from '../../report/admin/http.ts';
 import { listen, readBody } from '../../report/admin/server.ts';
 
-/** The API server accepts objects of up to 3 MiB, and a review adds little to that. */
+/** The size limit of a review. The API server accepts objects of up to 3 MiB, and a review adds little to that. */
 export const REVIEW_MAX_BYTES = 4 * 1024 * 1024;
 /**
  * The limit on the total size of the request bodies that are being received. The same limit applies separately to those
  * that are being processed.
  */
 export const BODIES_MAX_BYTES = 16 * 1024 * 1024;
-/** The API server opens a connection for each pod under review, and a ReplicaSet creates up to 500 at once. */
+/**
+ * The maximum number of open connections. The API server opens one for each pod under review, and a ReplicaSet creates
+ * up to 500 pods at once.
+ */
 export const CONNECTIONS_MAX = 1_024;
 /** The timeout for a TLS handshake, and for receiving a request. The API server has timed out by then. */
 const REQUEST_TIMEOUT_MS = 10_000;
 /**
- * This exceeds the API server's idle timeout of 90 s, because the API server does not retry a review that it sent on a
- * closing connection.
+ * How long an idle connection stays open. It exceeds the API server's idle timeout of 90 s, because the API server does
+ * not retry a review that it sent on a closing connection.
  */
 const KEEP_ALIVE_MS = 120_000;
 

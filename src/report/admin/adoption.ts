@@ -23,7 +23,7 @@ import { showUnlabelled } from './peers.ts';
 import { showAgainst } from './stage-change.ts';
 import type { ProcessState } from './state.ts';
 
-/** The maximum number of member rows, and of fallback rows, in one response. */
+/** The maximum length of each list in one response: the members, and the peers that have stopped sending the label. */
 export const ADOPTION_ROWS_MAX = 1_000;
 
 /** With `brief`, the response has only the fields that other fences need. */
@@ -129,8 +129,8 @@ function fullOf(fence: FenceState, gateway: ProcessState['gateway']) {
 }
 
 /**
- * Returns the allowlisted addresses that recently sent the label. They stand in for the members after a restart, when
- * the fence knows no members until the next push/pull.
+ * Returns the allowlisted addresses that recently sent the cluster label. After a restart, the fence knows no members
+ * until the next push/pull, so these addresses are used instead.
  */
 function labelledPeersOf(fence: FenceState): readonly string[] {
   const { adoption, context } = fence;
@@ -182,7 +182,10 @@ function livingFirst(a: Evidence, b: Evidence): number {
   return rank(a) - rank(b) || (who(a) < who(b) ? -1 : 1);
 }
 
-/** `belonging` is undefined if gossip has no member at the address. */
+/**
+ * Formats one member's row. `belonging` says whether the member is ours, and is undefined if gossip has no member at
+ * the address.
+ */
 function showMember(row: Evidence, belonging: Belonging | undefined, clock: Clock) {
   const { probe, fence, unlabelled } = row;
   const { name, address, port, state, listed, admitted, ambiguous, foreignLabel, ownMs } = row;

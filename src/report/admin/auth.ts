@@ -8,7 +8,7 @@ import { type AdminRequest, type AdminResponse, failure, json } from './http.ts'
 /** A fixed token, which is empty if there is none, or one that can be replaced while the process runs. */
 export type WriteToken = string | { valid(): readonly string[] };
 
-/** Do not reword: earlier releases neither send nor read the code, and compare this exact text. */
+/** Do not reword the error: earlier releases neither send nor read `code`, and compare this exact text. */
 const WRONG_TOKEN = { error: 'wrong token', code: 'wrong_token' } as const;
 
 /** Do not reword: clients recognise the refusal by this text, because fences of 0.1.0 send no code with it. */
@@ -95,8 +95,8 @@ export const SIGNED_LIFE_MS = 30_000;
 
 /**
  * Returns the authorization header for a stage request with `body`. It proves knowledge of the write token without
- * revealing it, because the target address comes from gossip and may have been reused. A new owner of that address
- * could only replay this one request, for 30 seconds. `nowMs` is wall clock time.
+ * revealing it, because the target address comes from gossip and may now belong to another pod. That pod could only
+ * replay this one request, for 30 seconds. `nowMs` is wall clock time.
  */
 export function signBody(token: string, body: string, nowMs: number): string {
   return `Ringfence ${nowMs} ${sealOf(token, String(nowMs), body).toString('hex')}`;

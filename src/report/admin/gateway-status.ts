@@ -108,8 +108,8 @@ function nextStatus(
 }
 
 /**
- * Formats an objection. A peer that is not in gossip or on the allowlist is described by its pod, if the gateway knows
- * one.
+ * Formats an objection, which is a reason not to change the stage. A peer that is not in gossip or on the allowlist is
+ * described by its pod, if the gateway knows one.
  */
 export function sayObjection(row: Objection, peerText: PeerText): string {
   const { code, name, address, text } = row;

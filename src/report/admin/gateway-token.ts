@@ -13,7 +13,7 @@ import { createWatch, type Watch } from '../../inputs/kubernetes/watch.ts';
 export const FORMER_TOKEN_LIFE_MS = 600_000;
 /** The maximum number of previous tokens that stay valid. Each may cost a client one more request. */
 export const FORMER_TOKENS_MAX = 8;
-/** A token must fit an HTTP header. */
+/** The maximum length of a token, which must fit in an HTTP header. */
 const TOKEN_MAX_CHARACTERS = 4_096;
 
 export interface GatewayTokenOptions {
@@ -31,7 +31,7 @@ export class GatewayToken {
   readonly #options: GatewayTokenOptions;
   readonly #watch: Watch<{ readonly token: string }> | undefined;
   #current: string;
-  /** The newest first. */
+  /** The previous tokens that are still valid, newest first. */
   #former: readonly { readonly token: string }[] = [];
 
   constructor(configured: string, options: GatewayTokenOptions) {
@@ -87,7 +87,8 @@ export class GatewayToken {
     const replaced = { token: this.#current };
     this.#current = token;
     const former = [replaced, ...this.#former].filter((one) => one.token !== '' && one.token !== token);
-    // The oldest is kept, because a gateway of an earlier release knows only the token that it started with.
+    // At the limit, drop the second oldest token. The oldest is kept, because a gateway of an earlier release knows
+    // only the token that it started with.
     this.#former = former.length > FORMER_TOKENS_MAX ? former.toSpliced(-2, 1) : former;
     this.#share();
     clock.after(FORMER_TOKEN_LIFE_MS, () => {

@@ -9,8 +9,8 @@ import { type Clock, wallTime } from '../../base/process/clock.ts';
 export const DEFAULT_ADMIN = 'http://127.0.0.1:9746';
 
 /**
- * The path at which the leader requests a gateway's report, and the size limit of that request. The limit fits the
- * rosters of about 15,000 fences.
+ * The path at which the leader requests a gateway's report, and the size limit of that request. The request lists the
+ * fences of the node's rings, and the limit fits about 15,000 of them.
  */
 export const REPORT_PATH = '/api/v1/report';
 export const QUESTION_MAX_BYTES = 2 * 1024 * 1024;

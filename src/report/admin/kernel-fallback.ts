@@ -1,6 +1,6 @@
 /**
- * The status sections about the kernel fallback, for one or more fences: when they were down, and which members' DSCP
- * marks arrive. The keys are part of the API.
+ * The status sections about the kernel fallback, which handles gossip while a fence is down. They show when the fences
+ * were down, and which members' DSCP marks arrive. The keys are part of the API.
  */
 import type { Marks } from '../../control/adoption/readiness/marks.ts';
 import { whoText } from '../../control/adoption/readiness/texts.ts';

@@ -194,7 +194,7 @@ function events(feed: OverviewFeed, { remoteAddress }: AdminRequest): AdminRespo
     status: 200,
     contentType: 'text/event-stream; charset=utf-8',
     body: '',
-    // Otherwise nginx holds events back until its buffer is full.
+    // This header stops nginx from holding events back until its buffer is full.
     headers: { 'x-accel-buffering': 'no' },
     stream: (out) => feed.listen(remoteAddress, out),
   };

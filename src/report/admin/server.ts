@@ -15,7 +15,7 @@ import { overviewOf } from './overview/overview.ts';
 import { PEER_PATHS, route } from './routes.ts';
 import type { ProcessState } from './state.ts';
 
-/** A stage request is far smaller than this. */
+/** The size limit of a request body. A stage request is far smaller. */
 export const BODY_MAX_BYTES = 4 * 1024;
 /**
  * The maximum number of large report requests that are read concurrently. Their signature can be checked only after

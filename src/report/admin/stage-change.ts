@@ -54,8 +54,8 @@ function fleetOrderOf({ query }: AdminRequest): StepOrder | undefined {
   const atMs = query.get('fleet');
   if (atMs === null) return undefined;
   const sequence = query.get('sequence') ?? '0';
-  // This may be an emergency command, so a malformed order must not cause a refusal. With sequence 0, this process
-  // assigns the next one.
+  // This may be an emergency command, so malformed `fleet` or `sequence` values must not cause a refusal. With sequence
+  // 0, this process assigns the next sequence number.
   if (!/^\d{1,15}$/.test(atMs) || !/^\d{1,9}$/.test(sequence)) return { sequence: 0, atMs: 0 };
   return { sequence: Number(sequence), atMs: Number(atMs) };
 }

@@ -17,8 +17,8 @@ export interface ProcessState extends FindingSources {
   readonly gatewayNotReady?: () => Promise<readonly string[]>;
   metrics(): Promise<{ readonly contentType: string; readonly body: string }>;
   /**
-   * Handles the leader's report request, and signs the response with the token that signed the request. Only gateways
-   * installed by the chart have it.
+   * Handles the leader's report request, and signs the response with the token that signed the request. Undefined
+   * unless this is a gateway that the chart installed.
    */
   readonly report?: ((question: string, token: string) => Promise<AdminResponse>) | undefined;
   /**

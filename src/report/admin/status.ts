@@ -23,8 +23,8 @@ import { showFinding } from './overview/findings.ts';
 import type { ProcessState } from './state.ts';
 
 /**
- * The maximum number of foreign labels, merge alarms, merge warnings and fallbacks listed. Other routes, the metrics
- * and the log have more.
+ * The maximum length of each list: foreign labels, merge alarms, merge warnings, and peers that have stopped sending
+ * the label. Other routes, the metrics and the log have more.
  */
 const ROWS_MAX = 20;
 /** The maximum number of objections to the next step that are listed. /api/v1/adoption has all of them. */
@@ -118,7 +118,7 @@ function sumBy<Row extends { readonly value: number }, Key extends string>(
   return sums;
 }
 
-/** Null while inspection is off. */
+/** Returns the ring as the fence sees it in gossip. Null while inspection is off. */
 function ringStatus(fence: FenceState, nowMs: number) {
   const { gossip } = fence.inspection;
   const { clock } = fence.env;
@@ -180,7 +180,7 @@ function adoptionStatus(fence: FenceState) {
     starting: machine.starting(),
     auto: machine.auto(),
     waitsFor: machine.waitsFor() ?? null,
-    // Null at the highest stage that the fence can be at.
+    // The step to the next stage. Null if the fence is at its highest possible stage.
     next:
       step === undefined
         ? null

@@ -42,7 +42,8 @@ export function addressFindings(reading: RingReading): (Finding | false)[] {
 }
 
 /**
- * Returns the split without the members whose wrong address explains why they are missing, or undefined if none remain.
+ * Returns the ring's split, leaving out the members that are missing only because they advertise a wrong address.
+ * Undefined if no missing members remain.
  */
 export function unexplainedSplit(reading: RingReading): Split | undefined {
   const { split } = reading;

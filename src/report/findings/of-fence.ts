@@ -31,11 +31,11 @@ const PEERS_MAX = 5;
 const MET_SHOWN_MS = 3_600_000;
 
 export interface FenceSurroundings {
-  /** Only `ringfence gateway` has it. */
+  /** The gateway's state. Undefined unless the process is `ringfence gateway`. */
   readonly gateway?: GatewayState | undefined;
   /** Returns why the fence with this name was not ready at the last check, or an empty list if it was ready. */
   notReady(fence: string): readonly string[];
-  /** As `notReady`, without the reasons that concern the app. */
+  /** Like `notReady`, but without the reasons that concern the app. */
   notForwarding?(fence: string): readonly string[];
 }
 

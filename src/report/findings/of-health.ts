@@ -22,8 +22,8 @@ export function healthFindings(reading: RingReading): (Finding | false)[] {
   const misaddressed = new Set(wrongAddressesIn(reading).map(({ name }) => name));
   // Members that may be foreign are not meant to be reachable.
   const suspects = reading.warnings.flatMap(({ kind, name }) => (kind === 'member' ? name : []));
-  // A wrong address also loses UDP acks and leaves the member's instance without a member, so the other findings are
-  // suppressed.
+  // A wrong address also causes lost UDP acks, and makes the member's hash ring instance look orphaned. The findings
+  // for those symptoms are therefore suppressed.
   return [
     ...addressFindings(reading),
     ...reachabilityFindings(reading, new Set([...misaddressed, ...suspects])),

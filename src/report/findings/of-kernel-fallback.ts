@@ -13,7 +13,10 @@ export function downtimeFinding(fences: readonly FenceState[]): Finding | undefi
   return away && found('was_away', { agoMs: agoMs(away, fences), what: downtimeText(away, fences.length) }, '');
 }
 
-/** Reports the members whose DSCP marks do not arrive, if that weakens the kernel fallback. */
+/**
+ * Reports the members whose DSCP marks do not arrive, if that weakens the kernel fallback (the nftables rules that
+ * handle gossip while a fence is down).
+ */
 export function marksFinding(marks: Marks | undefined, fences: number): Finding | undefined {
   if (marks === undefined || marks.losses.length === 0) return undefined;
   const { missing, losses } = marks;

@@ -11,7 +11,7 @@ import type { UnownedFacts } from './table.ts';
 export function partitionFindings(reading: RingReading): (Finding | false)[] {
   const { unowned, foreignOwners } = judge(reading);
   const { unreadRings, otherKeys } = reading.partitions;
-  // An owner that is cut off, or in the other half of a split ring, only looks dead.
+  // If a partition's owner is cut off, or in the other half of a split ring, it looks dead although it is alive.
   const areMembersMissing =
     reading.split !== undefined ||
     reading.doubt !== undefined ||

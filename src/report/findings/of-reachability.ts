@@ -9,7 +9,10 @@ import { type Finding, found } from './finding.ts';
 import { type RingReading, whoAt } from './reading.ts';
 import { compareText, nameList } from './words.ts';
 
-/** The reasons for which a fence rejects a member of its own ring that has no fence, or one at another stage. */
+/**
+ * The reasons for which a fence may reject a member of its own ring, if that member has no fence or its fence is at
+ * another stage.
+ */
 const CUT_OFF_REASONS: readonly RejectReason[] = ['label_missing', 'label_foreign', 'peer_not_admitted'];
 
 /** `explained` are the names of members that another finding covers. */
@@ -29,9 +32,9 @@ export function reachabilityFindings(reading: RingReading, explained: ReadonlySe
 }
 
 /**
- * Drops the reports that the fences may have caused. Fences cause suspicions while their stages are too far apart, or
- * while they reject a member. The network is blamed only if the suspicions continue after the last stage change,
- * cut-off and such rejection.
+ * Drops the reports of flapping members that the fences may have caused. Fences cause suspicions while their stages are
+ * too far apart, or while they reject a member. The network is blamed only if the suspicions continue after the last
+ * stage change, the last cut-off and the last rejection of a member.
  */
 function withoutFenceCause({ fences, members }: RingReading, reports: readonly FlappingMember[]): FlappingMember[] {
   if (reports.length === 0) return [];

@@ -5,9 +5,9 @@
 import type { Level } from './row.ts';
 
 /**
- * In those releases, a note that needs action starts with capitals ("KEPT OUT: ...", "DNS name ..."), or is about pods
- * or the allowlist. Their commands apply the same pattern to this release's notes, so keep it in mind when rewording
- * one.
+ * Infers a note's level from its text. In early builds, a note that needs action starts with capitals ("KEPT OUT: ...",
+ * "DNS name ..."), or is about pods or the allowlist. Their commands apply the same pattern to this release's notes, so
+ * keep the pattern in mind when rewording a note.
  */
 export function levelOfNote(note: string): Level {
   return /^([A-Z]{3}|NO |No pods |The pods |Not admitted)/.test(note) ? 'warning' : 'note';

@@ -26,7 +26,7 @@ export interface Headline {
 }
 
 export interface FindingAlert {
-  /** Several rows may share an alert. */
+  /** The alert's name. Several rows may share an alert. */
   readonly name: string;
   readonly severity: 'critical' | 'warning' | 'info';
   /** How long the finding must be active before the alert fires, as a Prometheus duration. */

@@ -10,8 +10,8 @@ import { REFUSED_REASONS, type RejectReason, SHIELD_REASONS } from '../../core/p
 import type { Stage } from '../../core/policy/stage.ts';
 
 /**
- * Whether the fence can see frames of that class. UDP is always native, dskit has packets of its own, and a listen
- * fence sees no outbound streams.
+ * Whether the fence can see frames of this traffic class. UDP always uses memberlist's native transport, dskit sends
+ * its packets over TCP, and a fence in listen mode sees no outbound streams.
  */
 export function classOccurs({ config }: FenceState, { direction, transport, kind }: TrafficClass): boolean {
   if (!guardsOutbound(config) && direction === 'outbound') return transport === 'native' && kind === 'packet';
@@ -46,7 +46,8 @@ export function reasonOccurs(
   const { config } = fence;
   const readable = transport === 'native' || transport === 'dskit' || transport === 'alertmanager';
   const connection = kind === 'stream' || transport === 'dskit' || transport === 'alertmanager';
-  // The shield checks everything that the app receives, including responses on streams that the app dialled.
+  // The shield (the filter for harmful messages) checks everything that the app receives, including responses on
+  // streams that the app dialled.
   const reachesApp = direction === 'inbound' || kind === 'stream';
   switch (reason) {
     case 'label_empty':

@@ -15,7 +15,7 @@ export type Labels = Readonly<Record<string, string>>;
 export interface MetricValue {
   readonly labels: Labels;
   readonly value: number;
-  /** For the parts of a histogram, whose names differ from the metric's. */
+  /** The name of this series. Set for the parts of a histogram, whose names differ from the metric's. */
   readonly metricName?: string;
 }
 

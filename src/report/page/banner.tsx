@@ -23,7 +23,7 @@ export function Banner({ live }: { readonly live: Live }): VNode {
     <div class="banner" data-kind={kind}>
       <div class="wrap">
         <Icon {...VERDICT_ICONS[kind]} />
-        {/* Only the heading is announced: the text has counts, which change all the time. */}
+        {/* Screen readers announce only the heading, because the text has counts that change all the time. */}
         <h1 aria-live="polite">{head}</h1>
         <p>{text}</p>
       </div>

@@ -1,4 +1,4 @@
-/** Reports that fences were down recently, and what the kernel fallback did in the meantime. */
+/** Reports that fences were down recently, and how the kernel's nftables rules handled gossip in the meantime. */
 import type { VNode } from 'preact';
 import type { DowntimeOverview } from '../admin/overview/model.ts';
 import { Ago } from './parts/time.tsx';

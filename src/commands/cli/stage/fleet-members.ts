@@ -112,7 +112,7 @@ export function keyOf({ ringKey, label }: Readonly<Record<string, unknown>>): st
   return String(ringKey ?? label);
 }
 
-/** Returns the order of the fence's last stage command. Older releases do not report it. */
+/** Returns the sequence number and time of the fence's last stage command. Older releases do not report them. */
 export function lastOrderIn({ lastOrder }: Readonly<Record<string, unknown>>): StepOrder | undefined {
   const { sequence, atMs } = fieldsOf(lastOrder);
   const isWhole = Number.isSafeInteger(sequence) && Number.isSafeInteger(atMs);

@@ -87,7 +87,10 @@ interface Said {
   readonly isRefusedStep?: true;
 }
 
-/** A fence whose app and wire have different label modes cannot go below `accept`. */
+/**
+ * The stages at which filtering counts as turned off. `accept` is included because a fence that must add or remove the
+ * cluster label for its app cannot go lower.
+ */
 const OPEN_STAGES = ['observe', 'accept'];
 
 /**
@@ -221,8 +224,10 @@ function callsOf(flags: FleetFlags, body: object, { sequence, atMs }: StepOrder)
 }
 
 /**
- * Sends a request to the first process and to the gateways. A NetworkPolicy may block a pod's admin port, so a member
- * is contacted directly only if no gateway has responded for it within `gatewaysFirstMs`.
+ * Sends a request to the process at `--admin` and to the gateways. The gateways are known from the leader and from the
+ * API server, and either source is enough. A NetworkPolicy may block a pod's admin port, so a member is contacted
+ * directly only if no gateway has responded for it within `gatewaysFirstMs`. It is then contacted at its own address,
+ * on the port of `--admin`.
  */
 async function askFleet(
   fleet: Fleet,

@@ -37,7 +37,10 @@ export function firstOf(
   return total > shown.length ? [...shown, moreLine(total - shown.length)] : shown;
 }
 
-/** Limits a member's name to one line. A pod's name with dskit's suffix is shorter than this. */
+/**
+ * The maximum displayed length of a member's name, so that it fits on one line. A pod's name with dskit's suffix is
+ * shorter.
+ */
 export const NAME_MAX_CHARS = 78;
 const NAMES_MAX = 3;
 

@@ -114,7 +114,7 @@ async function printRings({ ring, token, verbose }: StatusFlags, here: GatewayFe
 
 interface AskedRing {
   readonly told: readonly Fields[];
-  /** The ring in the overview of its first fence's gateway. */
+  /** The ring's entry in the overview from the gateway that runs the ring's first fence. */
   readonly judged: RingOverview | undefined;
 }
 

@@ -138,7 +138,10 @@ function noteLines(head: string, note: unknown): readonly Block[] {
   return text === undefined ? [] : [line(head, text)];
 }
 
-/** On a gateway, quarantine needs no allowlist, because the gateway knows each ring's pods. */
+/**
+ * The advice for separating merged rings. On a gateway, quarantine needs no allowlist, because the gateway knows each
+ * ring's pods.
+ */
 const SPLIT_ADVICE =
   'annotate the pods or their namespace with ringfence.dev/quarantine=on, and advance to accept (docs/oncall/merged-rings.md)';
 

@@ -15,7 +15,7 @@ export interface Datagram extends Moment {
   /** Undefined for a bare gossip packet from hex text, which has no addresses. */
   readonly source: Endpoint | undefined;
   readonly destination: Endpoint | undefined;
-  /** A view that is valid until the call returns. */
+  /** The UDP payload, as a view that is valid until the callback returns. */
   readonly payload: Uint8Array;
   /** The number of payload bytes lost to the snapshot length. */
   readonly missing: number;
@@ -69,7 +69,7 @@ export interface Dissector {
   unknownLinks(): readonly number[];
   /** The number of datagrams with missing fragments. */
   lostDatagrams(): number;
-  /** Connections that were abandoned to limit memory use. */
+  /** The number of connections that were abandoned to limit memory use. */
   evictedConnections(): number;
 }
 

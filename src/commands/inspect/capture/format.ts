@@ -7,7 +7,7 @@ export interface Skipped {
 }
 
 export interface CapturedFrame {
-  /** Counted from 1, as in Wireshark and tcpdump. */
+  /** The frame's number, counted from 1 as in Wireshark and tcpdump. */
   readonly number: number;
   /** Milliseconds since the epoch, with a fraction. Undefined if the capture has no timestamps. */
   readonly atMs: number | undefined;

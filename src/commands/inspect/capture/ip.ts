@@ -16,7 +16,7 @@ export interface IpPacket {
   readonly payload: Uint8Array;
   /** The number of payload bytes lost to the snapshot length. */
   readonly missing: number;
-  /** Undefined if the datagram is not fragmented. */
+  /** The fragment's position in its datagram. Undefined if the datagram is not fragmented. */
   readonly fragment: Fragment | undefined;
 }
 

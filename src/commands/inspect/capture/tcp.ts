@@ -81,7 +81,7 @@ interface TcpTable {
   segment(segment: TcpSegment, moment: Moment): void;
   /** Signals the end of the capture. */
   end(moment: Moment): void;
-  /** Connections that were abandoned to limit memory use. */
+  /** The number of connections that were abandoned to limit memory use. */
   evicted(): number;
 }
 

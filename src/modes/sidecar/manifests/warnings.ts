@@ -75,8 +75,9 @@ export function missedMembers(workloads: readonly Workload[], objects: readonly 
 }
 
 /**
- * Warns about likely siblings and known apps that get no sidecar. A gateway can check whether a sibling listens on the
- * gossip port, but a manifest only shows whether it runs the same image as the members.
+ * Warns about known apps and likely siblings (unlabelled members from the same release) that get no sidecar. A gateway
+ * can check whether a sibling listens on the gossip port, but a manifest only shows whether it runs the same image as
+ * the members.
  */
 function unfencedSiblingWarnings(workloads: readonly Workload[]): string[] {
   const keysOf = ({ target }: Workload) => {
@@ -172,8 +173,8 @@ function stageJump({ original, target: { values } }: Workload): string | undefin
 }
 
 /**
- * Warns if label mode settings would be lost. An earlier run may have read them from a Namespace that is missing from
- * this input.
+ * Warns if the settings for whether traffic carries a cluster label would be lost. An earlier run may have read them
+ * from a Namespace that is missing from this input.
  */
 function lostLabelModes({ original }: Workload, pod: unknown): string | undefined {
   const [before, after] = [original, pod].map((one) => configuredFences(one)[0]);

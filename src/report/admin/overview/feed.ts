@@ -31,14 +31,14 @@ export const BYTES_PER_MS = 100;
 
 interface Edition {
   readonly json: string;
-  /** One buffer for all listeners. */
+  /** The encoded server-sent event, which all listeners share. */
   readonly event: Buffer;
 }
 
 interface Listener {
   readonly client: string;
   readonly out: Writable;
-  /** The last edition that was written to this listener. */
+  /** The last build of the overview that was written to this listener. */
   edition: Edition | undefined;
   writtenMs: number;
 }
@@ -97,7 +97,7 @@ export class OverviewFeed {
   async #discardEdition(): Promise<void> {
     const current = this.#current;
     await current?.catch(() => {});
-    // Another request may have begun a new edition meanwhile.
+    // Another request may have started a new build in the meantime.
     if (this.#current !== current) return;
     this.#cancelPause();
     this.#current = undefined;

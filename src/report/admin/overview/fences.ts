@@ -43,7 +43,10 @@ export function factsOf(fences: readonly FenceState[], marks: Marks | undefined)
   ];
 }
 
-/** Returns the figures about the kernel fallback. They are shown even when they cause no finding. */
+/**
+ * Returns the figures about the kernel fallback, which handles gossip while a fence is down. They are shown even when
+ * they cause no finding.
+ */
 function holdFacts(fences: readonly FenceState[], marks: Marks | undefined): RingOverview['facts'] {
   const away = downtimeOf(fences);
   const arriving = marks?.arriving.length ?? 0;

@@ -37,7 +37,7 @@ const CLUSTERS_MAX = 20;
 type Total = Pick<RejectedSender, 'rejected' | 'letIn' | 'lastMs'>;
 
 interface Cluster extends Total {
-  /** Empty for senders without a label. */
+  /** The senders' cluster label. Empty for senders without one. */
   readonly label: string;
   readonly members: number;
 }

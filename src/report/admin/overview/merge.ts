@@ -182,8 +182,8 @@ function otherRingSteps(ring: RingReading, next: NextStep | null, all: readonly 
 }
 
 /**
- * Returns the step that fixes the cause. If our own app or a member of ours introduced the foreign members, they first
- * joined somewhere else.
+ * Returns the step that fixes the cause of the merge. If our own app or one of our members introduced the foreign
+ * members, the rings first met at another member.
  */
 function causeStep({ members }: RingReading, alarms: readonly MergeAlarm[]): RemedyStep {
   const ours = new Set(members.filter(({ belongs }) => belongs === 'own').map(({ member }) => member.address));

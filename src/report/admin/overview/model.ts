@@ -28,13 +28,13 @@ export interface Overview {
   readonly rings: readonly RingOverview[];
   /** The ID of the ring that most needs attention, or null if there are no rings. */
   readonly worst: string | null;
-  /** Null unless this is `ringfence gateway`. */
+  /** The state of the gateway and its pods. Null unless this is `ringfence gateway`. */
   readonly gateway: GatewayOverview | null;
-  /** Null unless fences of this process were down recently. */
+  /** The recent downtime of this process's fences. Null if there was none. */
   readonly away: DowntimeOverview | null;
   /** Whether admin.writeToken is set. Without it every token is refused. */
   readonly takesToken: boolean;
-  /** Set only by the demo, which passes `story` to startAdmin. */
+  /** The demo's progress. Set only by the demo, which passes `story` to startAdmin. */
   readonly story?: Story;
 }
 
@@ -104,7 +104,9 @@ export interface ShownFinding {
   /** A `problem` needs action now, a `warning` should be checked, and a `note` needs no action. */
   readonly level: 'problem' | 'warning' | 'note';
   readonly text: string;
-  /** Distinguishes findings with the same code. Set if the text contains figures that change. */
+  /**
+   * Identifies the finding among those with the same code. Set if `text` cannot do that, because its figures change.
+   */
   readonly subject?: string | undefined;
   readonly remedy: string | null;
   /** Set if a gateway's finding concerns only one ring. */
@@ -137,7 +139,10 @@ export interface RingOverview {
   readonly verdict: Verdict;
   readonly knocks: ForeignTraffic;
   readonly ladder: Ladder;
-  /** Null unless members or dskit instances of another cluster are in the ring, or may be. */
+  /**
+   * The merge and how to fix it. Null unless members or hash ring instances of another cluster are in the ring, or may
+   * be.
+   */
   readonly merge: Merge | null;
   /** The number of alive or suspect members, including those that do not fit in `members`. */
   readonly living: Readonly<Record<Belongs | 'total', number>>;
@@ -150,7 +155,7 @@ export interface RingOverview {
   readonly outsiders: Bounded<UnknownPeer>;
   /** The same senders grouped by label, most traffic first. */
   readonly outsideClusters: Bounded<OutsideCluster>;
-  /** The newest first. */
+  /** The recent rejections, newest first. */
   readonly rejections: Bounded<RejectionRow>;
   /** Addresses that the fence remembers: those with a foreign label first, then by address. */
   readonly peers: Bounded<PeerRow>;
@@ -178,7 +183,7 @@ export interface MemberRow {
   readonly state: 'alive' | 'suspect' | 'dead' | 'left';
   /** Whether the member's fence runs in this process. */
   readonly local: boolean;
-  /** Null if no frame from the member itself was seen. */
+  /** The cluster label on the member's frames. Null if no frame from the member itself was seen. */
   readonly labelState: ShownLabel | null;
   readonly belongs: Belongs;
   /** The reason for `belongs`, as a sentence: "It recently sent this ring's cluster label." */
@@ -209,13 +214,13 @@ export interface MemberRow {
 
 /** A sender of foreign traffic that is not in the ring. The counts cover the last hour. */
 export interface UnknownPeer {
-  /** Null if the sender's frames did not contain its name. */
+  /** The sender's member name. Null if its frames did not contain one. */
   readonly name: string | null;
   readonly address: string;
-  /** Null if the sender used no label. */
+  /** The sender's cluster label. Null if it used none. */
   readonly cluster: string | null;
   readonly rejected: number;
-  /** Frames that passed at `observe`. */
+  /** The number of frames that were allowed only because the fence was at `observe`. */
   readonly letIn: number;
   readonly last: Time;
 }
@@ -253,7 +258,7 @@ export interface RejectionRow {
 
 export interface PeerRow {
   readonly address: string;
-  /** Null if no member, or more than one, is known at the address. */
+  /** The name of the member at the address. Null if no member, or more than one, is known there. */
   readonly name: string | null;
   /**
    * The label that the address sent. `mixed` means that several members share the address, so its label proves nothing.
@@ -272,7 +277,7 @@ export interface Ladder {
   readonly advice: Advice;
   /** All four stages, lowest first. */
   readonly rungs: readonly Rung[];
-  /** Null if the fence cannot advance further. */
+  /** The step to the next stage. Null if the fence cannot advance further. */
   readonly next: NextStep | null;
 }
 
@@ -286,7 +291,7 @@ export interface Rung {
 
 export interface NextStep {
   readonly to: StageName;
-  /** The members that the step would cut off come first. */
+  /** The obstacles to the step. Members that the step would cut off come first. */
   readonly against: Bounded<Obstacle>;
   /** Remarks that do not block the step. */
   readonly notes: readonly string[];
@@ -307,7 +312,7 @@ export interface NextStep {
 }
 
 export interface Obstacle {
-  /** Stable while the obstacle lasts. Absent in earlier releases. */
+  /** An ID that stays the same while the obstacle lasts. Absent in earlier releases. */
   readonly key?: string;
   /** The name and address are null if the obstacle concerns the whole ring, or was reported by another node. */
   readonly name: string | null;
@@ -363,7 +368,7 @@ export interface GatewayOverview {
    */
   readonly findings?: readonly ShownFinding[];
   readonly problems: readonly string[];
-  /** Absent in earlier releases. */
+  /** The rings of all nodes. Absent in earlier releases. */
   readonly cluster?: ClusterOverview;
 }
 
@@ -413,7 +418,7 @@ export interface PodRow {
 /** What the demo has done so far. */
 export interface Story {
   readonly title: string;
-  /** The oldest first. */
+  /** The demo's events, oldest first. */
   readonly steps: readonly { readonly at: Time; readonly text: string; readonly command?: string }[];
   /** Whether the demo has finished. */
   readonly ended: boolean;

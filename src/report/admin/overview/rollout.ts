@@ -105,8 +105,8 @@ function nextOf(ring: RingReading, step: StepOverCluster, target: CommandTarget)
   const { flags, ...whom } = whomToAsk(ring, to, target);
   const admin = localEndpoint(target.admin);
   const url = `http://${formatEndpoint(admin)}`;
-  // Do not suggest `--fleet` if it would lower a fence that is already above the step, or if a member has no fence, in
-  // which case it refuses.
+  // Do not suggest `--fleet` if it would lower a fence that is already above the next stage. Also do not suggest it if
+  // a member has no fence, because the command would then refuse.
   const isFleet =
     target.takesToken &&
     !ring.members.some(

@@ -38,7 +38,7 @@ export interface Search {
 interface TableProps<Row> extends Search {
   /** The heading. The section's ID is derived from it, in lower case and with hyphens for spaces. */
   readonly title: string;
-  /** Follows the title. The default is the number of rows. */
+  /** The text after the title. Defaults to the number of rows. */
   readonly totalText?: string;
   readonly hint: string;
   readonly columns: readonly Column<Row>[];
@@ -134,7 +134,7 @@ function cellOf<Row>({ title, text, cell, isName, isProse }: Column<Row>, row: R
   );
 }
 
-/** The rows that hold every word of `query`. */
+/** Returns the rows that contain every word of `query`. */
 function matching<Row>(rows: readonly Row[], columns: readonly Column<Row>[], query: string): readonly Row[] {
   const words = query.toLowerCase().split(' ').filter(Boolean);
   const searched = columns.filter(({ isUnsearched }) => !isUnsearched);

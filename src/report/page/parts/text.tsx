@@ -4,7 +4,7 @@ import type { Bounded } from '../../admin/overview/model.ts';
 import { keepStart, number } from '../format.ts';
 import { Icon, type IconProps } from './icon.tsx';
 
-/** Long enough for the longest pod name. */
+/** The maximum displayed length of a name. It fits the longest pod name. */
 const NAME_CHARS_MAX = 80;
 
 /** A name, a label or an address. It is untrusted text. */
@@ -27,7 +27,7 @@ interface SectionProps {
   readonly children: ComponentChildren;
 }
 
-/** A section whose heading is the answer to its question. */
+/** A section whose heading is the summary `answer`, such as the verdict. */
 export function Section({ id, icon, answer, children }: SectionProps): VNode {
   return (
     <section id={id} aria-labelledby={`${id}-head`} tabIndex={-1}>

@@ -67,7 +67,7 @@ const MEMBER_COLUMNS: readonly Column<MemberRow>[] = [
 
 interface MembersProps extends Search {
   readonly list: Bounded<MemberRow>;
-  /** How many of them are alive or suspect. */
+  /** The number of members that are alive or suspect. */
   readonly alive: number;
 }
 

@@ -5,7 +5,10 @@ import type { ByteQueue } from '../bytes.ts';
 import type { CaptureFailure } from '../format.ts';
 import { isPcap } from '../pcap.ts';
 
-/** Enough for two digits and a separator per byte of the largest datagram, plus an offset and a text column. */
+/**
+ * The maximum line length. It allows two digits and a separator per byte of the largest datagram, plus an offset and a
+ * text column.
+ */
 export const HEX_LINE_MAX_CHARS = 256 * 1024;
 
 export interface Position {
