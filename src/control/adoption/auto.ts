@@ -78,7 +78,7 @@ export function createAuto(options: AutoOptions): Auto {
   let factor = 1;
   let waitMs = 0;
   let waitReason = NOT_WAITING;
-  /** The stage at which `found` was evaluated. */
+  /** The stage at which `waitReason` was evaluated. */
   let evaluatedAtStage: Stage | undefined;
   let loggedReason = NOT_WAITING;
   let loggedMs = Number.NEGATIVE_INFINITY;

@@ -32,12 +32,16 @@ export interface PodStart {
   /** Whether this gateway has guarded the pod before, possibly with other fences. */
   readonly wasGuarded: boolean;
   /**
-   * Whether the pod's last rules were removed, because they blocked its gossip or another program took its gossip port.
+   * Whether the pod's last nftables rules were removed, because they blocked its gossip or another program took its
+   * gossip port.
    */
   readonly ranWithoutRules: boolean;
   /** Whether another program took the pod's gossip port and has since released it. */
   readonly wasPortTaken: boolean;
-  /** Whether the ring's name comes from the table of known apps, and the ring is not known to be above `observe`. */
+  /**
+   * Whether the ring's name comes from the table of known apps, and there is no sign that the ring has advanced beyond
+   * `observe`.
+   */
   readonly wasNotAdvanced: boolean;
   /** Whether the fence guards an extra gossip port. */
   readonly isExtraPort: boolean;
@@ -53,7 +57,10 @@ export interface PodStart {
 export interface FenceStart {
   readonly predecessor?: Predecessor | undefined;
   readonly pod?: PodStart;
-  /** The failed joins that the predecessor had not retried yet. The predecessor's own label may have caused them. */
+  /**
+   * The failed joins that the predecessor had not retried yet. They may have failed because of the predecessor's
+   * cluster label.
+   */
   readonly openJoins?: readonly Contact[] | undefined;
 }
 
@@ -119,7 +126,7 @@ export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {
 }
 
 function replacedState({ predecessor, pod }: StartFacts): Resumed | undefined {
-  // While the pod ran without rules, its ring may have advanced.
+  // While the pod ran without nftables rules, its ring may have advanced.
   const isDoubtful = predecessor?.isProvisional || pod?.ranWithoutRules;
   return isDoubtful && predecessor?.manualStep?.kind !== 'down' ? undefined : predecessor;
 }
@@ -131,17 +138,18 @@ function storedState({ name, label }: FenceConfig, { stateFile, pod }: StartFact
   const stored = { stage, origin: 'state_file', manualStep: stateFile.manualStepOf(name, label) } as const;
   if (pod === undefined) return stored;
   if (!pod.foundRunning || pod.ranWithoutRules) return undefined;
-  // A ring on an extra port runs without fences while a gateway of an earlier release exists. There are two signs of
-  // that: this gateway has guarded the pod without this fence, or the earlier release has rewritten the state file,
-  // which drops the pod's UID.
+  // While a gateway of an earlier release runs, a ring on an extra gossip port has no fences. Two signs show that this
+  // may have happened: this gateway has guarded the pod without this fence, or the state file lacks the pod's UID,
+  // which the earlier release drops when it rewrites the file.
   const mayHaveBeenSuspended = pod.isExtraPort && (pod.wasGuarded || stateFile.ringOf(name, label).podUid !== pod.uid);
-  // In both cases, a stored stage above `observe` may date from before a rollback.
+  // If the ring is not known to have advanced, or may have run without fences, a stored stage above `observe` may date
+  // from before a rollback.
   return stage !== 'observe' && (pod.wasNotAdvanced || mayHaveBeenSuspended) ? undefined : stored;
 }
 
 /**
- * Chooses a stage that is compatible with the peers' stages. Fences may be at most one stage apart, so this is the
- * lowest of them, or the one below the highest if they are further apart.
+ * Chooses a stage that is compatible with the peers' stages. Fences may be at most one stage apart. So the result is
+ * the peers' lowest stage, but no more than one stage below their highest.
  */
 function stageCompatibleWith(stages: readonly Stage[]): Stage | undefined {
   const highest = highestOf(stages);
@@ -155,7 +163,8 @@ export function areFarApart(stages: readonly Stage[]): boolean {
 
 function defaultStage({ birthStage, floor }: FenceConfig, { pod, reached, peerStages }: StartFacts): Stage {
   const annotated = pod?.annotatedStage;
-  // After another program has had the port, the rules must pass a test, which runs only at the lowest stage.
+  // After another program has used the gossip port, the nftables rules must pass a test, which runs only at the lowest
+  // stage.
   if (pod?.wasPortTaken) return (peerStages && reached) ?? annotated ?? floor;
   return reached ?? annotated ?? (pod?.isRingNew ? birthStage : undefined) ?? floor;
 }

@@ -18,9 +18,9 @@ export interface StepOrder {
   /** The sequence number of the ring's `--fleet` commands. */
   readonly sequence: number;
   /**
-   * When the command was issued, in milliseconds since the epoch, but never earlier than the commands known at that
-   * time. Earlier releases order commands by this field. This release uses it only to detect that a command with a
-   * higher sequence number was issued without knowledge of this one.
+   * When the command was issued, in milliseconds since the epoch. It is never earlier than the time of any command
+   * known then. Earlier releases order commands by this field. This release uses it only to detect that a command with
+   * a higher sequence number was issued without knowledge of this one.
    */
   readonly atMs: number;
 }
@@ -37,7 +37,8 @@ export interface ManualStep extends FleetStep {
   /** The fence's stage before the command. */
   readonly from: Stage;
   /**
-   * The fence's configured target stage at that time. The command stops overriding the target stage once that changes.
+   * The fence's configured target stage when the command was applied. Once the target stage changes, the command no
+   * longer overrides it.
    */
   readonly goal?: Stage | undefined;
 }

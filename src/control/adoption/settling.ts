@@ -15,8 +15,9 @@ export interface Settling {
 
 /**
  * Records a check that found the step safe. `before` is the result of the previous check, if that also found a step
- * safe. On a busy machine every gap may be long, and the count would never grow. So after a long gap, only a gap of
- * twice that length resets the count, and no gap adds more than LOOK_GAP_MAX_MS.
+ * safe. A long gap between checks resets the safe time. On a busy machine every gap may be long, so the safe time would
+ * never grow. After a long gap, therefore, only a gap of twice that length resets it. No gap adds more than
+ * CHECK_GAP_MAX_MS.
  */
 export function recordSafeCheck(before: Settling | undefined, to: Stage, nowMs: number): Settling {
   if (before?.to !== to) return { to, safeMs: 0, checkedMs: nowMs, gapMaxMs: CHECK_GAP_MAX_MS };

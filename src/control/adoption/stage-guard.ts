@@ -26,13 +26,16 @@ export interface StageRequest {
   readonly stage: Stage;
   /** Whether to change the stage even if that is not known to be safe, or skips a stage. */
   readonly force: boolean;
-  /** With `ring`, the leader has checked the step for the whole ring, so the fence does not check it again. */
+  /**
+   * Where the request comes from. `ring` means the leader, which has checked the step for the whole ring, so the fence
+   * does not check it again.
+   */
   readonly origin: Extract<StageOrigin, 'config' | 'api' | 'auto' | 'ring'>;
   /** The requester, for the log. */
   readonly by: string;
   /** Whether the caller has just awaited `refresh`, so that the other fences need not be queried again. */
   readonly isRefreshed?: boolean;
-  /** Set for a `--fleet` command. */
+  /** The position of a `--fleet` command in the order of the ring's commands. Undefined for any other request. */
   readonly fleet?: StepOrder | undefined;
 }
 
@@ -161,8 +164,8 @@ export function verdictText({ readiness, waitMs }: Step): string {
  * Returns why a fence in a merged ring must not be the first to enter `to` automatically, and what the user can do.
  * `command` changes the stage of the whole ring at once.
  *
- * Foreign members accuse the members that they can no longer reach, and a fence that is still at a lower stage would
- * let those accusations into the ring. Once another fence is at `to`, waiting would only prolong that state.
+ * Foreign members report the members that they can no longer reach as failed, and a fence that is still at a lower
+ * stage would let those reports into the ring. Once another fence is at `to`, waiting would only prolong that state.
  */
 export function whyManualStepNeeded(
   to: Stage,
@@ -186,8 +189,8 @@ export function foreignAddressesIn(evidence: Situation['evidence']): readonly st
 }
 
 /**
- * Whether the step would separate two releases without a user's decision. They may have been joined on purpose, as in a
- * migration between charts, so neither `auto` nor the leader separates them automatically.
+ * Whether the step would separate two Helm releases without a user's decision. They may have been joined on purpose, as
+ * in a migration between charts, so neither `auto` nor the leader separates them automatically.
  */
 export function wouldSeparateReleases(
   to: Stage | undefined,

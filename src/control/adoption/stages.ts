@@ -59,7 +59,7 @@ export interface StageMachineOptions {
    * moment.
    */
   random(): number;
-  /** A function, because a reload can change the result. */
+  /** Returns the settings that limit the possible stages. It is a function because a reload can change them. */
   bounds(): StageBounds;
   step(stage: Stage): Step;
   /** Whether the step looks safe only because of stale responses. Defaults to false. */
@@ -99,8 +99,8 @@ export interface StageMachineOptions {
 
 export interface OwnedStageMachine extends StageMachine {
   /**
-   * Sets the first stage and ends the startup phase. A later call has an effect only if peers responded late, and the
-   * stage is still the default or `advancedAlone` is true.
+   * Sets the first stage and ends the startup phase. It may be called again if peers respond late. That call has an
+   * effect only while the stage is still the default, or `advancedAsSingleMember` is true.
    */
   begin(stage: Stage, origin: 'peers' | 'default', by: string): Promise<void>;
   /**
@@ -112,7 +112,7 @@ export interface OwnedStageMachine extends StageMachine {
    * Whether auto has advanced as a single-member ring since startup, and no peer's fence has reported its stage since.
    */
   advancedAsSingleMember(): boolean;
-  /** Switching auto from off to on cancels a manual step down, unless `keepsHold` is set. */
+  /** Turns auto on or off. Turning it on cancels a manual step down, unless `keepsManualStepDown` is set. */
   setAuto(on: boolean, keepsManualStepDown?: boolean): void;
   /** Starts auto's periodic checks. */
   start(): void;

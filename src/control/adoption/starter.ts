@@ -58,7 +58,8 @@ interface StarterOptions {
 export interface Starter {
   /**
    * Records that a frame of the peer at `address` is waiting. `reached` means that a single forged datagram could not
-   * have caused this. The timeout starts with the first such frame, or with the first frame of an allowed address.
+   * have caused the wait. The timeout starts with the first frame that has `reached` set or belongs to an allowed
+   * address.
    */
   noteWaitingFrame(peer: { readonly address: string; readonly reached: boolean }): void;
   /** Called when the sources may list more addresses. */

@@ -45,7 +45,7 @@ export interface StateFile {
    * label differs.
    */
   stageOf(fence: string, label: Uint8Array): Stage | undefined;
-  /** Returns the manual stage change that was stored with that stage. */
+  /** Returns the manual stage change that was stored with the result of `stageOf`. */
   manualStepOf(fence: string, label: Uint8Array): ManualStep | undefined;
   /**
    * Returns the ring data that the file had for this fence at startup, however old, with its times converted to

@@ -120,8 +120,8 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     answersKeptMs: pace.responseTtlMs,
     isResting: fence.rest.isResting,
     stage: () => machine.stage(),
-    // A reload may change the stage and the label modes together, so the new stage is checked against the new label
-    // modes.
+    // A reload may change the stage and the label modes (which frames carry the label) together, so the new stage is
+    // checked against the new modes.
     labelModes: () => fence.appLabel.of(fence.incoming),
     settings: () => ({ ...incomingPolicy(fence), quarantine: fence.incoming.quarantine }),
     readySinceMs: ready.sinceMs,
@@ -158,8 +158,8 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     lastGossipMs: () => (guardsOutbound(fence.config) ? gossip?.heardMs() : undefined),
     expected: () => expected().filter((address) => !evidence.isIdle(address)),
     isReady() {
-      // The fence cannot recognise gossip that has another label or passes through in TLS, so silence means nothing
-      // then.
+      // The fence cannot recognise gossip that has another label, or TLS that it does not terminate. In those cases,
+      // seeing no gossip proves nothing.
       const situation = evidence.situation();
       return ready.sinceMs() > 0 && !hasOtherLabel(situation) && situation.tlsWithoutCertificates?.() !== true;
     },

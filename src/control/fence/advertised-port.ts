@@ -1,7 +1,7 @@
 /**
  * In listen mode, requests the app's member table while no gossip reaches the fence. The app may have no peers, or it
- * may advertise a port that bypasses the fence (gossip/advertised-port.ts). In both cases the fence would never see a
- * table in passing.
+ * may advertise a port that bypasses the fence (gossip/advertised-port.ts). In both cases no table would ever pass
+ * through the fence.
  */
 
 import type { AdvertisedPort } from '../../core/gossip/advertised-port.ts';
@@ -24,7 +24,7 @@ type Parts = Pick<FenceParts, 'config' | 'context' | 'inspection' | 'app'> & {
 
 export class AdvertisedPortCheck {
   readonly #fence: Parts;
-  /** Undefined while the app is down. */
+  /** When the next request is due. Undefined while the app is down. */
   #dueMs: number | undefined;
   #waitMs: number = REQUEST_INTERVAL_MS.min;
   /** The transport on which the app last responded. */

@@ -65,7 +65,10 @@ export function unfencedConnection(fence: FenceParts, transport: Contact['transp
   return { ...how, label, seal: seal && { ...seal, aad: label } };
 }
 
-/** Returns connection settings that match how the app's gossip leaves the fence in `labelMode`. */
+/**
+ * Returns connection settings that match how the app's gossip leaves the fence. `labelMode` sets whether it carries the
+ * label.
+ */
 export function peerConnection(
   { config, context, labelModes, env: { clock, network }, tls }: FenceParts,
   transport: Contact['transport'],

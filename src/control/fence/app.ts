@@ -68,8 +68,8 @@ export class FenceApp implements App {
     if (contact === undefined) return false;
     return this.#dedupe('', async () => {
       const answer = await this.table(contact).catch(() => undefined);
-      // A table that exceeds the shield's limit is ignored here. It has to pass through the fence, which records it as
-      // an objection to `accept`.
+      // A table with more rows than the exploit filter allows is ignored here. The fence must see that table in real
+      // gossip, where it is recorded as an objection to `accept`.
       if (answer?.outcome !== 'table' || answer.rows.length > tls.streams.limits.pushPullNodes) return false;
       inspection.gossip?.appTable({ ...contact, atMs: env.clock.now() }, answer.rows);
       return true;

@@ -76,9 +76,9 @@ export function reportedCutOffs(fence: FenceParts, adoption: FenceAdoption, watc
 }
 
 /**
- * A member without a fence can join at `label`, but it discards our labelled frames, so both sides soon declare each
- * other dead. Its fence may start before the watch reports it as cut off, and neither app joins again. So the loss is
- * recorded as a failed join, which is retried once the member has a fence.
+ * A member without a fence can join a ring at `label`, but it discards our labelled frames, so both sides soon declare
+ * each other dead. Its fence may start before the member is reported as cut off, and neither app joins again. This
+ * function therefore records the lost member as a failed join, which is retried once the member has a fence.
  */
 function rememberUnfencedLosses(fence: FenceParts, adoption: FenceAdoption, evidence: readonly Evidence[]): void {
   if (adoption.identity.labelMode() !== 'own') return;
@@ -123,8 +123,8 @@ function snapshotOf(
   const rejections = fence.rejections.rejections(REJECTION_ROWS_MAX);
   const recentlyDialled = (): readonly { readonly address: string }[] => {
     const sentTo = traffic().filter(({ lastSentMs }) => isRecent(lastSentMs));
-    // If a remembered member's kernel fallback drops our pings, its address appears to have a new owner. The app's
-    // joins to it are then rejected as `peer_changed`, and never leave the fence.
+    // If a remembered member's kernel fallback drops our pings, its address appears to have been reassigned. The app's
+    // joins to that address are then rejected as `peer_changed`, and never leave the fence.
     const withheld = rejections.filter(({ reason, lastMs }) => reason === 'peer_changed' && isRecent(lastMs));
     return [...sentTo, ...withheld.map(({ peer }) => peer)];
   };

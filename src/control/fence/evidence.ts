@@ -184,8 +184,8 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
     return last;
   };
   /**
-   * While the fence is resting, the last scan is recent enough for choosing which members to probe. Status requests and
-   * stage changes always get fresh evidence.
+   * While the fence is resting (scan-throttle.ts), the last scan is recent enough for choosing which members to probe.
+   * Status requests and stage changes always get fresh evidence.
    */
   const cachedSnapshot = (): EvidenceSnapshot =>
     currentSnapshot(parts.isResting?.() ? RESTING_SCAN_INTERVAL_MS : FRESH_MS);
@@ -296,8 +296,8 @@ function members({ evidence }: Pick<Situation, 'evidence'>): readonly Evidence[]
 }
 
 /**
- * Whether a member may still be at its address. If it died or left, the address may have a new owner, which must not be
- * pinged.
+ * Whether a member may still be at its address. If it died or left, the address may belong to another pod, which must
+ * not be pinged.
  */
 function mayStillBeAtAddress(state: Evidence['state']): boolean {
   return state !== 'dead' && state !== 'left';
@@ -435,8 +435,9 @@ function takeSnapshot(
     oversizeState: parts.oversizeState?.(),
     marks: parts.marks?.(),
     listing: listingOf(dns.sources()),
-    // Traffic to another port may bypass the sender's fence, and a join through a Service is too rare to be noticed in
-    // a short period.
+    // A ring counts as fully fenced (fully-fenced.ts) only if all its pods and Services use the app's port. Traffic to
+    // another port may bypass the sender's fence, and a join through a Service is too rare to be noticed in a short
+    // period.
     admitsOnlyPods:
       dns.admitsOnlyPods?.() === true &&
       [...evidence.filter(({ listed }) => listed), ...admission.services].every(({ port }) => port === local.port),

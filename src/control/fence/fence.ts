@@ -343,8 +343,8 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
         this.#cutOffs.isTrackingAny() ||
         this.adoption.loneApp.isQuiet() ||
         this.path.isBlocked?.() === true,
-      // A pending warning becomes active when its grace period ends, without any change that would wake the fence. A
-      // negative grace period includes pending warnings.
+      // A pending warning becomes active when its grace period ends, and no event signals that. So pending warnings
+      // count as unhealthy too. Passing a negative grace period includes them.
       isHealthy: () =>
         isRingHealthy(this.adoption.evidence.situation()) &&
         gossip?.warnings(now(), -1).length === 0 &&

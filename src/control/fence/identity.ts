@@ -1,7 +1,7 @@
 /**
- * Verifies who has an address. It checks whether the member that gossip lists there still has it, whether a member from
- * before the fence's restart has it, and which members belong to another ring. Members are pinged by name, because
- * memberlist ignores a ping for any other name.
+ * Verifies who has an address. This file checks whether the member that gossip lists at an address is still there,
+ * whether a member from before the fence's restart is there, and which members belong to another ring. Members are
+ * pinged by name, because memberlist ignores a ping for any other name.
  */
 
 import { lacksListing } from '../../core/policy/admission.ts';
@@ -48,7 +48,7 @@ export interface FenceIdentity {
   findForeignMembers(): Promise<void>;
   readonly missing: MissingMembers;
   readonly unreachable: UnreachableMembers;
-  /** The label mode of the app's frames when they leave the fence. */
+  /** Whether the app's frames carry the label when they leave the fence (`own`) or not (`none`). */
   labelMode(): LabelMode;
   /**
    * Whether another member at the address proves now that it is ours: it responds to a ping with the ring's label, or
@@ -81,8 +81,8 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     // of the address is allowed for that time.
     const isUnlisted = lacksListing(context.admission(), address);
     const roster = isUnlisted ? fence.ring.leader.fencesAt(address) : undefined;
-    // The leader's roster keeps a deleted pod's fence for some seconds, so it counts only for an address at which no
-    // earlier pod is known. At any other address, the new pod's own fence must respond on the admin port.
+    // The leader's list of fences keeps a deleted pod's fence for some seconds, so the list counts only for an address
+    // at which no earlier pod is known. At any other address, the new pod's own fence must respond on the admin port.
     if (fencesOfRing(roster, fence.config).length > 0 && pods?.at(new Set([address])).length === 0) return true;
     const fences = fencesOfRing(await probes.queryAdmin(address), fence.config);
     return fences.some(({ installation }) => !isUnlisted || installation === fence.config.installation);

@@ -170,8 +170,8 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
     proven: sentOwnLabelRecently,
     isLocal: (address, port) => port === own.port && own.has(address),
     isAppPort: appPortOf(mode, network, now),
-    // No setting can route through the fence what an app dials in listen mode, or traffic that stays inside the
-    // namespace. So neither is reported.
+    // No setting can route two kinds of traffic through the fence: the app's outbound connections in listen mode, and
+    // traffic that stays inside the network namespace. So neither is reported.
     isUnfenced: (address, port) =>
       mode.kind === 'transparent' && port !== mode.port && !mode.peerPorts.includes(port) && !own.has(address),
     quarantining: () => isQuarantining(options) && mayChange(),

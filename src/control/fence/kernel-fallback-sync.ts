@@ -15,9 +15,9 @@ export function createKernelFallbackSync(
   const { mode } = fence.config;
   let published: KnownAddresses | undefined;
   /**
-   * The members at the last time that gossip passed through the fence. On a host, gossip may be blocked ever since
-   * boot, so that no member is ever seen. The addresses from the state file are then the only way to detect the
-   * blockage.
+   * The members' addresses as of the last time that gossip passed through the fence. On a host, gossip may have been
+   * blocked since boot, so that no member is ever seen. The addresses from the state file are then the only way to
+   * detect the blockage.
    */
   let seen: readonly string[] =
     mode.kind === 'transparent' && mode.host !== undefined ? before.addresses.map(({ address }) => address) : [];

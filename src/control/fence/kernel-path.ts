@@ -31,7 +31,10 @@ export class KernelPath {
   #stripped = 0;
   /** When the next member table is due, or 0 while the path is closed. */
   #tableDueMs = 0;
-  /** Whether the path has been open since the last time that a table was read with the path closed. */
+  /**
+   * Whether the fence may have missed gossip: the kernel path has been open, and no member table has been read since it
+   * closed.
+   */
   #hasMissedGossip = false;
 
   constructor(fence: FenceParts, parts: KernelPathParts) {
@@ -39,7 +42,7 @@ export class KernelPath {
     this.#parts = parts;
   }
 
-  /** Undefined unless `transparent.kernelPath` is set. */
+  /** Returns whether the kernel path is open, and if not, why. Undefined unless `transparent.kernelPath` is set. */
   state(): KernelPathState | undefined {
     const { config, rules } = this.#fence;
     if (config.mode.kind !== 'transparent' || !config.mode.kernelPath) return undefined;
@@ -53,8 +56,8 @@ export class KernelPath {
   }
 
   /**
-   * Call it every few seconds. While the fence is resting, an open path is re-evaluated only when the next table is
-   * due.
+   * Opens or closes the kernel path. Call it every few seconds. While the fence is resting (scan-throttle.ts), an open
+   * path is re-evaluated only when the next table is due.
    */
   reconcile(isResting = false): void {
     const { config, rules } = this.#fence;
@@ -69,8 +72,8 @@ export class KernelPath {
     const isOpen = this.#why === undefined;
     if (isOpen !== (rules.current.isKernelPathOpen ?? false)) void this.#fence.setRules({ isKernelPathOpen: isOpen });
     this.#tableDueMs = isOpen ? tableMs + Math.min(TABLE_EVERY_MS, windowMs / 2) : 0;
-    // Read one more table after the path closes. Otherwise a member whose join was not in the sample would appear to be
-    // split off.
+    // Read one more table after the path closes. While it was open, the fence saw only a sample of gossip, so a member
+    // whose join it missed would appear to be split off.
     const isDue = isOpen ? nowMs > this.#tableDueMs : this.#hasMissedGossip;
     this.#hasMissedGossip ||= isOpen;
     if (isDue) void this.#readTable();

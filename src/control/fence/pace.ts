@@ -14,7 +14,7 @@ import type { FenceParts } from './parts.ts';
  */
 export const MEMBERS_PER_INTERVAL = { usual: 2, max: 1_000 } as const;
 
-/** While the fence is resting (rest.ts), a round starts at most once per this many `probeInterval`s. */
+/** While the fence is resting (scan-throttle.ts), a round starts at most once per this many `probeInterval`s. */
 export const REST_FACTOR = 3;
 
 /**
@@ -72,7 +72,7 @@ export class Pace {
     this.#sources = sources;
   }
 
-  /** How long a round takes. */
+  /** How long one round of probes takes. */
   readonly intervalMs = (): number =>
     this.#sources.probeIntervalMs * Math.max(1, this.#sources.members() / MEMBERS_PER_INTERVAL.max);
 
@@ -83,7 +83,7 @@ export class Pace {
   readonly responseTtlMs = (): number =>
     answerLifeMs(this.intervalMs()) + (REST_FACTOR + 2) * this.#sources.members() * this.#sources.probeIntervalMs;
 
-  /** How many unchanged members to probe in the round that starts now. */
+  /** How many members to probe in the round that starts now, in addition to those whose known facts have changed. */
   readonly quota = (): number =>
     this.#needsAll()
       ? Number.POSITIVE_INFINITY

@@ -104,7 +104,10 @@ export interface App {
 export interface LearnedModes {
   /** Undefined until the app has revealed its label, and if the fence does not learn labels. */
   readonly learned: LearnedLabel | undefined;
-  /** Returns the label modes for a configuration. The result is the identical object until the modes change. */
+  /**
+   * Returns the label modes (which frames carry the label) for a configuration. The result is the identical object
+   * until the modes change.
+   */
   of(config: FenceConfig): AppModes;
   /** Must be called before a new stage is applied to the rules. */
   enter(stage: Stage): void;
@@ -122,12 +125,12 @@ export interface FenceParts {
   /** The configuration in effect. */
   readonly config: FenceConfig;
   /**
-   * The configuration that `reconfigure` is currently applying, or else `config`. A new stage is checked against its
-   * label modes and its ceiling.
+   * The configuration that `reconfigure` is currently applying, or else `config`. A new stage is checked against this
+   * configuration's label modes and its highest supported stage.
    */
   readonly incoming: FenceConfig;
   readonly firstStage: FirstStage;
-  /** The label modes in effect: the configured ones, and those learned from the app. */
+  /** Which frames carry the label: the configured label modes, combined with those learned from the app. */
   readonly labelModes: AppModes;
   readonly appLabel: LearnedModes;
   readonly app: App;

@@ -17,15 +17,15 @@ export function reasonsToPing({ address, changedMs, fence }: Evidence, { stage, 
 const PROOF_RENEWED_AFTER = 0.5;
 
 /**
- * Whether the member has not sent the label for a long time, and needs to. It needs to if the label is the only proof
- * that it is ours, or will soon be the only reason to allow it.
+ * Whether the member should be pinged because its last labelled frame is getting old. That matters if the label is the
+ * only proof that the member is ours, or will soon be the only reason to allow it.
  */
 export function isProofExpiring(
   { ownMs, probe, fence, leaving }: Evidence,
   { nowMs, windowMs, stage, labelModes }: Situation,
 ): boolean {
-  // The step to `enforce` needs this proof for every member, and so do the reports about a ring whose apps set the
-  // label.
+  // A recent labelled frame from every member is needed for the step to `enforce`, and for the reports about a ring
+  // whose apps set the label.
   const isDemanded = stage === 'label' || labelModes.sends === 'own' || labelModes.wire === 'own';
   const matters = isDemanded || (ownMs > 0 && (leaving || fence?.outcome !== 'fence'));
   // Only the response to a UDP ping carries a label.

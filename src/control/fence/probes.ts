@@ -21,7 +21,7 @@ export interface Probes {
   readonly prober: Prober;
   /** Queries the members' fences in rounds. */
   readonly fleet: Fleet;
-  /** `pinger` and `askAdmin` are for one-off probes. */
+  /** `pinger` and `queryAdmin` are for one-off probes. */
   readonly pinger: Pinger;
   queryAdmin(address: string): Promise<AdminAnswer>;
   /** Probes the members and their fences again, before a step. Has a timeout and never rejects. */
@@ -96,8 +96,8 @@ export function createProbes(
     stageSinceMs,
     ask: queryAdmin,
     leader: ring.leader,
-    // A running app is suspected by its ring while its frames wait for an admin port that a NetworkPolicy blocks. Right
-    // after installation no other fence could respond anyway, so do not wait long.
+    // If a NetworkPolicy blocks the admin port, the app's frames stay buffered until the queries time out, and its ring
+    // starts to suspect it. Right after installation no other fence could respond anyway, so use the short timeout.
     isHurried: () => fence.env.foundRunning === true && ring.leader.isNew(),
     share,
     shareFresh: ring.answers.recent(settingsKey, () => Math.min(RECHECK.freshMs, clock.now() - stageSinceMs())),

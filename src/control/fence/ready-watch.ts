@@ -11,7 +11,9 @@ import type { FenceParts } from './parts.ts';
 export const CHECK_VALID_MS = 10_000;
 
 export interface ReadyWatch {
-  /** Returns 0 while the time is unknown. */
+  /**
+   * Returns since when the app has been listening and its traffic has been passing through the fence, or 0 if unknown.
+   */
   sinceMs(): number;
   /** Checks again if `matters` is true, and otherwise discards the last result. Never rejects. */
   poll(matters: boolean): Promise<void>;

@@ -1,6 +1,6 @@
 /**
- * Decides when a fence may rest, which means scanning its tables less often. A scan (a "walk") reads all tables, and
- * its cost grows with the ring. So a fence rests while its ring is healthy and nothing changes. No I/O.
+ * Decides when a fence may rest, which means scanning its tables less often. A scan reads all tables, and its cost
+ * grows with the ring. So a fence rests while its ring is healthy and nothing changes. No I/O.
  *
  * A change ends the rest by the next tick: a member or dskit instance that appears, moves or changes state, a rejected
  * frame, a foreign or changed label, a different response from a member, or new settings or addresses. A fence does not

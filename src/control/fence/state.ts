@@ -46,7 +46,7 @@ export interface FenceState {
     readonly pods?: PodDirectory;
     readonly foundRunning?: boolean;
   };
-  /** The label modes in effect: the configured ones, and those learned from the app. */
+  /** Which frames carry the label: the configured label modes, combined with those learned from the app. */
   readonly labelModes: AppModes;
   /** `learned` is undefined until the app has revealed its label, and if the fence does not learn labels. */
   readonly app: { readonly learned: LearnedLabel | undefined };
@@ -108,7 +108,7 @@ export interface FenceState {
 }
 
 export interface KernelPathState {
-  /** An escaped clause that follows "because". Undefined while the path is open. */
+  /** Why the kernel path is closed, as an escaped clause that follows "because". Undefined while the path is open. */
   readonly whyClosed: string | undefined;
 }
 
@@ -150,8 +150,8 @@ export function wantedLabelOf({ config, app: { learned } }: FenceState): string 
 }
 
 /**
- * Returns the address and port that the app advertises, unless that is its own, listed address. Other fences use this
- * to recognise the member.
+ * Returns the address and port that the app advertises, unless it advertises the address that is listed for it. Other
+ * fences use this to recognise the member.
  */
 export function natEndpointOf({ inspection: { gossip }, adoption }: FenceState): { readonly advertises?: string } {
   const app = gossip?.member(gossip.app() ?? '');

@@ -1,6 +1,6 @@
 /**
- * Detects that a member's address has a new owner. The check runs before the app's gossip is sent to the address, and
- * when gossip shows signs of another ring.
+ * Detects that a member's address has a new owner, such as another pod that reuses it. The check runs before the app's
+ * gossip is sent to the address, and when gossip shows signs of another ring.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -102,8 +102,8 @@ interface ForeignMemberWatchOptions {
   readonly fleet: Pick<Fleet, 'queryNewMembers' | 'guarded'>;
   members(): Parameters<Fleet['queryNewMembers']>[0];
   /**
-   * Pings only the members. It must have no secondary checks, because one of our fences at the address would confirm
-   * our own member instead of the suspect.
+   * The probe that pings a suspect by name. It must have no secondary checks, because one of our fences at the address
+   * would confirm our own member instead of the suspect.
    */
   readonly probeIdentity: IdentityProbe;
   now(): number;

@@ -10,7 +10,7 @@ import { LIMITED_REASONS, type RejectReason } from '../../core/policy/reason.ts'
 import type { Stage } from '../../core/policy/stage.ts';
 
 export type Cause =
-  /** The member has no fence, and does not support the label that fences put on the wire above the stage `endsAt`. */
+  /** The member has no fence, and does not support the label that fences add to gossip at stages above `endsAt`. */
   | { readonly code: 'unfenced'; readonly endsAt: Stage }
   | { readonly code: 'stages_apart'; readonly lower: Stage; readonly higher: Stage }
   /**
@@ -19,8 +19,8 @@ export type Cause =
    */
   | { readonly code: 'refused'; readonly reason: RejectReason; readonly address: string; readonly isTold?: true }
   /**
-   * A member's fence is down, and its kernel fallback drops the gossip. `address` is that member's address, and is set
-   * only if our own app is the one that is cut off.
+   * A member's fence is down, and the nftables rules that it left behind drop the gossip. `address` is that member's
+   * address, and is set only if our own app is the one that is cut off.
    */
   | { readonly code: 'fence_away'; readonly address?: string }
   /** Nothing blocks the two members any more, but a fence blocked their join, and the join has not been retried. */
@@ -92,8 +92,8 @@ export interface ExaminationResult {
   /** Whether the member responds to a ping with a label that only this ring uses. */
   readonly takesLabel?: boolean;
   /**
-   * A summary of its member table, if it responds to what the app would send without a fence. `hasStrangers` means that
-   * the table has an alive member that is not known to be ours.
+   * A summary of the member's table, if the member responds to what the app would send without a fence.
+   * `hasUnknownMembers` means that the table has an alive member that is not known to be ours.
    */
   readonly unfencedTable?: {
     readonly writer: string | undefined;
@@ -107,7 +107,7 @@ export interface ExaminationResult {
  * evidence that it keeps restarting. Kubernetes starts such an app three times in 30 s.
  */
 const REPEATED_MS = 25_000;
-/** Slightly more than the longest backoff between two such restarts. */
+/** Slightly more than the longest backoff between two container restarts in Kubernetes. */
 const RESTART_PAUSE_MAX_MS = 330_000;
 
 /** Returns the diagnosis, or undefined if no fence is the cause. */
@@ -136,7 +136,8 @@ function ownershipConfidence(
   const { writer, hasUnknownMembers } = unfencedTable;
   if (writer !== undefined && (writer === guarded || instanceIds(writer).some((id) => id === podName)))
     return hasUnknownMembers ? 'likely' : 'proven';
-  // A different name at a previous member's address is a new owner, unless it has tried to join the ring.
+  // A different name at a previous member's address means that the address was reassigned, unless the new member has
+  // tried to join our ring.
   const isNewOwner = guarded !== undefined && refusal?.direction !== 'inbound' && !hasAliveMember && !hasLostJoin;
   const fits = isListed ? writer !== undefined && !areNamedAsPods && !isNewOwner : isLoadBalancer;
   return fits && !hasUnknownMembers ? 'likely' : undefined;
@@ -172,8 +173,8 @@ function causeOf(
 }
 
 /**
- * Whether a fence of the ring is known or likely to have left its rules at the address. "Likely" is needed because a
- * fence that has just started has not seen any other fence yet.
+ * Whether a fence of the ring is known or likely to have installed nftables rules at the address. A guess has to be
+ * enough, because a fence that has just started has not seen any other fence yet.
  */
 export function shouldHaveFence({ guarded, isListed, stage }: AddressFacts): boolean {
   return guarded !== undefined || (isListed && stage !== 'observe');

@@ -1,7 +1,7 @@
 /**
- * Detects that a fence is cutting a member off from its own ring, which must never happen. An address is tracked (as a
- * `Trouble`) while its member is missing or failing, or while the fence rejects its gossip. If that persists, the
- * address is examined repeatedly (cut-off-cause.ts). In a healthy ring, this sends no probes.
+ * Detects that a fence is cutting a member off from its own ring, which must never happen. An address is tracked while
+ * its member is missing or failing, or while the fence rejects its gossip. If that persists, the address is examined
+ * repeatedly (cut-off-cause.ts). In a healthy ring, this sends no probes.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -24,8 +24,8 @@ export const CUT_OFF_MS = {
   /** How long examinations must keep identifying a fence as the cause before the cut-off is reported. */
   confirmAfter: 15_000,
   /**
-   * Replaces `blamed` if the member is not proven to be ours. A proof must also last this long to count. By then a
-   * stale address list has usually been updated.
+   * Used instead of `confirmAfter` if the member is only likely to be ours. It is also how long proof of ownership must
+   * last before it counts. By then a stale address list has usually been updated.
    */
   confirmUnprovenAfter: 29_000,
   /**
@@ -38,8 +38,8 @@ export const CUT_OFF_MS = {
   /** The initial delay between two examinations. */
   pause: 4_000,
   /**
-   * While examinations find nothing, the delay doubles up to this for a listed address, and up to `strangerPause` for
-   * any other.
+   * While examinations find nothing, the delay doubles up to this value for a listed address, and up to `unlistedPause`
+   * for any other.
    */
   listedPause: 16_000,
   unlistedPause: 120_000,
@@ -66,7 +66,7 @@ const UNRELATED_REASONS: ReadonlySet<RejectReason> = new Set([
 
 export interface CutOff extends Omit<Diagnosis, 'ours'> {
   readonly address: string;
-  /** Whether the same member has been proven to be ours for CUT_OFF_MS.lasting. */
+  /** Whether there has been continuous proof for CUT_OFF_MS.confirmUnprovenAfter that the same member is ours. */
   readonly hasLastingProof: boolean;
 }
 
@@ -86,8 +86,8 @@ export interface CutOffOptions {
   /** `lastRead` is the cached member table of the address, if it is still recent. */
   examine(suspicion: AddressFacts, lastRead: ExaminationResult['unfencedTable']): Promise<ExaminationResult>;
   /**
-   * Refreshes the fence's view of the ring. It is called when a fence is first identified as the cause, and when a
-   * proof has lasted long enough.
+   * Refreshes the fence's view of the ring. It is called when a fence is first identified as the cause, and when
+   * `hasLastingProof` becomes true.
    */
   refresh(): void;
 }
@@ -221,14 +221,14 @@ export class CutOffWatch {
     trouble.proof = ours === 'proven' ? { name: found.name, sinceMs } : undefined;
     const hasLasted =
       trouble.lastMs - diagnosedSinceMs >= CUT_OFF_MS[ours === 'likely' ? 'confirmUnprovenAfter' : 'confirmAfter'];
-    // If the other member's fence reported the cause, it has already waited.
+    // If the other member's fence reported the cause, that fence has already waited for confirmation.
     if (hasLasted || 'isTold' in found.cause || cutOff !== undefined)
       trouble.cutOff = { ...found, address, hasLastingProof };
   }
 }
 
 /**
- * Caches the member table. If a different member sent it, the address has a new owner, and the previous owner's cut-off
+ * Caches the member table. If a different member sent it, the address was reassigned, and the previous member's cut-off
  * and rejections are discarded.
  */
 function noteTable(trouble: TrackedAddress, bare: Table, atMs: number): void {

@@ -152,7 +152,7 @@ export function createJoinRetries(options: JoinRetriesOptions): JoinRetries {
   };
 }
 
-/** Runs one attempt. `wasTold` is whether the previous attempt sent each side the other's row. */
+/** Runs one attempt. `wereRowsSent` is whether the previous attempt sent each side the other's row. */
 async function introduce(options: JoinRetriesOptions, join: OpenJoin, wereRowsSent: boolean): Promise<Outcome> {
   const [isOurs, cutOff] = [await options.probeOwnership(join.address), options.cutOffAt?.(join.address)];
   if (!isOurs && cutOff === undefined) return 'unproven';
@@ -177,8 +177,8 @@ async function introduce(options: JoinRetriesOptions, join: OpenJoin, wereRowsSe
 
 function vetoAgainst(options: JoinRetriesOptions, join: OpenJoin, ofApp: Table, ofPeer: Table): Veto | undefined {
   const [facts, quarantine] = [options.facts(), options.quarantine()];
-  // A member that ran without a fence may have met another ring. Its fence cuts those members off, so they are declared
-  // dead within a minute. The join waits until then.
+  // A member that ran without a fence may have learned of another ring's members. Its fence cuts those members off, so
+  // they are declared dead within a minute. The join waits until then.
   const disallowed = [...ofPeer.rows, ...ofApp.rows].find(
     (row) => isAlive(row) && !facts.isAdmitted(addressText(row.Addr)),
   );

@@ -65,10 +65,10 @@ export function vetoOf(standing: Ownership): 'foreign' | 'misnamed' | undefined 
 }
 
 /**
- * Returns the veto against an automatic join retry, if any. No user is present to override it, and it keeps one of our
- * members out. So it ignores entries that may be stale entries of our own, and entries that the ring already has.
- * Foreign entries on the app's side do not block the join if that side is the larger one. `here` is the app's half, and
- * `otherLabel` is `OpenJoin.otherLabel`.
+ * Returns the veto against an automatic join retry, if any. Such a veto keeps one of our members out, and no user is
+ * present to override it. So this function ignores entries that may be stale entries of our own, and entries that the
+ * ring already has. Foreign entries on the app's side do not block the join if that side is the larger one. `here` is
+ * the app's half, and `otherLabel` is `OpenJoin.otherLabel`.
  */
 export function vetoOfLateJoin(
   here: RingHalf,

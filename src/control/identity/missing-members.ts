@@ -17,8 +17,8 @@ import type { PingRound } from '../probe/prober.ts';
  */
 export const SPLIT_AFTER_MS = 15_000;
 /**
- * Replaces APART_AFTER_MS for a member that has announced its leave. It responds until its process exits, for which
- * Kubernetes allows 30 s by default.
+ * Used instead of SPLIT_AFTER_MS for a member that has announced its leave. Such a member responds until its process
+ * exits, for which Kubernetes allows 30 s by default.
  */
 export const SPLIT_AFTER_LEAVE_MS = 60_000;
 /** The minimum delay between two pings of an address. It is tripled after an unanswered ping. */
@@ -42,7 +42,9 @@ export interface MissingMembersOptions {
   mayPing(address: string): boolean;
   /** Whether the pings carry the ring's label. */
   isLabelled(): boolean;
-  /** Opens a round of pings in the label mode of the app's own frames. Undefined while pinging is not possible. */
+  /**
+   * Opens a round of pings, which are labelled if the app's own frames are. Undefined while pinging is not possible.
+   */
   round(): PingRound | undefined;
 }
 
@@ -66,8 +68,8 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
 
   const ping = async (pings: PingRound, row: Evidence, entry: Watched, pauseMs: number) => {
     const nowMs = clock.now();
-    // A departed member's address may have a new owner while DNS still lists it. So ping by name during that time,
-    // which a new owner ignores.
+    // A departed member's address may be reassigned while DNS still lists it. So during that time, ping by name: any
+    // other member at the address ignores such a ping.
     const mayBeRecycled = nowMs - entry.missingSinceMs < DNS_AGE_MS && guardedMember(row) === undefined;
     const { address, port } = row;
     // Any owner of the address would respond to a ping that has neither a name nor a label.

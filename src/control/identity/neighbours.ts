@@ -61,7 +61,7 @@ export interface NeighboursOptions {
   tableAt(address: string): Promise<PushPullAnswer>;
   /** Whether the gateway on the pod's node confirms that the pod has the address. */
   hasAddress(pod: DirectoryPod, address: string): Promise<boolean>;
-  /** Called with a proven foreign member that appears in the ring's gossip. */
+  /** Called when the ring's gossip mentions a member that is proven to be foreign. */
   onForeignMemberSeen(foreignMember: Pick<Tuple, 'name' | 'address'>): void;
   /** Whether a proven foreign member has ever appeared in the ring's gossip. */
   hasSeenForeignMember(): boolean;
@@ -215,7 +215,7 @@ export class Neighbours {
     if (met !== undefined && !this.#places.includes(placeOf(met.name, met.address)))
       this.#options.onForeignMemberSeen(met);
     // After a reboot, the other ring still has instances at its pods' previous addresses. Those addresses may be ours
-    // by now, so such an entry counts only until the app has dropped the instance.
+    // by now, so a previous address counts as foreign only until the app has dropped the instance.
     const previous = placesAt(({ pod }) =>
       this.#options.hasSeenForeignMember() ? pod.addresses.map(({ address }) => address) : [],
     );

@@ -1,6 +1,6 @@
 /**
  * Implements `ringfence rejoin`, which joins the halves of a split ring with the same push/pulls that retry a failed
- * join (late-joins.ts). It reads the table of each half and verifies that its members are ours. If rejoin-decision.ts
+ * join (join-retries.ts). It reads the table of each half and verifies that its members are ours. If rejoin-decision.ts
  * allows the join, it sends each half the other's members. It transfers no app state: the members exchange that
  * themselves, through their fences.
  */

@@ -27,7 +27,10 @@ export interface RememberedMembersOptions {
    * evidence.
    */
   answered(): boolean;
-  /** Whether the fence is resting, in which case no member has joined or left since the last check. */
+  /**
+   * Whether the fence is resting (fence/scan-throttle.ts), in which case no member has joined or left since the last
+   * check.
+   */
   isResting?(): boolean;
   transport(): RingMemory['transport'];
   app(): RingMemory['app'];

@@ -1,7 +1,7 @@
 /**
  * Temporarily allows addresses that are not on the allowlist while DNS is unavailable or stale. An address qualifies if
- * a member that had it before the restart responds to a ping by name, or if a fence of our ring confirms it. A new
- * owner of the address ignores a ping with the member's name.
+ * a member that had it before the restart responds to a ping by name, or if a fence of our ring confirms it. If the
+ * address was reassigned, the member that has it now ignores a ping with the old name.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -55,8 +55,8 @@ interface TemporaryEntry {
   readonly sinceMs: number;
   readonly untilMs: number;
   /**
-   * Whether the address was allowed without a ping, because no member name was known. It may have a new owner, so this
-   * risk is taken only until DNS first responds.
+   * Whether the address was allowed without a ping, because no member name was known. The address may have been
+   * reassigned, so it is allowed only until DNS first responds.
    */
   readonly isUnnamed: boolean;
 }
@@ -67,7 +67,7 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
   const share = createSingleFlight<boolean>();
   let cancel: (() => void) | undefined;
 
-  /** DNS alone decides once its response can no longer come from a stale cache. */
+  /** Whether DNS alone decides. It does once its response can no longer come from a stale cache. */
   const hasDns = (sinceMs: number): boolean => {
     const answeredMs = options.answeredMs();
     return answeredMs !== undefined && clock.now() - Math.max(sinceMs, answeredMs) >= DNS_AGE_MS;

@@ -29,14 +29,14 @@ export const STARTUP_QUERIES_MAX = 8;
 export const STARTUP_WAIT_MS = 2_000;
 
 /**
- * Replaces FIRST_WAIT_MS if the leader has reported the ring's stages. The fences' own responses are more recent, but a
- * NetworkPolicy may block them.
+ * Used instead of STARTUP_WAIT_MS if the leader has reported the ring's stages. The fences' own responses are more
+ * recent, but a NetworkPolicy may block them.
  */
 export const STARTUP_WAIT_WITH_LEADER_MS = 200;
 
 /**
- * The fences of a ring take a step within this time of each other. So a response from within this time after our own
- * step may predate the other fence's step.
+ * All fences of a ring take a step within this time of each other. So if a fence responds less than this long after our
+ * own step, it may not have taken the step yet.
  */
 export const STEP_SPREAD_MS = 2_000;
 
@@ -53,8 +53,8 @@ type Member = Pick<Evidence, 'address'> & Partial<Pick<Evidence, 'name' | 'state
 interface FleetOptions {
   readonly clock: Clock;
   /**
-   * `intervalMs` is how long a round takes, `quota` is how many unchanged addresses it queries, and `keptMs` is how
-   * long a response stays valid (fence/pace.ts).
+   * `intervalMs` is how long a round takes. `quota` is how many addresses a round queries in addition to those whose
+   * facts have changed. `responseTtlMs` is how long a response stays valid (fence/pace.ts).
    */
   intervalMs(): number;
   quota(): number;
@@ -100,14 +100,14 @@ interface FleetOptions {
 export interface Fleet {
   /**
    * Returns the last response from the fence of member `name` at `address`. Undefined if it has not been queried within
-   * `keptMs`, or is no longer a target.
+   * `responseTtlMs`, or is no longer a target.
    */
   report(address: string, name: string | undefined): FenceReport | undefined;
   /** Whether a query to `address` has completed, however long ago. False once the address is no longer a target. */
   asked(address: string): boolean;
   /**
-   * For a starting fence: resolves within FIRST_WAIT_MS to the stages of our ring's fences at `addresses`, excluding
-   * those that are starting themselves. It queries the first FIRST_ASKED_MAX allowed addresses, and does not check
+   * For a starting fence: resolves within STARTUP_WAIT_MS to the stages of our ring's fences at `addresses`, excluding
+   * those that are starting themselves. It queries the first STARTUP_QUERIES_MAX allowed addresses, and does not check
    * member names. `onAnswer` receives each address's stages as they arrive, for callers that cannot wait for the
    * slowest.
    */
@@ -153,8 +153,8 @@ export interface Guarded {
 interface DatedAnswer {
   readonly answer: AdminAnswer;
   /**
-   * When the query was sent. For the leader's roster, and for a response shared by another fence, this is well before
-   * `atMs`.
+   * When the query was sent. This is well before `atMs` if the response was relayed by the leader or shared by another
+   * fence.
    */
   readonly askedMs: number;
 }
@@ -166,7 +166,7 @@ interface Answered extends DatedAnswer {
   readonly missed: boolean;
 }
 
-/** Keeps at most ROUND_TARGETS_MAX responses. */
+/** Creates the periodic queries to the other fences. At most ROUND_TARGETS_MAX responses are kept. */
 export function createFleet(options: FleetOptions): Fleet {
   const { clock, intervalMs, ask, leader, share = noSharing, shareFresh = noSharing, ring, targets, admits } = options;
   const answers = new Map<string, Answered>();
@@ -183,8 +183,8 @@ export function createFleet(options: FleetOptions): Fleet {
     stage !== options.stage() && askedMs < options.stageSinceMs() + STEP_SPREAD_MS;
 
   /**
-   * Returns the entry from the leader's roster, or the fence's own response if that is newer. Undefined if the roster
-   * lacks the address.
+   * Returns the leader's entry for the address, or the fence's own response if that is newer. Undefined if the leader
+   * has no entry.
    */
   const fromRoster = (address: string): DatedAnswer | undefined => {
     const answer = leader?.fencesAt(address);
@@ -220,7 +220,7 @@ export function createFleet(options: FleetOptions): Fleet {
     answers.set(address, keeps ? { ...before, missed: true } : { answer, askedMs, atMs: clock.now(), missed: false });
   };
 
-  /** Copies the roster's entry for the address. Returns whether there was one. */
+  /** Copies the leader's entry for the address. Returns whether there was one. */
   const copyRoster = (address: string): boolean => {
     const roster = fromRoster(address);
     if (roster !== undefined) answers.set(address, { atMs: clock.now(), missed: false, ...roster });
@@ -388,13 +388,16 @@ export interface AnsweredFence {
   readonly label: string;
   /** The label that it proposes for its ring (`wantedLabelOf` in fence/state.ts). */
   readonly wantedLabel?: string | null | undefined;
-  /** Whether all peers of that sidecar have at some point had its label. */
+  /** For a sidecar: whether all of its peers have at some point had its label. */
   readonly isLabelConfirmed?: boolean | undefined;
-  /** Identifies its installation of the gateways, to tell it from a ring of the same name in another cluster. */
+  /**
+   * The ID of the gateway installation that runs the fence. It distinguishes rings with the same name in different
+   * Kubernetes clusters.
+   */
   readonly installation?: string | undefined;
   /** The name of its app in gossip, or null while that is unknown. */
   readonly member: string | null;
-  /** The address and port that its app advertises, unless that is its own, listed address. */
+  /** The address and port that its app advertises. Omitted if the app advertises the address that is listed for it. */
   readonly advertises?: string | undefined;
   readonly stage: Stage;
   /** Whether its stage is not known yet. */
@@ -403,7 +406,7 @@ export interface AnsweredFence {
   readonly isAppAlone?: boolean | undefined;
   /** Whether its app has never opened the gossip port (fence/unused-port.ts). */
   readonly isUnused?: boolean | undefined;
-  /** The rejections with which it is cutting off its own app (`isApp`), or the member at `address`. */
+  /** The rejections by which the fence is cutting off its own app (if `isApp` is set) or the member at `address`. */
   readonly refusals?: readonly { readonly address: string; readonly reason: RejectReason; readonly isApp: boolean }[];
 }
 

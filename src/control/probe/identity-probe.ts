@@ -1,6 +1,6 @@
 /**
  * The identity probe checks whether one of our members is at an address, by pinging it by name. A member responds only
- * to its own name, so a new owner of the address does not respond.
+ * to its own name, so there is no response if the address was reassigned.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -39,7 +39,9 @@ export type IdentityOutcome = PingResult['outcome'] | 'nobody' | 'late';
 
 export interface IdentityProbeOptions {
   readonly clock: Clock;
-  /** Opens a round of pings in the label mode of the app's own frames. Undefined while pinging is not possible. */
+  /**
+   * Opens a round of pings, which are labelled if the app's own frames are. Undefined while pinging is not possible.
+   */
   round(): PingRound | undefined;
   /** Other ways to confirm that one of our members has the address, the cheapest first. They never reject. */
   readonly secondaryChecks: readonly ((address: string) => Promise<boolean>)[];
@@ -49,7 +51,8 @@ export interface IdentityProbeOptions {
    */
   readonly share?: Share | undefined;
   /**
-   * The timings for probes without `isPatient`. Frames wait for a patient probe however short `limits.strangerWait` is.
+   * The timeouts for probes without `isPatient`. A probe with `isPatient` does not use them, because frames wait for it
+   * however short `limits.strangerWait` is.
    */
   readonly times?: LookupTimes;
 }
@@ -123,7 +126,7 @@ function firstAnswer(
     let isOverdue = false;
     let isUnableDue = false;
     let cancelStep = () => {};
-    /** `heard` is whether this process was responsive enough to have received a response. */
+    /** `wasResponsive` is whether this process was responsive enough to have received a response. */
     const settle = (wasResponsive = true) => {
       cancelStep();
       cancelWait();

@@ -39,7 +39,7 @@ const NO_BYTES = new Uint8Array(0);
 export interface PingerOptions {
   readonly config: Pick<FenceConfig, 'mode' | 'labelModes' | 'encryption'>;
   readonly context: FenceContext;
-  /** Includes the fence's certificates. */
+  /** The transport and the TLS settings, which include the fence's certificates. */
   readonly streams: Pick<StreamSettings, 'transport' | 'tls'>;
   readonly clock: Clock;
   readonly network: Network;
@@ -49,7 +49,7 @@ export interface PingerOptions {
   readonly transportBefore?: RingMemory['transport'];
 }
 
-/** Keys, certificates and transport are looked up for each round. */
+/** Creates a pinger that looks up the keys, certificates and transport again for each round. */
 export function createPinger(options: PingerOptions): Pinger {
   const { config, context, streams, clock, network } = options;
   const localAddress = config.mode.kind === 'listen' ? concrete(config.mode.listen.address) : undefined;
@@ -471,8 +471,8 @@ function pingStream(
 }
 
 /**
- * Local errors, which say nothing about the member: this machine's descriptors, memory, permissions and routes. A
- * certificate name mismatch is included, because the app may expect a different name than we do.
+ * Errors that originate on this machine (file descriptors, memory, permissions, routes), and so are no evidence about
+ * the member. A certificate name mismatch is included, because the app may expect a different name than we do.
  */
 const LOCAL_ERRORS: ReadonlySet<string> = new Set([
   'EMFILE',
@@ -512,8 +512,8 @@ const RENEWALS_MAX = 3;
 
 /**
  * Calls `onOver` once `waitMs` have passed during which this process was responsive, so that our own delay is not
- * mistaken for the peer's silence. `heard` is false if the timer fired late on every attempt, in which case silence
- * means nothing. Returns a function that cancels the wait.
+ * mistaken for the peer's silence. `wasResponsive` is false if the timer fired late on every attempt, in which case
+ * silence means nothing. Returns a function that cancels the wait.
  */
 export function responseTimeout(clock: Clock, waitMs: number, onOver: (wasResponsive: boolean) => void): () => void {
   let renewals = 0;

@@ -13,7 +13,7 @@ import { noSharing, type Share } from './shared-answers.ts';
 const PROBES_IN_FLIGHT_MAX = 32;
 
 /**
- * After this many rounds without a response, a member is pinged only once per SELDOM_ROUNDS. A memberlist version that
+ * After this many rounds without a response, a member is pinged only once per BACKOFF_ROUNDS. A memberlist version that
  * predates labels logs an error for each ping that it drops, and a ring in mid-rollout has many such members.
  */
 const BACKOFF_AFTER_ROUNDS = 3;
@@ -27,11 +27,11 @@ export interface ProbeTarget extends Partial<Pick<Candidate, 'known' | 'isDue'>>
   /** In the format of formatAddress. */
   readonly address: string;
   readonly port: number;
-  /** Whether its fence is known to accept the label by now. If so, unanswered pings cause no backoff. */
+  /** Whether the member's fence is known to accept the label by now. If so, unanswered pings cause no backoff. */
   readonly promising?: boolean;
   /**
-   * Whether it must prove in this round that it sends the label. Outside of its regular turn it gets only a UDP ping,
-   * because only UDP responses carry a label.
+   * Whether the member must prove in this round that it sends the label. Outside of its regular turn it gets only a UDP
+   * ping, because only UDP responses carry a label.
    */
   readonly needsProof?: boolean;
   /** The size of an extra, padded UDP ping, which tests whether fragments arrive. */
@@ -77,8 +77,8 @@ export interface Pinger {
 interface ProberOptions {
   readonly clock: Clock;
   /**
-   * `intervalMs` is how long a round takes, unless thousands of members time out. `quota` is how many unchanged members
-   * it pings (fence/pace.ts).
+   * `intervalMs` is how long a round takes, unless thousands of members time out. `quota` is how many members a round
+   * pings in addition to those whose facts have changed (fence/pace.ts).
    */
   intervalMs(): number;
   quota(): number;
@@ -122,7 +122,7 @@ interface Entry {
   readonly names: ReadonlySet<string | undefined>;
   packet: ProbeLeg | undefined;
   stream: ProbeLeg;
-  /** Undefined unless the target has `paddedBytes`. */
+  /** The results of the padded pings. Undefined unless the target has `paddedBytes`. */
   padded: ProbeLeg | undefined;
   /** The number of consecutive rounds without any response. */
   silentRounds: number;
@@ -143,7 +143,7 @@ function keyOf(address: string, port: number): string {
   return `${address} ${port}`;
 }
 
-/** Keeps at most ROUND_TARGETS_MAX reports. */
+/** Creates the periodic pings. At most ROUND_TARGETS_MAX reports are kept. */
 export function createProber({
   clock,
   intervalMs,

@@ -39,8 +39,8 @@ export class ProbeRotation {
   }
 
   /**
-   * Records that the member's probe could not be sent. If a change had triggered it, the member gets its next remaining
-   * try.
+   * Records that the member's probe could not be sent. If a change had triggered the probe and tries are left, the
+   * member is probed again.
    */
   repeat(key: string): void {
     const turn = this.#turns.get(key);

@@ -19,7 +19,7 @@ const KEPT_MAX = 20_000;
 export interface SharedAnswers {
   /**
    * For periodic probes. It reuses another fence's result if that is younger than `ageMs`, and that fence probes with
-   * the same settings (`manner`).
+   * the same settings (`settingsKey`).
    */
   recent(settingsKey: string, ageMs: () => number): Share;
   /** For probes that need a fresh result (`createPacedShare`). */
@@ -70,15 +70,15 @@ export function createSingleFlight<Answer>(): (key: string, ask: () => Promise<A
 /** A response is slow if it takes this much longer than the fastest response to the same request. */
 const SLOW_ANSWER_MS = 50;
 /**
- * The most latency that is attributed to distance: two intercontinental round trips. This makes a member count as slow
- * even if it was never fast.
+ * The highest latency that is attributed to distance: two intercontinental round trips. A response above it counts as
+ * slow even if the member has never responded faster.
  */
 const DISTANCE_MAX_MS = 700;
 /** The pause after a slow response, as a multiple of its extra delay. */
 const PAUSE_FACTOR = 4;
 /**
- * The longest pause. It also delays refutations, which must arrive within memberlist's suspicion timeout of four
- * seconds or more.
+ * The longest pause. A pause also delays a member's refutation of a suspicion, which must arrive within memberlist's
+ * suspicion timeout of four seconds or more.
  */
 export const PAUSE_MAX_MS = 1_000;
 

@@ -66,16 +66,16 @@ export interface FenceReading {
   readonly hasIdentityRules: boolean;
   readonly warmingUp: boolean;
   readonly cutOffs: readonly CutOff[];
-  /** 0 if no member has ever been cut off. */
+  /** When a member was last known to be cut off, or 0 if never. */
   readonly lastCutOffMs: number;
   readonly healthProblems: HealthProblems;
   readonly alarms: readonly MergeAlarm[];
   readonly warnings: readonly MergeWarning[];
   readonly foreignTraffic: ForeignTrafficReading;
   readonly rejections: readonly RejectionRow[];
-  /** Undefined if the fence has no kernel fallback. */
+  /** The fence's recent downtime. Undefined if the fence has no kernel fallback. */
   readonly absences: Absences | undefined;
-  /** Undefined unless `transparent.kernelPath` is set. */
+  /** Whether the kernel path is open, and if not, why. Undefined unless `transparent.kernelPath` is set. */
   readonly kernelPath: KernelPathState | undefined;
 }
 

@@ -19,7 +19,10 @@ import type { FenceState } from '../fence/state.ts';
 export interface ClassifiedMember extends Belonging {
   readonly member: MemberView;
   readonly standing: Ownership;
-  /** Undefined for the fence's own app, and for a member that gossip has not mentioned recently. */
+  /**
+   * What the fence has observed directly about the member. Undefined for the fence's own app, and for a member that
+   * gossip has not mentioned recently.
+   */
   readonly shown: Evidence | undefined;
 }
 
@@ -48,8 +51,8 @@ export function classifiedMembers(fence: FenceState, addresses = new MemberAddre
 }
 
 /**
- * `standing` considers only the advertised address, as the allowlist does. For reports, this also considers the
- * member's other addresses.
+ * Returns the ownership to show in reports. `standing` considers only the advertised address, as the allowlist does.
+ * This function also considers the member's other addresses.
  */
 function reportedOwnership(member: MemberView, standing: Ownership, addresses: MemberAddresses): Ownership {
   const { isStripped, isMisnamed } = standing;

@@ -16,12 +16,15 @@ export interface RingStep {
   readonly to: Stage;
   /** The worst verdict of any fence. */
   readonly readiness: Readiness;
-  /** How many fences have yet to take the step. `safe` is for how many of them it is safe. */
+  /** How many fences have yet to take the step. `safe` counts those for which the step is safe. */
   readonly fences: number;
   readonly safe: number;
   /** The objections without duplicates. Those that would cut a member off come first. */
   readonly against: readonly RingObjection[];
-  /** This can exceed the length of `against`, because each fence keeps only its first objections. */
+  /**
+   * The total number of objections. It can exceed the length of `against`, because each fence keeps only its first
+   * objections.
+   */
   readonly againstTotal: number;
   /** The longest expected wait. Set only if every fence just needs more time. */
   readonly waitMs?: number | undefined;
@@ -36,7 +39,7 @@ export interface RingStep {
 
 export interface RingObjection {
   readonly objection: Objection;
-  /** The names of the fences that raise it. */
+  /** The names of the fences that raise the objection. */
   readonly fences: readonly string[];
 }
 

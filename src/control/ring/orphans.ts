@@ -22,7 +22,7 @@ export interface ListedHashRing {
   /** Its key in dskit's store. */
   readonly key: string;
   readonly instances: readonly ListedInstance[];
-  /** Empty for an unknown key. */
+  /** The entries of the table of known hash rings that may describe this one. Empty for an unknown key. */
   readonly rows: readonly HashRingRow[];
 }
 
@@ -48,7 +48,7 @@ export const isStale = (
 
 /**
  * Returns the instances that match no member, by name or by address. If instances are named after their members, a new
- * member at a dead instance's address does not match it.
+ * member at a dead instance's address does not count as a match.
  */
 export function withoutMember<Instance extends ListedInstance>(
   instances: readonly Instance[],

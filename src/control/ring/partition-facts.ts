@@ -14,7 +14,7 @@ import type { OwnerInstance, PartitionRing } from './partitions.ts';
 export interface PartitionFacts {
   /** The partition rings whose data is complete and recent enough to evaluate. */
   readonly rings: readonly PartitionRing[];
-  /** Empty if `rings` is empty. */
+  /** The hash ring instances that may own partitions. Empty if `rings` is empty. */
   readonly instances: readonly OwnerInstance[];
   readonly unreadRings: readonly { readonly key: string; readonly reason: CodecReason }[];
   /** The keys that hold neither a hash ring nor a partition ring. */

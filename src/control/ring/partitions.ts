@@ -18,7 +18,10 @@ import { instanceIds } from '../../core/gossip/gossip.ts';
 import type { Partition, PartitionOwner, PartitionRingDesc } from '../../core/protocol/dskit-partitions.ts';
 import { isStale, RESTART_MAX_S, type RingPod, splitOrdinal } from './orphans.ts';
 
-/** Include tombstones: they show when an owner left, which distinguishes a restart from a scale-down. */
+/**
+ * A partition ring with its key. It must include tombstones: they show when an owner left, which distinguishes a
+ * restart from a scale-down.
+ */
 export interface PartitionRing extends PartitionRingDesc {
   /** Its key in dskit's store. */
   readonly key: string;
@@ -27,7 +30,7 @@ export interface PartitionRing extends PartitionRingDesc {
 /** An instance in any hash ring of the same store. */
 export interface OwnerInstance {
   readonly id: string;
-  /** In Unix seconds. */
+  /** The instance's last heartbeat, in Unix seconds. */
   readonly heartbeatS: number;
   readonly hasLeft: boolean;
   /** Whether it is proven to belong to another cluster. */
@@ -41,7 +44,7 @@ export interface PartitionContext {
   readonly members: readonly { readonly name: string; readonly isForeign: boolean }[];
   /** The ring's pods, including those that do not run yet. Empty if they are not known. */
   readonly pods: readonly RingPod[];
-  /** In Unix seconds. */
+  /** The current time, in Unix seconds. */
   readonly nowS: number;
 }
 
@@ -54,7 +57,9 @@ export interface UnownedPartition extends Partition {
    * A pod that should own the partition, but has not registered within RESTART_MAX_S. If set, that pod is the cause.
    */
   readonly pod: string | undefined;
-  /** False if queries fail only within the app's lookback period, which may be over. */
+  /**
+   * Whether queries are certain to fail. False if they fail only within the app's lookback period, which may be over.
+   */
   readonly failsQueries: boolean;
 }
 
@@ -111,7 +116,8 @@ function indexIds({ instances, members, pods, nowS }: PartitionContext): IdIndex
     if (!instance.hasLeft && !isStale(instance, nowS)) live.add(id);
   }
   const haveMembersIds = members.some(({ name }) => instanceIds(name).some((id) => own.has(id)));
-  // Heartbeats can be turned off, and a starting owner registers before its instance does, so a member counts too.
+  // An alive member with the owner's name also counts as a live owner, because heartbeats can be turned off, and a
+  // starting owner registers before its instance does.
   for (const { name, isForeign } of members) {
     for (const id of instanceIds(name)) {
       live.add(id);

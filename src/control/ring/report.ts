@@ -70,15 +70,15 @@ interface MergedFences {
   readonly warnings: readonly MergeWarning[];
   /** The listed addresses at which at least one fence's app has no alive member. */
   readonly missing: readonly MissingMember[];
-  /** As seen by the fence in the largest half. */
+  /** The ring's split, if any, as seen by the fence in the largest half. */
   readonly split: Split | undefined;
   readonly behindNat: readonly MemberBehindNat[];
   readonly suspectInstances: readonly SuspectInstance[];
-  /** From the fence with the most complete view. */
+  /** The instance IDs that several processes use, from the fence with the most complete view. */
   readonly duplicateIds: readonly DuplicateId[];
-  /** From the fence with the most complete view. */
+  /** The dead instances without a member, from the fence with the most complete view. */
   readonly orphans: readonly Orphan[];
-  /** From the fence with the most complete view. */
+  /** The partition rings, from the fence with the most complete view. */
   readonly partitions: PartitionFacts;
   /** Addresses of members that cannot exchange encrypted gossip with an app. */
   readonly otherKeys: readonly string[];

@@ -141,7 +141,7 @@ export class Ring implements FenceRing {
    */
   async requestStage(request: StageRequest, among = this.#fences): Promise<readonly FenceAnswer[]> {
     await this.#refresh(request, among);
-    // There is no await between here and the changes, so every fence decides the same way as in the check.
+    // There is no await between here and the stage changes, so no fence's verdict can change after the check.
     if (request.fleet !== undefined && isSuperseded(request.stage, request.fleet, this.lastFleetStep())) {
       return this.#requestsOf(request, among).map(({ fence, machine }) => ({
         fence,
@@ -178,11 +178,11 @@ export class Ring implements FenceRing {
       });
   }
 
-  /** Undefined while the ring has no fence. */
+  /** Returns the ring's report, or undefined while the ring has no fence. */
   async report(): Promise<RingReport | undefined> {
     const joined = await mergeFences(this);
     if (joined === undefined) return undefined;
-    // The totals are read in one synchronous step, because a fence may have been removed during `joinFences`.
+    // The totals are read in one synchronous step, because a fence may have been removed during `mergeFences`.
     const counters = readCounters([
       this.#removedFenceCounters,
       ...this.#fences.flatMap((fence) => fence.counterBuffers()),

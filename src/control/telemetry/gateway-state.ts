@@ -7,7 +7,7 @@ import type { PeerText } from './peer-text.ts';
 export interface GatewayState {
   /** The name of its node. */
   readonly node: string;
-  /** The selected pods of this node. */
+  /** The pods on this node that the gateway's selector matches. */
   pods(): readonly LocalPodState[];
   /** The addresses of the pod that the named fence guards. */
   addressesOf(fence: string): readonly string[];
@@ -106,7 +106,7 @@ export interface ClusterRing {
   /** The target stage, with its source. */
   readonly goal?: string | undefined;
   readonly verdict: WordedAnswer & { readonly code?: string | undefined };
-  /** The most severe first, without permanent notes. A leader of an earlier release sends none. */
+  /** The ring's findings, most severe first, without permanent notes. A leader of an earlier release sends none. */
   readonly findings?: readonly ReportedFinding[] | undefined;
   /** The next step up, with a sentence for each objection. */
   readonly next?: ClusterStep | undefined;
@@ -115,7 +115,7 @@ export interface ClusterRing {
   readonly silentNodes: readonly string[];
   /** A sentence that explains why the ring is not at its target stage, or why its spec was refused. */
   readonly progress: string | undefined;
-  /** Whether the ring will stay that way until a user acts. */
+  /** Whether the ring will not reach its target stage until a user acts. */
   readonly isStalled: boolean;
   /** Set while a fence of this node has just taken a step that the leader has not reported yet. */
   readonly isOutdated?: boolean;

@@ -27,7 +27,7 @@ export const REJECTIONS_PER_SECOND_MAX = 1_000;
 export interface RejectionRow extends Pick<Rejection, 'direction' | 'transport' | 'kind' | 'reason' | 'labelState'> {
   /** At `observe`, the stage that would reject the frame. Undefined if the frame was really rejected. */
   readonly wouldRejectAt: Rejection['wouldRejectAt'] | undefined;
-  /** The latest value of `Rejection.unlisted`. */
+  /** Whether the peer of the latest rejection lacked only its DNS entry (`Rejection.unlisted`). */
   readonly unlisted: boolean;
   /** The peer's latest endpoint. Its port varies. */
   readonly peer: Endpoint;

@@ -25,8 +25,8 @@ export const NO_ADDRESS_RULES: AddressRules = { misnamed: [], shared: [] };
 const CHANGED_AGE_MS = 1_000;
 
 /**
- * The maximum cache age when no member changed. The cache must still expire, because whether a member is foreign also
- * depends on the labels received from its address.
+ * The maximum cache age when no member changed. The cache must still expire, because a label received from a member's
+ * address can make that member foreign without changing its entry.
  */
 const AGE_MS = 10_000;
 

@@ -9,7 +9,7 @@
 export interface AppStateSize {
   readonly atMs: number;
   readonly bytes: number;
-  /** The size of the whole push/pull on the wire. Undefined if it was not compressed. */
+  /** The compressed size of the whole push/pull. Undefined if it was not compressed. */
   readonly compressedBytes: number | undefined;
 }
 
@@ -24,7 +24,7 @@ export interface LimitUse {
 
 export interface LargeState {
   readonly bytes: number;
-  /** Never empty. */
+  /** The limits that the state approaches or exceeds. Never empty. */
   readonly uses: readonly LimitUse[];
 }
 

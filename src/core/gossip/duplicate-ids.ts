@@ -12,7 +12,7 @@ export const OVERWRITES = { count: 5, keptMs: 90_000 } as const;
 /** How many addresses are kept for one ID. */
 const ADDRESSES_MAX = 8;
 
-/** The strings are not escaped. */
+/** An instance ID that several running processes use. The strings are not escaped. */
 export interface DuplicateId {
   readonly key: string;
   readonly id: string;

@@ -41,7 +41,8 @@ export function formerAmong({
   heardMs,
 }: RingHistory): (Member | KvInstance)[] {
   const isUnlisted = ({ outside }: Member | KvInstance) => outside === 'address';
-  // A CIDR still covers a member after it dies, so only listed addresses can have this problem.
+  // Only DNS and the API server drop a dead member's address. A CIDR still covers it, so the member never looks
+  // foreign.
   if (identity.dns === undefined || !(members.some(isUnlisted) || instances.some(isUnlisted))) return [];
   const { outsideName } = createIdentity({ cidrs: [], names: identity.names });
   const workloads = new Set(members.filter(({ outside }) => outside === undefined).map(({ name }) => workloadOf(name)));

@@ -1,4 +1,7 @@
-/** Basic types for gossip: the frame that a message came from (FrameSource), and the identity of a member (Tuple). */
+/**
+ * Basic types for gossip: the frame that a message came from (FrameSource), and the name, address and port of a member
+ * (Tuple).
+ */
 import type { Direction, Kind, LabelState } from '../policy/decide.ts';
 import { formatAddress, parseAddress } from '../protocol/address.ts';
 import type { Transport } from '../protocol/stream-header.ts';

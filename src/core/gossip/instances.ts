@@ -78,7 +78,10 @@ interface PairView {
   readonly kind: ValueKind;
 }
 
-/** An instance that gossip mentioned within this time may have reached the app only after the app wrote its pair. */
+/**
+ * The app's complete value may lack an instance that gossip mentioned within this time, because the instance may have
+ * reached the app only after the app sent that value.
+ */
 const JUST_NAMED_MS = 10_000;
 
 /**
@@ -212,7 +215,8 @@ export class Instances {
     if (same?.state !== instance.state) this.changes++;
     if (known !== undefined) this.duplicateIds.record(tableKey, instance, known, atMs);
     const isNewHeartbeat = same !== undefined && instance.timestamp > same.latestTimestamp;
-    // Just after an instance is first seen, a higher timestamp may be an old heartbeat from a peer with fresher data.
+    // Just after an instance is first seen, a higher timestamp need not be a new heartbeat. It may be an earlier
+    // heartbeat that another peer relays.
     const beatsOutside =
       same?.outside !== undefined &&
       isNewHeartbeat &&

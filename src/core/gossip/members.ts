@@ -58,7 +58,8 @@ export interface Member {
   /** The identity rule that the member violates, if any. */
   readonly outside: Outside | undefined;
   /**
-   * Whether the member ever satisfied the identity rules at `address`. DNS drops members that are cut off or not ready.
+   * Whether the member ever satisfied the identity rules at `address`. The current result is not enough, because DNS
+   * drops members that are cut off or not ready.
    */
   readonly admitted: boolean;
   /**
@@ -177,7 +178,7 @@ export class Members {
   suspect({ atMs, byApp }: Said, { Node, Incarnation }: Accusation): void {
     const known = this.#table.get(Node);
     if (known === undefined || Incarnation < known.incarnation || known.state !== 'alive') return;
-    // Our app refutes what others say about it.
+    // Ignore what other members report about our app, because the app refutes it.
     if (this.isApp(Node) && !byApp) return;
     known.incarnation = Incarnation;
     this.#change(known, 'suspect', atMs);
@@ -403,8 +404,8 @@ export function isAliveOrSuspect({ state }: { readonly state: MemberState | unde
 }
 
 /**
- * A member that gossip last mentioned this long before a full table was read is not in that table. The value is several
- * times the duration of a push/pull.
+ * If gossip last mentioned a member this long before a full table was read, the member was missing from that table. The
+ * value is several times the duration of a push/pull.
  */
 const FORGOTTEN_MS = 60_000;
 

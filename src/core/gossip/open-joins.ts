@@ -2,6 +2,9 @@
  * Tracks joins that have not succeeded. A fence rejects a join from a pod that has no fence yet, and such a pod rejects
  * a join that carries the label. Many apps join only once, so the fence remembers these peers and retries the join
  * later (identity/join-retries.ts).
+ *
+ * If gossip is encrypted and the fence has no keys, it knows only of the joins that it rejected itself, and cannot see
+ * whether the app has joined again. The finding `join_needs_keys` then stays active for the whole of OPEN_JOIN_MS.
  */
 import { hexOf } from '../protocol/codec/text.ts';
 import { BoundedTable } from './bounded.ts';

@@ -13,7 +13,7 @@ import type { CodecReason } from '../protocol/reason.ts';
 import { BoundedTable } from './bounded.ts';
 import { NAME_MAX_CHARS } from './gossip.ts';
 
-/** A generous limit: an app has only a few partition rings. */
+/** The maximum number of partition rings. It is generous, because an app has only a few. */
 export const PARTITION_RINGS_MAX = 64;
 
 /**
@@ -22,7 +22,10 @@ export const PARTITION_RINGS_MAX = 64;
  */
 export const PARTITION_ENTRIES_MAX = 10_000;
 
-/** An entry that changed within this time may have reached the app only after the app wrote its value. */
+/**
+ * The app's complete value may lack a change from within this time, because the change may have reached the app only
+ * after the app sent that value.
+ */
 const JUST_CHANGED_MS = 10_000;
 
 /** A broadcast contains only the changes. A push/pull contains its writer's complete value. */

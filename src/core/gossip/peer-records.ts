@@ -33,8 +33,8 @@ const ADDRESS_AT = 8;
 const READ_TRIES_MAX = 4;
 
 /**
- * The kind of peer that a record is written for. Only a proven peer displaces a proven one. Losing an unknown peer's
- * record is harmless.
+ * The kind of peer that a record is written for. A `proven` peer has recently sent our label, and only another such
+ * peer can evict its record. Losing an unknown peer's record is harmless.
  */
 type Writer = 'unknown' | 'member' | 'proven';
 
@@ -109,7 +109,7 @@ export class Records {
     return this.#doubles[slot * RECORD_DOUBLES + field] as number;
   }
 
-  /** Writes a time of the record in `slot`, which must be open. */
+  /** Writes a timestamp to the record in `slot`, which must have been locked with `open`. */
   stamp(slot: number, field: TimeField, ms: number): void {
     this.#doubles[slot * RECORD_DOUBLES + field] = ms;
   }
@@ -168,8 +168,8 @@ export class Records {
 
   /** Whether the slot kept its key since `before` was read. */
   #unchanged(slot: number, before: number): boolean {
-    // This is a read-modify-write because a weakly ordered CPU could execute a plain load before the loads of the key
-    // and the times.
+    // This uses a read-modify-write, because a weakly ordered CPU could execute a plain load before the earlier loads
+    // of the record's key and timestamps.
     return before % 2 === 0 && Atomics.add(this.#ints, slot * RECORD_INTS, 0) === before;
   }
 
@@ -324,7 +324,8 @@ const PROVEN = 2 ** 52;
 
 /**
  * Returns a record's eviction rank. From lowest to highest: expired records (0), unknown peers, unlabelled members,
- * foreign members, peers whose response is awaited, and proven peers. Within a rank, the oldest is evicted first.
+ * foreign members, peers whose response is awaited, and peers that recently sent our label. Within a rank, the oldest
+ * is evicted first.
  */
 function worthOf(time: ReadTime, nowMs: number, { windowMs, foreignMs }: RecordLife): number {
   const own = time(FIELD.own);
@@ -333,7 +334,7 @@ function worthOf(time: ReadTime, nowMs: number, { windowMs, foreignMs }: RecordL
   const unlabelled = time(FIELD.unlabelled);
   const newest = Math.max(own, sent, foreign, unlabelled, time(FIELD.none));
   if (nowMs - newest > Math.max(windowMs, foreignMs, ANSWER_WINDOW_MS)) return 0;
-  // An unknown peer cannot make us record our own label, so proven peers survive any flood.
+  // An unknown peer cannot make us record our own label, so the records of peers that sent it survive any flood.
   if (own > 0 && nowMs - own <= windowMs) return PROVEN + newest;
   // A flood of inbound connections from unknown peers must not evict the peers whose response we await.
   if (sent > 0 && nowMs - sent <= ANSWER_WINDOW_MS) return AWAITED + newest;
@@ -348,7 +349,10 @@ const LOCK_TRIES_MAX = 10_000;
 /** A lock that is held longer than this belongs to a thread that has died, and is taken over. */
 export const LOCK_STALE_MS = 5_000;
 
-/** Tokens are times that wrap around after 12 days, so that they fit the cell. */
+/**
+ * A lock token is the time at which the lock was taken. It wraps around after this period (12 days), so that it fits
+ * into a 32-bit cell.
+ */
 const CLOCK_TURN_MS = 2 ** 30;
 
 /**

@@ -37,8 +37,8 @@ export interface PeerRecord {
   readonly lastForeignMs: number;
   readonly lastSentMs: number;
   /**
-   * The peer's unlabelled frames, spoofed or not, since the last pause of a full window. Undefined if there were none
-   * within the window.
+   * The peer's unlabelled frames, spoofed or not. The count restarts after a whole window without such a frame.
+   * Undefined if there were none within the window.
    */
   readonly unlabelled: { readonly count: number; readonly sinceMs: number; readonly lastMs: number } | undefined;
 }
@@ -139,7 +139,7 @@ export function createPeerTable(buffer: ArrayBufferLike, options: PeerTableOptio
       const slot = records.open(place, nowMs, 'unknown');
       if (slot < 0) return;
       records.stamp(slot, FIELD.foreign, 0);
-      // The address has a new owner, so the next change of its label is the first one again.
+      // The address was reassigned, so its next change of label counts as the first one.
       records.stamp(slot, FIELD.switched, 0);
       records.close();
     },

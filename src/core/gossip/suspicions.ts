@@ -14,7 +14,7 @@ export const REPEATED_SUSPICIONS = { count: 3, spanMs: 45_000, keptMs: 90_000 } 
 /** How many accusers are kept for one member. */
 const ACCUSERS_MAX = 8;
 
-/** Names are not escaped. */
+/** A member that keeps being suspected. Names are not escaped. */
 export interface FlappingMember {
   readonly name: string;
   readonly address: string;

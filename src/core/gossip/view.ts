@@ -128,7 +128,7 @@ const RING_LIMITS: RingLimits = {
   warnings: 1_000,
 };
 
-/** A restarted member has a new tuple, and the old one is kept for OWN_TUPLE_MS. */
+/** A restarted member has a new name or address, and its old entry is kept for OWN_TUPLE_MS. */
 const OWN_TUPLES_PER_MEMBER = 2;
 
 const PRUNE_EVERY_MS = 30_000;
@@ -138,7 +138,7 @@ export interface PushPullHeader {
   readonly nodes: number;
   readonly userStateBytes: number;
   readonly join: boolean;
-  /** The size of the whole message on the wire, if it was compressed. */
+  /** The compressed size of the whole message. Undefined if it was not compressed. */
   readonly compressedBytes?: number | undefined;
 }
 

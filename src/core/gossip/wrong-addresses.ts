@@ -15,7 +15,10 @@ import { type IsLocal, isAliveOrSuspect, type Members, SILENT_MS } from './membe
  */
 export const WRONG_ADDRESS_MS = { lasts: 20_000, kept: 60_000, reached: 15_000 } as const;
 
-/** Two pings are not enough, because each may have coincided with a brief suspicion. */
+/**
+ * How many pings from a different address are needed. Two are not enough, because each may have coincided with a brief
+ * suspicion.
+ */
 const PINGS_MIN = 3;
 
 export interface WrongAddress {

@@ -15,8 +15,9 @@ const OVERLAP_MS = 30_000;
 type Instance = Pick<KvInstance, 'key' | 'address' | 'ip' | 'state' | 'firstSeenMs' | 'heartbeatMs'>;
 
 /**
- * An address is wrong if it is host-local in a ring that spans hosts, or if several running instances share it.
- * `leadsHere` recognises the instances of other hosts that have one of this host's addresses.
+ * Returns the instances with a wrong address. An address is wrong if it is host-local in a ring that spans hosts, or if
+ * several running instances share it. `leadsHere` recognises the instances of other hosts that have one of this host's
+ * addresses.
  */
 export function withWrongAddress<One extends Instance>(
   instances: readonly One[],

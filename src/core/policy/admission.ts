@@ -40,8 +40,8 @@ export interface AdmissionRules {
   /** Addresses at which the member listed in gossip no longer responds. */
   readonly newOwners: readonly string[];
   /**
-   * Whether the allowlist currently covers every member, so that the label alone does not allow a peer. A ring in
-   * another Kubernetes cluster may have the same name.
+   * Whether a peer must be on the allowlist even if it sends our label, because a ring in another Kubernetes cluster
+   * may have the same name. It is set only while the allowlist covers every member.
    */
   readonly needsListing?: boolean;
   /** The ClusterIPs through which the app may join its ring. Only a gateway knows them. */
@@ -274,9 +274,10 @@ interface OwnerFacts {
 }
 
 /**
- * Whether a member's address may have a new owner, in which case no gossip is sent there. Gossip and DNS notice such a
- * change too late. However, a member responds only to pings for its own name, so a missing response reveals a new
- * owner, whatever its label. If gossip has no member at the address, the allowlist alone decides.
+ * Whether a member's address may have been reassigned to another pod or host, in which case no gossip is sent there.
+ * Gossip and DNS notice such a change too late. However, a member responds only to pings for its own name, so a missing
+ * response reveals the change, whatever label the new owner uses. If gossip has no member at the address, the allowlist
+ * alone decides.
  */
 export function mayHaveNewOwner({ isKnown, answered, showedLabel, silentMs, isNamed }: OwnerFacts): boolean {
   return isKnown && !answered && !showedLabel && !(silentMs >= DNS_AGE_MS && isNamed);

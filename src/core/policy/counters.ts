@@ -81,7 +81,7 @@ export const COUNTER_BYTES = SIZE * Float64Array.BYTES_PER_ELEMENT;
 export interface Counters {
   /**
    * Counts a frame by incrementing its cells (frameCells): its verdict, its reason, what later stages would do, and
-   * whether it is a fallback. `passedBytes` is 0 for a rejected frame. Allocates nothing.
+   * whether its peer has stopped sending the label. `passedBytes` is 0 for a rejected frame. Allocates nothing.
    */
   counted(cells: FrameCells, passedBytes: number): void;
   /** Counts rejections by later stages that were discovered only after the frame was counted. */

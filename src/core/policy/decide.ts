@@ -44,7 +44,9 @@ export function labelStateOf(state: FrameState): LabelState {
 export interface Facts {
   readonly direction: Direction;
   readonly state: FrameState;
-  /** The exploit that the shield found in the frame. The shield scans only frames that pass the label check. */
+  /**
+   * The exploit that the shield (shield.ts) found in the frame. The shield scans only frames that pass the label check.
+   */
   readonly exploit?: ShieldReason | undefined;
 }
 
@@ -113,7 +115,8 @@ export interface PolicySettings extends AppModes {
   /** Whether frames that are known to crash or exhaust receivers are rejected at `accept` or higher. */
   readonly shield: boolean;
   /**
-   * The shield's limits after the last reload. If undefined, the data path uses the limits that it was started with.
+   * The size limits of the exploit filter (shield.ts) after the last reload. If undefined, the data path uses the
+   * limits that it was started with.
    */
   readonly shieldLimits?: StreamShieldLimits;
 }
@@ -164,8 +167,8 @@ export function createSnapshot(settings: PolicySettings): Snapshot {
 function tableOf(settings: PolicySettings): readonly Decision[] {
   const table = new Array<Decision>(EXPLOITS.length * DIRECTIONS.length * FRAME_STATES.length * PEER_VIEWS.length);
   const shared = new Map<string, Decision>();
-  // The decisions with an exploit follow from the decision without one. Startup waits for this table, so they are
-  // computed only once for each distinct decision.
+  // A decision for a frame with an exploit is derived from the decision for the same frame without one. Startup waits
+  // for this table, so the derived decisions are computed only once for each distinct base decision.
   const byExploit = new Map<Decision, readonly Decision[]>();
   for (const direction of DIRECTIONS) {
     for (const state of FRAME_STATES) {
@@ -255,7 +258,10 @@ function admissionVerdict(view: PeerView, rewrite: Rewrite): StageVerdict {
   return view.admitted ? { verdict: 'pass', rewrite } : { verdict: 'reject', reason: 'peer_not_admitted' };
 }
 
-/** The app may send to allowlisted and proven peers, unless the address has a new owner. */
+/**
+ * The app may send to peers that are allowlisted or recently sent our label, unless the address may have been
+ * reassigned.
+ */
 function outboundVerdict(view: PeerView, rewrite: Rewrite): StageVerdict {
   if (view.newOwner) return { verdict: 'reject', reason: 'peer_changed' };
   return view.proven ? { verdict: 'pass', rewrite } : admissionVerdict(view, rewrite);

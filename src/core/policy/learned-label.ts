@@ -8,11 +8,11 @@ import type { LabelMode, LabelModes, Stage } from './stage.ts';
 export interface LearnedLabel {
   /** The label that the app sends and requires. Empty if it uses none. */
   readonly label: Uint8Array;
-  /** The label mode of the members that have no fence. */
+  /** Whether the members that have no fence send the label (`own`) or not (`none`). */
   readonly wire: LabelMode;
   /**
-   * The app also accepts other labels. The fence still gives it its own label, because the app may start verifying
-   * labels without any visible sign.
+   * Whether the app also accepts other labels. The fence still delivers frames with the app's own label, because the
+   * app may start verifying labels without any visible sign.
    */
   readonly takesAny?: boolean;
 }
@@ -44,9 +44,9 @@ interface WrittenModes {
  * Returns the learned state for an app that has `label`. Every stage except `accept` sends either the app's frames
  * unchanged or the ring's label.
  *
- * At `accept`, unfenced members depend on the `wire` mode, so the fence keeps its previous mode until the ring adopts
- * the app's label. A new pod's fence has no previous mode, so `wire` must be configured while a ring at `accept` has
- * unfenced members.
+ * At `accept`, the `wire` mode sets whether outgoing frames carry the label, and unfenced members depend on that. So
+ * the fence keeps its previous mode until the ring adopts the app's label. A new pod's fence has no previous mode, so
+ * `wire` must be configured while a ring at `accept` has unfenced members.
  */
 export function learnedAt(stage: Stage, label: Uint8Array, before: LearnedLabel | undefined): LearnedLabel {
   return { label, wire: stage === 'accept' && before !== undefined ? before.wire : modeOf(label) };

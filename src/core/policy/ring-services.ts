@@ -2,6 +2,12 @@
  * Handles joins through the ClusterIP of a Service. The destination of such a connection is unpredictable: after a
  * power cut, a Service's endpoints are stale and may be another ring's pods. The fence therefore picks one of the
  * ring's pods itself, and treats the stream as if the app had dialled that pod.
+ *
+ * At `observe`, the connection still goes to the ClusterIP. At `accept` or higher, the fence prefers a ready pod, and
+ * tries up to two more pods if the chosen address was reassigned. Only TCP is redirected: UDP to a ClusterIP that is
+ * not on the allowlist is rejected as `peer_not_admitted`.
+ *
+ * A gateway that starts without the API server uses the Services that the previous gateway stored in the pod file.
  */
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeText } from '../protocol/codec/text.ts';

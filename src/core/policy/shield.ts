@@ -47,7 +47,7 @@ const CRC_HEADER_BYTES = 5;
 
 /** The state of the scan of a packet, including its current message. */
 interface Scan {
-  /** Undefined before the first scan. */
+  /** The caller's check of the addresses that a packet would make the app send to. Undefined before the first scan. */
   mayReach: MayReach | undefined;
   datagram: boolean;
   expandedLeft: number;
@@ -114,7 +114,8 @@ export function exploitInPacket(
   scan.visitsLeft = PACKET_MESSAGES_MAX;
   const summed = bytes[at] === MESSAGE_TYPE.hasCrc && end - at >= CRC_HEADER_BYTES;
   const exploit = visit(bytes, summed ? at + CRC_HEADER_BYTES : at, end, 0, scan);
-  // Members drop a packet with a wrong checksum unread. The sum takes time, so check it only when an exploit was found.
+  // Members drop a packet with a wrong checksum unread. Computing the checksum takes time, so check it only when an
+  // exploit was found.
   return exploit !== undefined && summed && !removeCrc(bytes.subarray(at, end)).ok ? undefined : exploit;
 }
 
@@ -156,7 +157,8 @@ function visitCompound(
   const count = bytes[at] as number;
   const table = at + 1;
   const partsAt = table + 2 * count;
-  // Before v0.2.4 `count * 2` wraps at 256, both in the check of the table's length and in where the parts begin.
+  // Before memberlist v0.2.4, `count * 2` wraps at 256, both in the check of the table's length and in the offset of
+  // the first part.
   const wrappedAt = table + ((2 * count) & 0xff);
   if (partsAt > end) return wrappedAt !== partsAt && wrappedAt <= end ? 'shield_empty_message' : undefined;
   const exploit = visitParts(bytes, table, count, partsAt, end, depth, scan);
@@ -347,8 +349,8 @@ export interface StreamShieldLimits {
 }
 
 export const DEFAULT_STREAM_SHIELD_LIMITS: StreamShieldLimits = {
-  // Ten times the largest known rings. One push/pull can then reserve at most 7.3 MB, whereas memberlist itself allows
-  // 117 MB.
+  // This is ten times the size of the largest known rings. One push/pull can then reserve at most 7.3 MB, whereas
+  // memberlist itself allows 117 MB.
   pushPullNodes: 65_536,
   userStateBytes: USER_STATE_MAX_BYTES,
   decompressedBytes: DECOMPRESSED_MAX_BYTES,

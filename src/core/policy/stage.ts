@@ -31,13 +31,13 @@ export interface LabelModes {
   readonly sends: LabelMode;
   /** What the app accepts. */
   readonly takes: Takes;
-  /** What members without a fence send today. */
+  /** What the members without a fence currently send, and therefore what the fence sends at `accept`. */
   readonly wire: LabelMode;
 }
 
 /**
- * Whether the app's label mode differs from the network's. `observe` rewrites nothing and would cut such an app off, so
- * its fence starts at `accept`.
+ * Whether the app's use of the label differs from that of the unfenced members. `observe` rewrites nothing and would
+ * cut such an app off, so its fence starts at `accept`.
  */
 export function needsTranslation({ sends, takes, wire }: LabelModes): boolean {
   return sends !== wire || (takes !== wire && takes !== 'any');
@@ -50,7 +50,10 @@ export function whyNotObserve(labelModes: LabelModes): string | undefined {
   return `observe is not possible: the app (sends ${sends}, takes ${takes}) and the wire (${wire}) use different label modes, and observe does not add or strip the cluster label`;
 }
 
-/** Returns the label mode that a fence uses on the wire at `accept` or higher. */
+/**
+ * Returns whether the frames that a fence sends to its peers carry the label (`own`) or not (`none`), at `accept` or
+ * higher.
+ */
 export function wireLabelMode(stage: Exclude<Stage, 'observe'>, wire: LabelMode): LabelMode {
   return stage === 'accept' ? wire : 'own';
 }

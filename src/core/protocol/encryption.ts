@@ -116,7 +116,7 @@ export type Keyring = PrivateKeyring;
 export type SealForm = 'label' | 'empty';
 
 export interface OpenedFrame {
-  /** A new buffer, never empty. */
+  /** The plaintext, in a new buffer. Never empty. */
   readonly plain: Uint8Array;
   readonly version: EncryptionVersion;
   /** Position of the key in the keyring. A changed frame is encrypted again with the same key. */

@@ -1,8 +1,8 @@
 /**
- * Detects msgpack structs that our two readers treat differently. The shield's scanner accepts everything that any
- * memberlist release accepts. The decoder, which quarantine and merge detection use, accepts little more than what
- * members actually write. A struct that only the scanner can read would reach the app unseen by quarantine and merge
- * detection, so the shield rejects it.
+ * Detects msgpack structs that our two readers treat differently. The scanner, which the exploit filter
+ * (policy/shield.ts) uses, accepts everything that any memberlist release accepts. The decoder, which quarantine and
+ * merge detection use, accepts little more than what members actually write. A struct that only the scanner can read
+ * would reach the app unseen by quarantine and merge detection, so the exploit filter rejects it.
  */
 import { decodeStruct, type Schema } from './codec/msgpack.ts';
 import { skipValue } from './codec/msgpack-scan.ts';

@@ -380,7 +380,7 @@ class CompressReader {
   readonly #maxBytes: number;
   readonly #emit: (piece: Uint8Array) => void;
   readonly #pending = new ByteQueue();
-  /** `buf` while the content of Buf arrives. */
+  /** The part of the struct that is being read. It is `buf` while the content of Buf arrives. */
   #phase: 'head' | 'entries' | 'buf' | 'done' = 'head';
   #isMap = true;
   #entry = 0;
@@ -389,7 +389,7 @@ class CompressReader {
   readonly #seen = new Set<number>();
   #bufLeft = 0;
   #lzw: LzwDecoder | undefined;
-  /** The start of a Snappy block. */
+  /** The bytes of a Snappy block that have arrived so far. */
   readonly #block: Uint8Array[] = [];
   #expanded = 0;
   #failure: CodecFailure | undefined;

@@ -86,7 +86,9 @@ export type FenceReport =
        * address.
        */
       readonly member?: string;
-      /** The address and port that this member advertises, unless that is its own, listed address. */
+      /**
+       * The address and port that this member advertises. Omitted if it advertises the address that is listed for it.
+       */
       readonly advertises?: string;
       /** Set if that fence guards no member, because its gossip port is unused. */
       readonly unused?: UnusedFence;
@@ -121,8 +123,8 @@ export interface Evidence extends GossipSigns {
   readonly listed: boolean;
   readonly admitted: boolean;
   /**
-   * Whether it is allowed only for the grace period, because DNS no longer lists it or has not responded since a
-   * reload.
+   * Whether the address is allowed only for the grace period. That happens when DNS no longer lists the address, or
+   * when DNS has not responded since a reload.
    */
   readonly leaving: boolean;
   /**
@@ -133,8 +135,8 @@ export interface Evidence extends GossipSigns {
   /** Set if quarantine strips it from gossip at `accept` or higher (quarantined.ts). */
   readonly quarantined?: true;
   /**
-   * When it last sent our label in a way that a single forged datagram cannot imitate: on a connection, or in response
-   * to a ping.
+   * When the peer last sent our label in a way that a single forged datagram cannot imitate: on a connection, or in
+   * response to a ping.
    */
   readonly ownMs: number;
   /** Whether `ownMs` is within memory.window. */
@@ -143,7 +145,10 @@ export interface Evidence extends GossipSigns {
   readonly unlabelled: { readonly count: number; readonly sinceMs: number; readonly lastMs: number } | undefined;
   readonly probe: ProbeReport | undefined;
   readonly fence: FenceReport | undefined;
-  /** Whether the way its gossip is encrypted shows that it has a fence. */
+  /**
+   * Whether the encryption of the peer's gossip shows that it has a fence: the label was added after the app had
+   * encrypted the frame.
+   */
   readonly fenced: boolean;
 }
 
@@ -316,8 +321,8 @@ function sharedAddresses(members: readonly MemberView[]): Set<string> {
 }
 
 /**
- * Returns, for each address, when its last member left. A foreign member's address gets Infinity, so its frames never
- * count.
+ * Returns, for each address, when its last member left. A foreign member's address maps to Infinity, so frames from
+ * there never count as evidence.
  */
 function goneAddresses(members: readonly MemberView[]): Map<string, number> {
   const gone = new Map<string, number>();
@@ -329,8 +334,8 @@ function goneAddresses(members: readonly MemberView[]): Map<string, number> {
 }
 
 /**
- * An address that sent our label and then unlabelled frames, because its fence was restarted or rolled back. It causes
- * a warning, and is not cut off below `enforce`.
+ * An address that sent our label and then unlabelled frames, because its fence was restarted or rolled back. Such an
+ * address causes a warning, but is cut off only at `enforce`.
  */
 export interface LabelRegression {
   /** Undefined if gossip lists no member at the address, or several. */
@@ -381,7 +386,8 @@ const GOSSIP_TO_DEAD_MS = 30_000;
 const LEFT_MAX = 10_000;
 
 /**
- * A stale destination: an address that has left DNS, but that the app still sends to. It may have a new owner by now.
+ * A stale destination: an address that has left DNS, but that the app still sends to. It may have been reassigned to
+ * another pod by now.
  */
 export interface StaleDestination {
   /** Undefined if gossip lists no member at the address, or several. */

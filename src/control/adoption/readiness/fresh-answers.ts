@@ -1,6 +1,6 @@
 /**
  * While nothing changes, a fence queries only a few members per round, so a step may look safe based on stale
- * responses. Those are good enough for the status, but not for taking the step. No I/O.
+ * responses. Stale responses are good enough for showing the status, but not for taking the step. No I/O.
  */
 
 import { isBelow } from '../../../core/policy/stage.ts';

@@ -23,14 +23,15 @@ export function isJoinObsolete(join: IndirectJoin, { admission, local, tableMs, 
   const rows = rowsOf(join, evidence);
   if (local.has(address) || (admission.hasRules && admission.admits(address)) || isOtherRing(rows)) return true;
   if (direction === 'outbound') return admission.services.some((service) => service.address === address);
-  // A member's fence routes its join around the ring's Services, and therefore around their NAT.
+  // If the member has a fence, that fence sends the join directly to a pod, so it does not go through the NAT of the
+  // ring's Services.
   if (admission.services.length > 0 && rows.some(({ fence }) => fence?.outcome === 'fence')) return true;
   return tableMs > 0 && rows.every(({ state }) => state === 'left');
 }
 
 /**
  * Whether `accept` and higher stages would reject the join if it were repeated. Call it only for joins that are not
- * over.
+ * obsolete (`isJoinObsolete`).
  */
 export function wouldRejectJoin(join: IndirectJoin, { admission, evidence, isLabelShared }: JoinSources): boolean {
   if (admission.admits(join.address)) return false;

@@ -13,11 +13,11 @@ export const MARK_LOSSES = [
   /** Gossip with the member stops while this fence is down. */
   'gossip',
   /**
-   * Gossip with the member stops while either fence is down, because the app does not support the label that is used on
-   * the wire.
+   * Gossip with the member stops while either fence is down, because the gossip between fences carries a label that the
+   * app does not support.
    */
   'labelled_gossip',
-  /** While this fence is down, traffic from a new owner of the member's address is not blocked. */
+  /** While this fence is down, traffic from another pod that reuses the member's address is not blocked. */
   'new_owner',
 ] as const;
 export type MarkLoss = (typeof MARK_LOSSES)[number];
@@ -43,8 +43,8 @@ export function marksOf(situation: Situation, stage: Stage = situation.stage): M
   );
   const missing = members.filter(({ address }) => marks.unmarked.has(address));
   const needsFence = labelModes.sends === 'none' && wireLabelMode(stage, labelModes.wire) === 'own';
-  // An app that verifies its own label rejects a new owner without the kernel's help. With `whenDown: open`, marks are
-  // not used to block anyone.
+  // An app that verifies the label itself rejects a foreign pod at a reused address without the kernel's help. With
+  // `whenDown: open`, marks are not used to block anyone.
   const needsKernel = labelModes.takes !== 'own' || situation.isLabelShared === true;
   const applies: Record<MarkLoss, boolean> = {
     gossip: !needsFence && needsKernel && marks.whenDown === undefined,
@@ -59,16 +59,16 @@ export function marksOf(situation: Situation, stage: Stage = situation.stage): M
 }
 
 /**
- * Whether the member's gossip reaches the app. If it does not, missing marks mean nothing, and there is nothing more to
- * lose.
+ * Whether the member's gossip reaches the app. If it does not, the absence of DSCP marks proves nothing, and an outage
+ * of the fence would not make things worse.
  */
 function reachesApp({ ownMs, unlabelled, admitted }: Evidence, { stage }: Situation): boolean {
   return ownMs > 0 || (unlabelled !== undefined && admitted && stage !== 'enforce');
 }
 
 /**
- * Returns the members that the ring would lose while a fence is down after the step to `to`, because that step puts the
- * label on the wire.
+ * Returns the members that the ring would lose while a fence is down after the step to `to`, because from that step on
+ * the fences label the gossip that they send.
  */
 export function exposedByStep(to: Stage, situation: Situation): readonly Evidence[] {
   const isExposed = (marks: Marks | undefined): marks is Marks => marks?.losses.includes('labelled_gossip') === true;

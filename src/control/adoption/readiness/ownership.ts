@@ -1,5 +1,5 @@
 /**
- * Classifies a member or dskit instance as ours, foreign or unknown. All code uses `standingOf` for this, and callers
+ * Classifies a member or dskit instance as ours, foreign or unknown. All code uses `ownershipOf` for this, and callers
  * differ only in how much proof they require. No I/O.
  */
 
@@ -12,16 +12,16 @@ import type { Evidence } from './evidence.ts';
 type Owner =
   | { readonly is: 'own'; readonly by: 'app' | 'fence' | 'label' }
   /**
-   * Proven to belong to another ring. For another ring's pod there is no label, and only the gateway can identify the
-   * ring.
+   * Proven to belong to another ring. With `by: 'pod'`, the member is a pod of another ring. Its label is then unknown,
+   * and only the gateway can identify that ring.
    */
   | { readonly is: 'foreign'; readonly by: 'label' | 'fence'; readonly label: Uint8Array }
   | { readonly is: 'foreign'; readonly by: 'pod'; readonly label?: undefined }
   /** A member of ours that died. Its address may have been reassigned. */
   | { readonly is: 'former' }
   /**
-   * It fails an allowlist rule, but nothing proves that it is foreign. It could be a new pod that DNS does not list
-   * yet.
+   * The member fails an allowlist rule, but nothing proves that it is foreign. It could be a new pod that DNS does not
+   * list yet.
    */
   | { readonly is: 'outside'; readonly by: Outside }
   | { readonly is: 'unknown'; readonly why: 'unseen' | 'unproven' | 'shared_address' | 'other_fence' };
@@ -42,8 +42,8 @@ export type OwnershipOf = (name: string, address: string | undefined, port?: num
 type Observed = Pick<Evidence, 'fence' | 'hasRecentOwnLabel' | 'ambiguous' | 'quarantined'>;
 
 /**
- * `signs` is what gossip reports about the member, and `shown` is what was observed directly. An `Evidence` row
- * contains both.
+ * Classifies a member. `signs` is what gossip reports about it, and `shown` is what this fence observed directly. An
+ * `Evidence` row can be passed as both.
  */
 export function ownershipOf(signs: GossipSigns, shown: Observed | undefined): Ownership {
   return Object.assign(ownerOf(signs, shown), {
@@ -66,8 +66,8 @@ function ownerOf(
   if (app) return { is: 'own', by: 'app' };
   if (isOtherPod && !hasOwnFence) return { is: 'foreign', by: 'pod' };
   if (isFormer) return { is: 'former' };
-  // The other ring's fence did not report this member's name, so it may be a member of ours that died and lost its
-  // address.
+  // Another ring's fence responds at the address, but did not report this member's name. So the member may be one of
+  // ours that died, and whose address was reassigned.
   if (hasForeignFence(shown)) return { is: 'unknown', why: 'other_fence' };
   if (outside !== undefined) return { is: 'outside', by: outside };
   if (shown === undefined) return { is: 'unknown', why: 'unseen' };

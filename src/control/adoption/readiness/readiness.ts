@@ -204,8 +204,8 @@ export function longestWait(all: readonly { readonly waitMs?: number | undefined
 }
 
 /**
- * Marks an objection as expected to clear at `endMs`. If that time has already passed, the user is no longer advised to
- * wait.
+ * Marks an objection as expected to clear at `endMs`. If that time has already passed, the objection is returned
+ * without a wait time.
  */
 function endingAt(endMs: number, objection: Objection, { nowMs }: Situation): Objection {
   return endMs >= nowMs ? { ...objection, waitMs: endMs - nowMs } : objection;
@@ -298,7 +298,7 @@ function trafficObjections(to: Stage, situation: Situation): Objection[] {
 
 /**
  * Returns the objections for indirect joins. It skips a join whose frames are still within the window, because
- * `trafficAgainst` already reports those.
+ * `trafficObjections` already reports those.
  */
 function joinObjections({ joins = [], rejected }: Situation): Objection[] {
   return joins
@@ -364,8 +364,8 @@ function stepDownRingObjections(to: Stage, situation: Situation): Objection[] {
 }
 
 /**
- * Returns the dead members that cannot come back at their address. Either an alive member of ours has the address now,
- * and would be the one to receive a ping there, or the address is not allowed and has another ring's fence.
+ * Returns the dead members that cannot come back at their address. There are two cases: an alive member of ours now has
+ * the address and would receive any ping, or the address is not allowed and has another ring's fence.
  */
 function supersededRows(evidence: readonly Evidence[]): ReadonlySet<Evidence> {
   const aliveEndpoints = new Set(
@@ -417,8 +417,8 @@ function upNotes(
 }
 
 /**
- * Returns the note about missing DSCP marks, for the step that puts the label on the wire although the app does not
- * support it. Empty if `members` is empty.
+ * Returns the note about missing DSCP marks, for the step at which the fences start to send a label that their apps do
+ * not support. Empty if `members` is empty.
  */
 export function unmarkedNote(members: readonly Evidence[]): string[] {
   if (members.length === 0) return [];
@@ -447,7 +447,10 @@ function stepUpObjections(to: UpperStage, rows: readonly Evidence[], situation: 
   });
 }
 
-/** If the stage of the member's fence is outdated, it still blocks a step up, but only as missing evidence. */
+/**
+ * Returns the objection for a member whose fence last reported its stage before our own stage changed. Such a report
+ * still blocks a step up, but only as missing evidence.
+ */
 function outdatedFence(row: Evidence, situation: Situation): Objection | undefined {
   const { fence } = row;
   if (fence?.outcome !== 'fence' || !fence.isOutdated) return undefined;
@@ -493,7 +496,7 @@ function checkAllowlisted(row: Evidence, situation: Situation): Objection | unde
   if (row.admitted || !isMember(row)) return undefined;
   const text =
     'is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that it belongs to this ring';
-  // A member that has sent our label is allowed for as long as that is remembered, so the step does not cut it off at
+  // A member that has sent our label stays allowed until that evidence expires, so the step does not cut it off at
   // once.
   return objectionTo(row, 'not_admitted', !isWithinWindow(row.ownMs, situation), text);
 }
@@ -506,7 +509,7 @@ function checkAcceptsLabel(row: Evidence, situation: Situation): Objection | und
     leg.silentSinceMs === 0 && leg.answeredMs > 0 && situation.nowMs - leg.answeredMs <= situation.answerLifeMs;
   if (legs.length > 0 && legs.every(answered)) return checkFenceNotAtObserve(row, situation);
   if (!isAliveOrSuspect(row)) return absentMemberObjection(row, situation);
-  // `ringAgainst` reports this once for the whole ring.
+  // `ringObjections` reports this once for the whole ring.
   if (situation.sealedWithoutKeys) return undefined;
   const silent = legs.filter(({ silentSinceMs }) => silentSinceMs > 0);
   const suffix = fenceSuffix(row, situation.nowMs);
@@ -584,7 +587,8 @@ function checkSendsLabel(row: Evidence, situation: Situation): Objection | undef
   const { fence } = row;
   if (fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] < STAGE_INDEX.label) {
     const text = withAge(`its fence is at ${fence.stage}`, fence, situation.nowMs);
-    // If the ring already uses the label on the wire, a fence at a lower stage sends it too.
+    // If the ring's gossip already carries the label (`wire: own`), a fence at a lower stage sends it too, and is not
+    // cut off.
     return objectionTo(row, 'fence_behind', situation.labelModes.wire === 'none', text);
   }
   if (!isWithinWindow(row.ownMs, situation)) return noLabelSeenObjection(row, situation);
@@ -669,7 +673,8 @@ function checkStepDown(to: Stage, row: Evidence, situation: Situation): Objectio
     const text = `its fence is at ${fence.stage}, more than one stage above ${to}`;
     return objectionTo(row, 'fence_ahead', cuts, withAge(text, fence, nowMs));
   }
-  // At `label`, and in a ring that uses the label on the wire, neither side drops the other's frames.
+  // Neither side drops the other's frames at `label`, or in a ring whose gossip carries the label at every stage
+  // (`wire: own`).
   if (to === 'label' || labelModes.wire === 'own') return undefined;
   return fence?.outcome === 'none' ? checkUnfencedStepDown(row, situation) : checkFenceVerified(row);
 }

@@ -41,7 +41,10 @@ const NO_SHIELD = 'set shield: false';
 const FIX_SENDER = 'fix the sender, because no setting allows this traffic';
 const raise = (limit: string): string => `raise limits.${limit}, or ${NO_SHIELD}`;
 
-/** The limit that causes each of the shield's reasons, for the limits that a reload can change. */
+/**
+ * Maps each rejection reason of the shield (the exploit filter) to the limit that causes it. Only limits that a reload
+ * can change are listed.
+ */
 const RELOADABLE_LIMITS: Partial<Record<Reason, keyof StreamShieldLimits>> = {
   shield_bad_length: 'userStateBytes',
   shield_bomb: 'decompressedBytes',
@@ -79,12 +82,12 @@ export const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
   // The label shows that the frame belongs to another ring. A wrong label on our own app's frames has a separate
   // objection.
   label_foreign: undefined,
-  // The peer table already counts unlabelled frames against `enforce`, and there is no higher stage.
+  // Only `enforce` rejects unlabelled frames, and the peer table already reports them as an objection to that stage.
   label_missing: undefined,
   // The member is no longer at the address.
   peer_changed: undefined,
-  // This concerns the third address that the ping specifies. If a member has that address, it gets a separate
-  // objection.
+  // The rejection is about a third address that the ping specifies, not about its sender. If a member has that address,
+  // it gets a separate objection.
   shield_reflection: undefined,
   // The sender disconnected or stalled, as a member does when it is killed. The app would not have received the frame
   // either.
@@ -232,8 +235,8 @@ function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, pol
   const state: FrameState =
     MALFORMED_REASONS.find((malformed) => malformed === reason) ??
     (labelState === 'opaque' ? 'opaque' : labelState === 'own' || labelsNow ? 'own' : 'none');
-  // The shield only sees frames that passed the label and peer checks. `hold_limit` belongs here because the shield is
-  // what buffers a stream.
+  // The shield (the exploit filter) only sees frames that passed the label and peer checks. `hold_limit` is handled
+  // here too, because streams are buffered for the shield.
   if (reason === 'hold_limit' || SHIELD_REASONS.some((one) => one === reason)) {
     // If a raised limit is still too low, the next push/pull will record a new rejection.
     return policy.shield && limitOf(reason, policy.shieldLimits) <= frames.limit;
@@ -274,7 +277,8 @@ function createOwnerLookup(sources: TrafficSources): (frames: RejectedFrames) =>
       const isOwn = reason !== 'peer_not_admitted' && lastMs >= (sinceMs.get(resident.name) ?? 0) - JOIN_MS;
       return isOwn ? resident : undefined;
     }
-    // In a merged ring, a member table that does not identify its sender could also come from a foreign member.
+    // A member table that does not identify its sender counts as a member's only if the ring is not merged, because
+    // otherwise a foreign member could have sent it.
     const isUnnamed = second !== undefined && second.member === undefined && !advertised.has(address) && !isMerged;
     return isUnnamed ? { name: undefined, address, port: undefined } : undefined;
   };

@@ -1,6 +1,6 @@
 /**
  * The member data that survives a restart of the fence: addresses, names, and when each was last confirmed. The fence
- * uses it to allow members while DNS is unavailable, and to detect that an address has a new owner.
+ * uses this data to allow members while DNS is unavailable, and to detect that an address was reassigned.
  */
 
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
@@ -15,7 +15,7 @@ export interface RememberedAddress {
   readonly address: string;
   /** When one of our members was last confirmed at the address. */
   readonly atMs: number;
-  /** When the address last sent our label. Also 0 if it sent a foreign label afterwards. */
+  /** When the address last sent our label. 0 if it never did, or has sent a foreign label since. */
   readonly ownMs: number;
   /** When the address was last known to be shared by several members, or by a member and a foreign member. */
   readonly sharedMs: number;
@@ -27,13 +27,13 @@ export interface RememberSources {
   readonly nowMs: number;
   /** How long entries are kept. */
   readonly windowMs: number;
-  /** The previous result of `remember`. */
+  /** The previous result of `updateRemembered`. */
   readonly before: ReadonlyMap<string, RememberedAddress>;
   readonly evidence: readonly Pick<Evidence, 'address' | 'name' | 'port' | 'state' | 'admitted' | 'foreignLabel'>[];
   /** Whether the address is allowed based on data received since startup. A stored entry must not renew itself. */
   isCertain(address: string): boolean;
   isShared(address: string): boolean;
-  /** When the address last sent our label. Also 0 if it sent a foreign label afterwards. */
+  /** When the address last sent our label. 0 if it never did, or has sent a foreign label since. */
   ownMs(address: string): number;
 }
 

@@ -33,13 +33,16 @@ export interface Situation {
   readonly rejected: readonly RejectedTraffic[];
   /** The joins that would be rejected if they were repeated (joins.ts). */
   readonly joins?: readonly IndirectJoin[] | undefined;
-  /** Set if the app's state exceeds a limit of the shield. */
+  /** Set if the app's state exceeds a size limit of the shield (the exploit filter). */
   readonly oversizeState?: LargeState | undefined;
   readonly watchedSinceMs: number;
   readonly inspects: boolean;
   /** When a full member table was last seen. */
   readonly tableMs: number;
-  /** Whether the app is known to be a single-member ring (alone.ts), in which case no member table will ever arrive. */
+  /**
+   * Whether the app is known to be a single-member ring (single-member.ts), in which case no member table will ever
+   * arrive.
+   */
   readonly isSingleMember: boolean;
   /** When the peer table was last full and evicted an entry. `membersEvictedMs` is the same for the member table. */
   readonly peersEvictedMs: number;
@@ -60,11 +63,13 @@ export interface Situation {
    * port. Defaults to false.
    */
   readonly admitsOnlyPods?: boolean;
-  /** The result of `labellingSince` in fully-fenced.ts. */
+  /** For each address, since when its fence has continuously reported `label` or `enforce` (fully-fenced.ts). */
   readonly labellingSinceMs?: ReadonlyMap<string, number>;
   /** The sources that have never responded, with escaped names. */
   readonly dnsUnknown: readonly Source[];
-  /** Undefined without the kernel fallback, and until it has determined whose DSCP marks arrive. */
+  /**
+   * Which members' DSCP marks arrive. Undefined if the fence has no kernel fallback, or the result is not known yet.
+   */
   readonly marks?: MarksReport | undefined;
 }
 
@@ -114,7 +119,7 @@ export function whyUnreadable({
 
 /** The kernel's observations of DSCP marks. */
 export interface MarksReport {
-  /** The configured value. */
+  /** The value of the setting `transparent.whenDown`. */
   readonly whenDown: WhenDown | undefined;
   /** The addresses from which no marks have arrived. */
   readonly unmarked: ReadonlySet<string>;

@@ -7,12 +7,12 @@ import type { Log } from './log.ts';
 
 /**
  * A restarted gateway starts its fences one after another. So the log line is delayed until no fence has reported for
- * `quiet`, but by no more than `max`.
+ * `quiet` milliseconds, but by no more than `max` milliseconds.
  */
 export const GATHER_MS = { quiet: 2_000, max: 30_000 } as const;
 /**
- * Downtime of at least this length is logged as a warning. A fence that keeps missing its lease reports at this
- * interval too (lease.ts).
+ * Downtime of at least this length is logged as a warning. It is also the interval between reports from a fence that
+ * repeatedly fails to renew its lease in the kernel (lease.ts).
  */
 export const WARN_FROM_MS = 10_000;
 

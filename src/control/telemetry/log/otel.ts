@@ -8,7 +8,7 @@ import type { LogRecord } from './record.ts';
 
 type Attributes = Readonly<Record<string, unknown>>;
 
-/** The lowest number of each range in the log data model. */
+/** The OpenTelemetry severity number of each level: the lowest of that level's range in the log data model. */
 const SEVERITY: Readonly<Record<LogRecord['level'], number>> = { debug: 5, info: 9, warn: 13, error: 17 };
 
 /** `nodeName` is the Kubernetes node of a gateway. */

@@ -56,7 +56,7 @@ interface MergeOptions {
 
 /** A member that our own gossip reported alive. */
 interface OwnTuple extends Tuple {
-  /** False if the member belongs to another cluster. */
+  /** Whether the member counts as ours. False if it belongs to another cluster. */
   own: boolean;
   /** The first frame that mentioned the member. */
   broughtBy: Mention;

@@ -1,7 +1,12 @@
 /**
  * One fence's view of the pods of other rings. A member that has both the name and an address of one of these pods is
- * certainly foreign. An address alone proves nothing, because the API server lists stale addresses for a while after a
+ * treated as foreign. An address alone proves nothing, because the API server lists stale addresses for a while after a
  * power cut. The fence keeps no copy of the pods, and looks up each name in the PodDirectory.
+ *
+ * There is one false positive. If one of our pods gets the current or previous address of another ring's pod with the
+ * same name, it is stripped too, until the API server lists its new address or it sends our label. If that takes more
+ * than 10 s, the fences report it to their apps as having left (identity/foreign-removal.ts). The apps accept it again
+ * when it refutes that.
  */
 import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../policy/admission.ts';
 import type { PodDirectory } from './pod-directory.ts';
@@ -11,8 +16,8 @@ export interface PodScope {
   /** The name of the fence's ring. */
   readonly ring: string;
   /**
-   * Whether the stage is `observe`. A pod that the selector misses may then be a real member, and it must block the
-   * ring's next stage.
+   * Whether the stage is `observe`. At that stage, a pod that the gateway's selector does not match may be a real
+   * member, so it must block the next stage instead of counting as foreign.
    */
   readonly isObserving: boolean;
   /** The configured CIDRs. They allow members whose names are not known. */
@@ -31,13 +36,13 @@ export function placeOf(name: string, address: string | undefined): string {
 }
 
 export interface OtherPods {
-  /** Undefined if no pod of another ring is known. */
+  /** The facts that this view was built from. Undefined if no pod of another ring is known. */
   readonly scope: PodScope | undefined;
   /** The PodDirectory's revision, which increases with every change. */
   revision(): number;
   /** Whether a pod of another ring has the name. */
   hasName(name: string): boolean;
-  /** Whether a pod of another ring has this name and address, so that the member is certainly foreign. */
+  /** Whether a pod of another ring has this name and address, so that the member counts as foreign. */
   has(name: string, address: string | undefined): boolean;
   /**
    * Whether a pod of another ring has this name and address, but the member may still be ours, because the address is

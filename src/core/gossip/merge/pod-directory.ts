@@ -27,7 +27,8 @@ export interface DirectoryPod extends PodName {
   readonly listing: 'placed' | 'pending' | 'unlisted';
   /**
    * The pod's latest and previous addresses. After a reboot, its ring's gossip still lists the member and the instance
-   * at the previous address, which often belongs to one of our pods by then.
+   * at the previous address, which often belongs to one of our pods by then. Older addresses are not kept, so a foreign
+   * member at such an address is not stripped, and stays until the app declares it dead.
    */
   readonly addresses: readonly PodAddress[];
 }

@@ -4,7 +4,7 @@
  * algorithm, and a checksum is recomputed.
  *
  * Input that memberlist cannot parse is left unchanged, because memberlist ignores it. Input beyond the decoder's
- * limits is also left unchanged, because the shield rejects it.
+ * limits is also left unchanged, because the exploit filter (policy/shield.ts) rejects it.
  */
 import {
   compressAlgorithm,
@@ -56,9 +56,9 @@ interface Work extends KvWork {
 const UNTOUCHED: ReadonlySet<number | undefined> = new Set([MESSAGE_TYPE.ackResp, MESSAGE_TYPE.nackResp]);
 
 /**
- * Message types that must not reach a new owner of a member's address. Alive and user messages would reveal the ring to
- * it. An indirect ping specifies no receiver, so any member obeys it: the new owner would ping one of our members and
- * reply to the sender, with its own ring's broadcasts on both packets.
+ * Message types that must not reach another pod that reuses a member's address. Alive and user messages would reveal
+ * the ring to that pod. An indirect ping specifies no receiver, so any member obeys it: the pod would ping one of our
+ * members and reply to the sender, with its own ring's broadcasts on both packets.
  */
 export const FOR_MEMBERS_ONLY: ReadonlySet<number | undefined> = new Set([
   MESSAGE_TYPE.alive,

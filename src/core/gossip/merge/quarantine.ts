@@ -46,7 +46,7 @@ interface HeldInstance {
 export interface QuarantineScope {
   /** Whether to strip every member that gossip or the identity rules show to be foreign (`quarantine: true`). */
   readonly byGossip: boolean;
-  /** Members of these pods are always stripped. */
+  /** The pods of other rings. Their members are always stripped. */
   readonly pods: OtherPods;
   /**
    * If set, members and instances whose names look foreign are stripped too, except for the names in this list
@@ -89,7 +89,10 @@ export interface QuarantineRules {
 
 export const NO_QUARANTINE_RULES: QuarantineRules = { foreign: [], own: [], identity: NO_IDENTITY_RULES };
 
-/** Queries on the rules. If both one of our members and a foreign member match, ours takes precedence. */
+/**
+ * Answers queries about members from the quarantine rules. If both one of our members and a foreign member match, ours
+ * takes precedence.
+ */
 export interface QuarantineSet {
   /** Whether an alive entry describes a foreign member. `address` is the raw bytes from gossip. */
   foreignAlive(name: string, address: Uint8Array, port: number): boolean;
@@ -287,7 +290,8 @@ export function stripsInstance({ id, address, state }: RingInstance, set: Quaran
 }
 
 /**
- * The maximum cache age of the rules. They must expire, because an address can stop being proven without any gossip.
+ * The maximum cache age of the rules. They must expire, because the evidence that an address sent our label can expire
+ * without any gossip.
  */
 const RULES_AGE_MS = 1_000;
 

@@ -12,7 +12,7 @@ import { NO_OTHER_PODS, type OtherPods } from './other-pods.ts';
 export const CONFIRM_WITHIN_MS = 30_000;
 /** If gossip does not repeat a name for this long, the name is forgotten and has to wait for confirmation again. */
 export const FORGET_AFTER_MS = 60 * 60_000;
-/** Equal to the maximum number of members in a ring. */
+/** The maximum number of tracked names. It equals the maximum number of members in a ring. */
 const SIGHTINGS_MAX = 10_000;
 
 /** A member or an instance. The address is undefined if an instance registered a host name. */

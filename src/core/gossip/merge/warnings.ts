@@ -16,7 +16,7 @@ export interface MergeWarning {
   readonly addressRules: string;
   /** The member's name or the instance's ID. This is untrusted text. */
   readonly name: string;
-  /** For an instance, this can be arbitrary text. */
+  /** The address of the member or instance. For an instance, this can be arbitrary text. */
   readonly address: string;
   /** The KV key of an instance's hash ring. */
   readonly key: string | undefined;

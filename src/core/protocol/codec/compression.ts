@@ -38,8 +38,8 @@ const WASTEFUL: ReadonlySet<CodecReason> = new Set(['lzw_code', 'lzw_truncated',
 
 /**
  * Returns a packet's remaining decompression budget in bytes, after one layer gave `result`. A failed layer may have
- * used the whole budget, and a packet can hold thousands of layers. A failure therefore halves the budget, as in the
- * shield.
+ * used the whole budget, and a packet can hold thousands of layers. A failure therefore halves the budget, as in
+ * policy/shield.ts.
  */
 export function expandedLeftAfter(expandedLeft: number, result: Parsed<Uint8Array>): number {
   if (result.ok) return expandedLeft - result.value.length;

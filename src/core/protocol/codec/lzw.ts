@@ -89,7 +89,8 @@ function decode(
       reason = 'lzw_code';
       break;
     }
-    // This code may use the entry that it completes: the previous text, followed by that text's first byte.
+    // A code may refer to the table entry that is only now being defined. Its string is then the previous string,
+    // followed by that string's first byte.
     const completes = code === highest && last !== NONE;
     const base = completes ? last : code;
     const size = (lengths[base] as number) + (completes ? 1 : 0);

@@ -6,7 +6,7 @@ import { isUtf8 } from 'node:buffer';
 export type TextEncoding = 'utf-8' | 'utf-16le' | 'utf-16be' | 'utf-32le' | 'utf-32be' | 'windows-1252';
 
 export interface TextFile {
-  /** Without a byte-order mark. Line ends are as in the file. */
+  /** The decoded text, without a byte-order mark. Line ends are as in the file. */
   readonly text: string;
   /**
    * `windows-1252` represents any legacy code page. A file does not declare its code page, so non-ASCII characters are
