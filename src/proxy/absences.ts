@@ -2,8 +2,8 @@
 import type { Absence, Absences } from './contract.ts';
 
 /**
- * How long an absence is kept. At most one is reported every three seconds (lease.ts), so this also limits their
- * number.
+ * How long the record of an absence is kept. At most one absence is reported every three seconds (lease.ts), so this
+ * also limits the number of records.
  */
 const RECENT_MS = 60 * 60_000;
 

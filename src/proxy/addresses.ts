@@ -66,7 +66,7 @@ export interface LocalAddresses {
   several(family: 'IPv4' | 'IPv6'): boolean;
 }
 
-/** `now` returns milliseconds. Tests can replace `read`. */
+/** Creates the cache of local addresses. `now` returns the time in milliseconds. Tests can replace `read`. */
 export function createLocalAddresses(
   now: () => number,
   read: typeof networkInterfaces = networkInterfaces,
@@ -112,8 +112,8 @@ export function createLocalAddresses(
       return revision;
     },
     several(family) {
-      // Use the short interval: no frame reveals that an address was added, and peers would not recognise the app by
-      // the new address.
+      // Use the short refresh interval. No frame reveals that an address was added, and if the fence dialled from the
+      // new address, peers would not recognise the app.
       refresh(REFRESH_MS);
       return counts[family] > 1;
     },

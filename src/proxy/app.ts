@@ -41,7 +41,7 @@ function localFlag(): SharedFlag {
   };
 }
 
-/** Pass a shared `flag` when several threads dial the app. */
+/** Creates the tracker of the app's reachability. Pass a shared `flag` when several threads dial the app. */
 export function createAppHealth(context: Pick<FenceContext, 'onFault'>, flag: SharedFlag = localFlag()): AppHealth {
   return {
     up: () => flag.get(),
@@ -70,10 +70,10 @@ const seals = new WeakMap<FenceContext, SharedFlag>();
 
 /** For each keyring, the index of the key that the ring last encrypted with. */
 const keys = new WeakMap<Keyring, number>();
-/** For each keyring, the listener for changes of that index. */
+/** For each keyring, the callback to run when the ring switches to another key. */
 const keyWatches = new WeakMap<Keyring, (key: number) => void>();
 
-/** memberlist keyring.go: the first key is used to encrypt. */
+/** The index of the primary key. memberlist encrypts with the first key (keyring.go). */
 const PRIMARY_KEY = 0;
 
 /** The shortest encrypted packet: version, nonce and tag (memberlist security.go `encryptOverhead`). */
@@ -147,9 +147,8 @@ export function noteDialOfApp(context: FenceContext, kind: 'packet' | 'stream', 
 }
 
 /**
- * Whether a packet to the app may be encrypted with a key that the fence does not have. This is true of any packet that
- * looks encrypted, unless the app sends plaintext: an unencrypted ring has no encrypted packets, whatever they look
- * like.
+ * Whether a packet to the app may be encrypted with a key that the fence does not have. That is assumed for any packet
+ * that looks encrypted, unless the app itself sends plaintext, which shows that the ring is not encrypted.
  */
 export function mayBeSealed(context: FenceContext, packet: Uint8Array): boolean {
   return flagOf(context).get() !== false && looksEncrypted(packet);

@@ -17,7 +17,7 @@ export class LinkedList<T extends Listed<T>> {
   first: T | undefined;
   last: T | undefined;
 
-  /** `one` must not be in any list. */
+  /** Adds an item at the end. The item must not be in any list. */
   append(one: T): void {
     one.before = this.last;
     if (this.last === undefined) this.first = one;
@@ -27,7 +27,7 @@ export class LinkedList<T extends Listed<T>> {
     this.size++;
   }
 
-  /** `one` must be in this list. */
+  /** Removes an item, which must be in this list. */
   remove(one: T): void {
     const { before, after } = one;
     if (before === undefined) this.first = after;

@@ -1,6 +1,6 @@
 /**
- * The interfaces between a fence and its data paths. Every path implements DataPath, and receives a context, rules,
- * options and access to inspection.
+ * The interfaces between a fence and its data path, which is the code that receives and forwards gossip in listen mode
+ * or transparent mode. Every path implements DataPath, and receives a context, rules, options and access to inspection.
  */
 
 import type { FrameSource } from '../core/gossip/gossip.ts';
@@ -39,7 +39,9 @@ export interface Rejection {
   readonly reason: RejectReason;
   /** The stage that would have rejected the frame, if it passed at `observe`. Undefined if it was really rejected. */
   readonly wouldRejectAt?: Stage;
-  /** Whether the reason is peer_not_admitted only because DNS does not list the peer. Set in the main thread. */
+  /**
+   * Whether the peer was rejected (`peer_not_admitted`) only because DNS does not list it. The main thread sets this.
+   */
   readonly unlisted?: boolean;
   /** A copy of the frame's label. An attacker may have chosen its bytes, so escape them before displaying them. */
   readonly label: Uint8Array;
@@ -72,11 +74,11 @@ export interface FenceRules {
   /** Whether the initial stage is still being determined (starter.ts). Any frame may have to wait for it. */
   readonly starting: boolean;
   /**
-   * Input for the kernel fallback: addresses that gossip or other evidence identifies as members or foreign members, in
-   * addition to those on the allowlist.
+   * Addresses that gossip or other evidence identifies as members or as foreign members. The kernel fallback uses them
+   * in addition to the allowlist.
    */
   readonly addresses?: KnownAddresses | undefined;
-  /** Whether connections between members bypass the fence (fence/kernel-path.ts). */
+  /** Whether connections between members bypass the fence (control/fence/kernel-path.ts). */
   readonly isKernelPathOpen?: boolean;
 }
 
@@ -115,10 +117,11 @@ export interface UnclearPeer {
   readonly mayHaveLeft?: boolean;
   /** Whether a cached result must be ignored. */
   readonly needsNewAnswer?: boolean;
-  /** Whether the frame contains a probe or a probe response, so that it may wait only briefly. */
+  /** Whether the waiting frame contains a probe or a probe response. Such a frame may wait only briefly. */
   readonly isUrgent?: boolean;
   /**
-   * Set if the lookup concerns the app instead of the peer, because the app sent a frame with this unexpected label.
+   * Set if the app sent a frame with an unexpected label, which is given here. The lookup then queries the app for its
+   * label, instead of identifying the peer.
    */
   readonly appFrame?: { readonly label: Uint8Array; readonly transport: 'native' | 'dskit' | 'alertmanager' };
 }
@@ -174,8 +177,8 @@ export interface FenceContext {
   /** The engine thread reports only a sample when many dials fail at once. The counters include all of them. */
   onFailedDial?(dial: FailedDial): void;
   /**
-   * Called when the fence recovers after an absence, or is running but keeps lagging. Only the transparent path has
-   * absences.
+   * Reports a period in which the fence was down. Called when the fence recovers, and periodically while it runs but
+   * keeps lagging. Only the transparent path calls this.
    */
   onAbsence?(absence: Absence): void;
   /** Reports a local fault (app unreachable, socket error), or the recovery from one. `message` is one escaped line. */
@@ -216,8 +219,8 @@ export interface PathLimits {
   readonly userStateBytes: number;
   readonly decompressedBytes: number;
   /**
-   * The total memory that open streams may make the app allocate through the sizes that they announce, in bytes per
-   * direction.
+   * The limit on the memory that all open streams of one direction may make the app allocate, in bytes. memberlist
+   * allocates according to the sizes that a message announces.
    */
   readonly announcedBytes: number;
 }
@@ -231,11 +234,14 @@ export interface StreamSettings {
   readonly tls?: TlsTerms;
   readonly rejectStreams: RejectStreams;
   /**
-   * The ring's tag. A peer that announces it in the TCP handshake is a member, and need not be pinged by name
-   * (protocol/ring-tag.ts).
+   * The ring's tag: a number derived from the ring's name, which members announce as their TCP window in the handshake
+   * (protocol/ring-tag.ts). A peer that announces it is a member, so the fence need not verify it with a ping.
    */
   readonly ringTag?: number;
-  /** A second tag that is accepted like `ringTag`. Set only if the kernel path is enabled. */
+  /**
+   * The TCP window that members announce instead of `ringTag` while their connections bypass the fence (the kernel
+   * path). It also identifies a member. Set only if the kernel path is enabled.
+   */
   readonly kernelPathTag?: number;
   readonly limits: PathLimits;
 }
@@ -248,11 +254,14 @@ export interface AcceptedStream<S extends Resettable = StreamSocket> {
   readonly peer: Endpoint;
   /**
    * Opens the connection to the other side: to the app for inbound, to the peer for outbound. The returned socket is
-   * still connecting, and supports half-close. Called at most once, and never for a rejected stream. For a stream that
-   * has `from`, `to` replaces `peer` as the destination.
+   * still connecting, and supports half-close. Called at most once, and never for a rejected stream. If `from` is set,
+   * the caller may pass `to` to dial another destination than `peer`.
    */
   dial(to?: Endpoint): S;
-  /** The address that the app dialled from. Set for outbound streams that can be redirected. */
+  /**
+   * The address that the app dialled from. Set only for outbound streams that the fence can redirect from a ClusterIP
+   * to a pod.
+   */
   readonly from?: string;
   /** Called once, when all sockets of the stream have closed or the stream was refused. */
   readonly onClosed?: (() => void) | undefined;
@@ -303,7 +312,8 @@ export interface DataPath {
   /** Like `isPortClosed`, but checks again now. Undefined if that cannot be done synchronously. */
   isPortClosedNow?(): boolean | undefined;
   /**
-   * Returns the kernel's fail-closed drop counters. Undefined if this path has none, or the process may not read them.
+   * Returns how many packets the kernel dropped because no fence received them. Undefined if this path has no such
+   * counters, or the process may not read them.
    */
   bypassDropped?(): BypassDropped | undefined;
   /** Whether the installed kernel rules include the kernel fallback. Rules from an earlier release do not. */
@@ -315,14 +325,17 @@ export interface DataPath {
   isBlocked?(): boolean;
   /**
    * If another program intercepts the gossip port's connections, returns a message with the problem and its fix. A
-   * gateway closes the fence in that case instead.
+   * gateway does not use this: it closes such a fence.
    */
   whyTaken?(): string | undefined;
-  /** Returns the recent absences, or undefined if the kernel fallback is not in use. */
+  /**
+   * Returns the sum of the recent periods in which the fence was down, or undefined if the kernel fallback is not in
+   * use.
+   */
   absences?(): Absences | undefined;
   /**
-   * Returns the addresses that the kernel fallback knows, but from which no packet with DSCP marks has arrived.
-   * Undefined until that is known.
+   * Returns the addresses of the members in the kernel fallback's list from which no packet with DSCP marks has
+   * arrived. Undefined until the first check is complete.
    */
   unmarked?(): readonly string[] | undefined;
   /**
@@ -451,9 +464,11 @@ export interface StreamTap {
 export interface PayloadAccess {
   /** Returns the gossip keys, if any. Key files are reloaded, so call this for every frame. */
   keyring(): Keyring | undefined;
-  /** Whether outbound frames are re-encrypted, in the way that a member with its own label would encrypt them. */
+  /** Whether outbound frames are re-encrypted as if the app had set the cluster label itself. */
   reseal(): boolean;
-  /** The members whose alive entries are stripped; undefined while quarantine is off. */
+  /**
+   * Returns the quarantined members, whose alive entries are stripped from gossip. Undefined while quarantine is off.
+   */
   quarantine(): QuarantineSet | undefined;
   /**
    * Whether inspection has capacity for a packet with `bytes` after its label. If not, the packet is counted as

@@ -40,8 +40,8 @@ export interface SeenFrame {
   /** Whether the peer completed a TCP handshake, so that its address cannot be spoofed. */
   readonly handshake: boolean;
   /**
-   * Scans the payload for an exploit that would crash a receiver. Called at most once, and only if the frame passes the
-   * label check.
+   * Scans the payload for an exploit that would crash a receiver (the shield). Called at most once, and only if the
+   * frame passes the label check.
    */
   findExploit?(): ShieldReason | undefined;
   /**
@@ -50,12 +50,12 @@ export interface SeenFrame {
    */
   isProbe?(): boolean;
   /**
-   * Whether the frame may be sent to a new owner of the address. That is allowed if it contains only messages that
-   * memberlist's failure detection needs, possibly after the others were stripped. Called only when the address has a
-   * new owner. By default only pings on streams are allowed.
+   * Whether the frame may be sent although another process has taken over the member's address (a "new owner"). That is
+   * allowed if the frame contains only messages that memberlist's failure detection needs, possibly after the others
+   * were stripped. Called only for such an address. By default only pings on streams are allowed.
    */
   readonly mayReachNewOwner?: (() => boolean) | undefined;
-  /** Set for datagrams only. */
+  /** The cache of decisions to use. Set for datagrams only. */
   readonly rulings?: RulingCache;
 }
 
@@ -85,8 +85,9 @@ export function ownLabelOf(context: FenceContext, direction: Direction): Uint8Ar
 }
 
 /**
- * The labels that an encrypted message may use as associated data: `label` on the side that it comes from, and
- * `releaseLabel` on the side that it goes to. They are the same object unless the fence replaces the label.
+ * memberlist authenticates the label as the associated data of an encrypted message. `label` is the label on the side
+ * that the message comes from, and `releaseLabel` on the side that it goes to. They are the same object unless the
+ * fence replaces the label.
  */
 export interface SealLabels {
   readonly label: Uint8Array;
@@ -122,7 +123,10 @@ export function judge(context: FenceContext, frame: SeenFrame, peer: CachedPeer 
   return ruling.decision;
 }
 
-/** A decision plus derived values. It is the same for all frames with the same kind, label state and peer view. */
+/**
+ * A decision plus derived values. It is the same for all frames with the same kind, label state and peer flags
+ * (`viewOf`).
+ */
 export interface Ruling {
   readonly decision: Decision;
   /** The counters to increment for the frame. */
@@ -161,8 +165,8 @@ function rulingOn(frame: SeenFrame, view: number, snapshot: Snapshot, exploit?: 
 }
 
 /**
- * Returns what is known about the frame's peer, as an index into PEER_VIEWS. A member that receives no pings is
- * declared dead, so the new-owner flag is cleared for probes and similar messages.
+ * Returns what is known about the frame's peer, as a bit set of VIEW flags. The flag for a reassigned address
+ * (`newOwner`) is cleared for probes and similar messages, because a member that receives no pings is declared dead.
  */
 export function viewOf(context: FenceContext, frame: SeenFrame, peer: CachedPeer, nowMs: number): number {
   const view = peer.view(context, nowMs);
@@ -207,9 +211,9 @@ export function recordRuling(
 }
 
 /**
- * Updates the peer memory from received bytes, never from verdicts. It trusts inbound TCP, and datagrams with the
- * ring's label from an address that the app recently sent to. A foreign label on UDP is ignored, because otherwise one
- * spoofed datagram could cut a member off.
+ * Updates the peer table with the label that a frame carries, whatever the verdict was. It trusts inbound TCP, and
+ * datagrams with the ring's label from an address that the app recently sent to. A foreign label on UDP is ignored,
+ * because otherwise one spoofed datagram could cut a member off.
  */
 function learn(context: FenceContext, frame: SeenFrame, peer: CachedPeer, view: number, nowMs: number): void {
   const { state, handshake } = frame;
@@ -262,7 +266,10 @@ export function preview(context: FenceContext, frame: SeenFrame, peer: CachedPee
   return decide(frame, PEER_VIEWS[view] as PeerView, context.snapshot());
 }
 
-/** The reasons that only the payload reveals: an exploit, or a message that is too large for the shield to buffer. */
+/**
+ * The rejection reasons that only the payload reveals: an exploit, or a message that is too large to buffer for the
+ * exploit scan.
+ */
 export type LateReason = ShieldReason | 'hold_limit';
 
 /**
@@ -353,7 +360,10 @@ export class CachedPeer implements Endpoint {
   readonly port: number;
   /** The address as 16 bytes; undefined if it is not a valid address. */
   readonly bytes: Uint8Array | undefined;
-  /** Whether the last connection to the peer had the ring's tag in its handshake. */
+  /**
+   * Whether the peer's last TCP handshake identified it as a member, by announcing the ring's tag
+   * (protocol/ring-tag.ts).
+   */
   wasTagged = false;
   #known: PeerHandle | undefined;
   /** The allowlist revision from which the next three fields were computed. */
@@ -361,7 +371,7 @@ export class CachedPeer implements Endpoint {
   #admitted = false;
   #shared = false;
   #changed = false;
-  /** When the fence last checked that the member that gossip lists at this address still has it. */
+  /** When the fence last checked that this address still belongs to the member that gossip lists there. */
   #askedMs = 0;
   /** The label state and time of the peer's last frame that was submitted for inspection. */
   #toldState: FrameState | undefined;

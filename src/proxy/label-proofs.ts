@@ -16,7 +16,10 @@ export interface LabelProofs {
 /** How many peer table handles are cached. Inspection looks up an address twice for each alive message. */
 const PROVEN_KEPT = 256;
 
-/** `isShared` returns true if another ring may use the same label at an address. The label then proves nothing. */
+/**
+ * Creates the LabelProofs of a peer table. `isShared` returns true for an address where another ring may use the same
+ * label. The label then proves nothing.
+ */
 export function createLabelProofs(peers: PeerTable, isShared: (address: string) => boolean | undefined): LabelProofs {
   const found = new BoundedTable<PeerHandle>(PROVEN_KEPT);
   const find = (address: string): PeerHandle | undefined => {

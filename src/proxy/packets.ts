@@ -1,6 +1,6 @@
 /**
- * Handles one packet in the same way on every data path: reads its label, evaluates it, runs the shield, and determines
- * what to send. It works in place, so a packet that passes unchanged is never copied.
+ * Handles one packet in the same way on every data path: reads its label, evaluates it, scans it for exploits (the
+ * shield), and determines what to send. It works in place, so a packet that passes unchanged is never copied.
  */
 
 import { createQuarantine, NO_QUARANTINE_RULES } from '../core/gossip/merge/quarantine.ts';
@@ -75,8 +75,8 @@ export interface PacketGate {
 }
 
 /**
- * `transport` is `native` for UDP. Any other transport carries the packets on a connection. If `isGossip` is false,
- * only reported packets are submitted for inspection.
+ * Creates a PacketGate. `transport` is `native` for UDP. Any other transport carries the packets on a connection. If
+ * `isGossip` is false, only packets that are reported as rejections are submitted for inspection.
  */
 export function createPacketGate(
   context: FenceContext,
@@ -216,9 +216,10 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Whether to send a packet with broadcasts that cannot wait any longer. While the presence check is unanswered, only
-   * the packet's VITAL messages are sent. A datagram's broadcasts follow once the check is answered, because one of
-   * them may refute a suspicion, and memberlist repeats each broadcast only a few times.
+   * Whether to send a packet with broadcasts that cannot wait any longer. Until the member has confirmed that it still
+   * has the address (the presence check), only the packet's VITAL messages are sent. A datagram's broadcasts follow
+   * after the confirmation, because one of them may refute a suspicion, and memberlist repeats each broadcast only a
+   * few times.
    */
   #leavesWithoutWaiting(nowMs: number, keep?: Keep): boolean {
     const { pendingFrames, counters } = this.#context;
@@ -236,8 +237,8 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Queues the packet for a lookup of its peer, and returns whether it was queued. `mayHaveLeft` makes the lookup a
-   * presence check.
+   * Queues the packet for a lookup of its peer, and returns whether it was queued. With `mayHaveLeft`, the lookup
+   * checks that the member still has the address.
    */
   #waits(keep: Keep, mayHaveLeft = false): boolean {
     let again: (() => void) | undefined;
@@ -259,8 +260,8 @@ class Gate implements PacketGate, SeenFrame {
 
   /**
    * Whether to submit the current packet for inspection. Reported packets, which include all rejected ones, are always
-   * submitted. If inspection skips a message type, such a packet only reveals its sender's label state, so an
-   * occasional one is enough.
+   * submitted. A packet of a message type that inspection does not parse reveals only its sender's label state, so such
+   * packets are submitted only occasionally.
    */
   #isWorthInspecting({ isReported }: Ruling, nowMs: number): boolean {
     if (!this.#isGossip) return isReported;
@@ -424,8 +425,8 @@ export class PacketPayload {
   }
 
   /**
-   * Whether the packet has messages that should be sent ahead of its broadcasts. On a connection the broadcasts are
-   * then lost, so only probes count as urgent there.
+   * Whether the packet has messages that should be sent ahead of its broadcasts. If the packet travels over TCP,
+   * splitting it loses the broadcasts, so only probes count as urgent there.
    */
   isUrgent(): boolean {
     const { messages, failures } = this.#walk();
@@ -435,9 +436,9 @@ export class PacketPayload {
   }
 
   /**
-   * Strips the broadcasts from the outgoing packet. The remaining messages are safe for a new owner of the address, and
-   * a member that is merely slow needs them. Returns false if nothing would be left, or if the packet has messages that
-   * cannot be decoded or classified.
+   * Strips the broadcasts from the outgoing packet. The remaining messages are harmless if the address was reassigned,
+   * and a member that is merely slow needs them. Returns false if nothing would be left, or if the packet has messages
+   * that cannot be decoded or classified.
    */
   stripBroadcasts(): boolean {
     const { messages, failures } = this.#walk();
@@ -449,7 +450,7 @@ export class PacketPayload {
 
   /**
    * Strips everything except the broadcasts. Returns false if the broadcasts were already stripped because the address
-   * has a new owner.
+   * no longer belongs to the member.
    */
   keepOnlyBroadcasts(): boolean {
     if (this.#part === 'vital') return false;
@@ -514,8 +515,8 @@ export class PacketPayload {
     this.#tried = true;
     this.#keyring = this.#context.payload.keyring();
     if (this.#keyring === undefined) return undefined;
-    // Try the label as associated data even if there is no header: a fence without keys may have stripped the header
-    // from the packet of a member that sets the label itself.
+    // Try the label as associated data even if the packet has no label header. The sender may have encrypted with the
+    // label, and a fence without keys may then have stripped the header.
     const { label, releaseLabel } = sealLabelsOf(this.#context, this.#channel.direction === 'inbound');
     const opened = openSealedPacket(this.#keyring, this.body(), label, releaseLabel);
     const { counters } = this.#context;
@@ -528,9 +529,10 @@ export class PacketPayload {
   }
 
   /**
-   * Whether a packet may make the app send a response or a probe to this address. Allowed are the packet's source, and
-   * every peer that the app's own frames may go to. A probe may also go to a member that the app recently sent to: when
-   * a member dies, the others request indirect probes of it, and by then DNS may no longer list it.
+   * Whether an inbound packet may make the app send a response or a probe to this address. The address must be the
+   * packet's source, or a peer that the app's own frames may go to. A probe may also go to a member that the app
+   * recently sent to: when a member dies, the others request indirect probes of it, and by then DNS may no longer list
+   * it.
    */
   readonly #mayReach: MayReach = (address, port) => {
     const from = this.#peer.bytes;

@@ -41,8 +41,9 @@ export const PRESENCE_VALID_MS = 200;
  */
 export const PRESENCE_WAIT_MS = 10_000;
 /**
- * How long after the start of a presence check a probe stops waiting and is sent without its broadcasts. A late probe
- * makes members suspect each other, and each suspicion causes more broadcasts that need a check.
+ * How long a packet with a probe waits for a presence check, measured from the start of the check. The packet is then
+ * sent without its broadcasts. A late probe makes members suspect each other, and each suspicion causes more broadcasts
+ * that need a check.
  */
 export const PROBE_WAIT_MS = 50;
 /**
@@ -51,7 +52,10 @@ export const PROBE_WAIT_MS = 50;
  */
 const REMEMBERED_MAX = 4_096;
 
-/** Whether looking up a peer can help: DNS names are configured, or members can be pinged by name. */
+/**
+ * Whether looking up a peer can help: the allowlist has DNS names or pods, or the fence can verify a member by pinging
+ * it with its name.
+ */
 export function canAsk({ byListing, asksMembers }: Pick<AdmissionRules, 'byListing' | 'asksMembers'>): boolean {
   return byListing || asksMembers;
 }
@@ -125,13 +129,13 @@ export class PendingFramesQueue implements PendingFrames {
     reached: createTokenBucket(REACHED_BURST, REACHED_PER_SECOND),
     unreached: createTokenBucket(UNREACHED_BURST, UNREACHED_PER_SECOND),
   };
-  /** In order of arrival. */
+  /** The queued frames, in order of arrival. */
   #waiting: Waiting[] = [];
   /** When the earliest wait ends. It is cached, because the engine reads it in every iteration of its loop. */
   #nextEndMs = Number.POSITIVE_INFINITY;
   readonly #ofPeer = new Map<string, number>();
   readonly #used = { frames: 0, bytes: 0, unreachedFrames: 0, unreachedBytes: 0 };
-  /** Ordered by the start of the lookup. */
+  /** The most recent lookups, ordered by their start. */
   readonly #asked = new Map<string, Asked>();
   #questions = 0;
 
@@ -189,8 +193,8 @@ export class PendingFramesQueue implements PendingFrames {
   }
 
   isUnanswered(address: string): boolean {
-    // If frames may not wait at all, the check is always still in progress when broadcasts are sent, so it must not
-    // block them.
+    // If frames may not wait at all, every broadcast is sent before its presence check can finish. An unanswered check
+    // must then not block broadcasts.
     return this.#options.waitMs > 0 && this.#asked.get(keyOf(address, 'presence'))?.isAnswered === false;
   }
 

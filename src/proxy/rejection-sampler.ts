@@ -14,10 +14,10 @@ const REPEAT_MS = 5_000;
 const REPORTED_MAX = 4_096;
 
 /**
- * Returns a function that decides whether to report a rejection. The readiness check must see rejections of members'
- * frames even while unknown peers exhaust the common budget. So a peer that was not reported recently draws on a
- * reserve. Allowlisted peers and connections have separate reserves, which spoofed datagrams from other addresses
- * cannot drain.
+ * Returns a function that decides whether to report a rejection. Reports are rate-limited by a common budget. The
+ * readiness check must see rejections of members' frames even while unknown peers exhaust that budget, so a peer that
+ * was not reported recently may use a reserve. Allowlisted peers and TCP connections have their own reserves, which
+ * spoofed datagrams from other addresses cannot drain.
  */
 export function createRejectionSampler(admits: (address: string) => boolean): (rejection: Rejection) => boolean {
   const budget = () => createTokenBucket(BURST, PER_SECOND);

@@ -1,4 +1,7 @@
-/** Signal handling: callers wait for SIGTERM and SIGINT, and SIGHUP does not terminate the process. */
+/**
+ * The SIGTERM and SIGINT signals that the process has received. Once they are handled, SIGHUP no longer terminates the
+ * process either.
+ */
 
 export interface Signals {
   /** Resolves to the next signal that has not been returned yet. */

@@ -111,7 +111,9 @@ const tls = z
 
 const HOUR_MS = 3_600_000;
 
-/** Several times the gossip rate of a busy member in a large ring (test/bench/forward). */
+/**
+ * The default inspection budget. It is several times the gossip rate of a busy member in a large ring.
+ */
 const INSPECT_BYTES_PER_SECOND = 8 * 1024 * 1024;
 
 const limits = z

@@ -17,7 +17,7 @@ export const clusterTemplate = z.string().max(1_024).regex(TEMPLATE, {
 const portNumber = z.int().min(1).max(65_535);
 const PORT_WORDS = 'must be a port from 1 to 65535, or the name of a container port (* and ?)';
 
-/** The cluster label used by those Grafana charts that set one. */
+/** The default template for a ring's name. It matches the cluster label of the Grafana charts that set one. */
 export const DEFAULT_CLUSTER = '{app.kubernetes.io/instance}.{namespace}';
 
 /** The port names in the charts of Tempo, Loki, Mimir, Alertmanager and Consul, and memberlist's default port. */

@@ -15,7 +15,10 @@ type Say = (level: Note['level'], message: string, ...path: Path) => void;
 /** A shorter token could be brute-forced over the network. */
 const TOKEN_MIN_CHARACTERS = 16;
 
-/** `raw` is `file` before defaults were applied, and `fences` are its resolved fences. */
+/**
+ * Returns the warnings and notes for a file. `raw` is `file` before defaults were applied, and `fences` are its
+ * resolved fences.
+ */
 export function findNotes(file: ConfigFile, raw: unknown, fences: readonly FenceConfig[]): Note[] {
   const notes: Note[] = [];
   const say: Say = (level, message, ...path) => notes.push({ level, path, message });
@@ -67,7 +70,10 @@ function noteAnywhere(fence: FenceFile, stage: string, note: Say): void {
 /** The prefix length of the largest private network, fc00::/7. */
 const PREFIX_MIN_BITS = 7;
 
-/** Also warns at `observe`, because a command can change the stage without changing the file. */
+/**
+ * Warns about allowlist CIDRs that are very wide. It does so even at `observe`, because a command can change the stage
+ * without changing the file.
+ */
 function noteWideNetworks({ admit }: FenceFile, note: Say): void {
   for (const [i, text] of admit.cidrs.entries()) {
     const cidr = parseCidr(text);
@@ -95,7 +101,10 @@ function noteStart({ stage }: FenceFile, stateFile: string, floor: string, note:
   note('info', `${what}: the initial stage comes from ${first}, and defaults to ${last}`);
 }
 
-/** `has` returns whether the file sets a value explicitly, even if it equals the default. */
+/**
+ * Adds the notes about TLS settings. `has` returns whether the file sets a value explicitly, even if it equals the
+ * default.
+ */
 function noteTls({ app, tls }: FenceFile, has: (...path: Path) => boolean, note: Say): void {
   if (!app.transport.endsWith('-tls')) {
     for (const key of ['clientAuth', 'verifyServer'] as const) {

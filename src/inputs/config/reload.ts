@@ -10,8 +10,8 @@ import type { FenceFile } from './schema.ts';
 export const TRY_AGAIN_MS = 5_000;
 
 /**
- * The minimum interval between reports of why an unchanged file is still pending. The reason contains figures that
- * change constantly, so comparing it is not enough to suppress repeats.
+ * The minimum interval between reports of why the same file content has not been applied yet. The reason contains
+ * figures that change constantly, so comparing reasons is not enough to suppress repeats.
  */
 export const WAIT_SAID_MS = 60_000;
 
@@ -71,7 +71,10 @@ export function createReload(options: ReloadOptions): Reload {
   let again = false;
   let stopped = false;
   let cancel = () => {};
-  /** Set while a pending configuration is partly in effect, because its allowlist applies immediately. */
+  /**
+   * Whether a pending configuration is partly in effect: its allowlist applies immediately, while its stage has to
+   * wait.
+   */
   let partlyTaken = false;
   /** The file content and the time of the last `onResult` call. */
   let told: { readonly text: string | undefined; readonly atMs: number } | undefined;

@@ -17,10 +17,10 @@ import { parseEndpoint } from './units.ts';
 
 /** A validated configuration: the resolved fences, and the file that they came from. */
 export interface Config {
-  /** Empty in a gateway's configuration. */
+  /** The resolved fences. Empty in a gateway's configuration. */
   readonly fences: readonly FenceConfig[];
   readonly gateway: GatewayFile | undefined;
-  /** If `writeToken` is empty, only loopback clients may change a stage. */
+  /** The admin API's address and token. If `writeToken` is empty, only loopback clients may change a stage. */
   readonly admin: { readonly address: Endpoint; readonly writeToken: string };
   /** The file that persists the stages. If undefined, they are not persisted. */
   readonly stateFile: string | undefined;
@@ -48,8 +48,8 @@ export interface FenceConfig {
    */
   readonly isLabelShared?: boolean | undefined;
   /**
-   * Whether a peer with the cluster label must also be on the allowlist. This applies only while the sources are up to
-   * date (modes/leader/outside-members.ts).
+   * Whether a peer with the cluster label must also be on the allowlist. This applies only while the allowlist's DNS
+   * and pod lists are up to date (modes/leader/outside-members.ts).
    */
   readonly needsListing?: boolean | undefined;
   /**
@@ -87,18 +87,24 @@ export interface FenceConfig {
   readonly ownStage?: Stage;
   /** Gateways only: the fence's initial stage if its ring is new. */
   readonly birthStage?: Stage;
-  /** The lowest possible stage. It is `accept` if the app and the wire use different label modes. */
+  /**
+   * The lowest possible stage. It is `accept` if the fence must add or strip the label between the app and the network,
+   * because `observe` rewrites nothing. Otherwise it is `observe`.
+   */
   readonly floor: 'observe' | 'accept';
-  /** The highest stage that the fence's mode supports, and the reason for the limit. */
+  /** The highest stage that the fence can reach, and the reason for the limit. Undefined if all stages are possible. */
   readonly ceiling: { readonly stage: Stage; readonly why: string } | undefined;
-  /** The configured label modes, which default to `none`. The running fence's `labelModes` holds the effective ones. */
+  /**
+   * The configured label modes: whether the app sends the label, whether it accepts it, and whether members without a
+   * fence send it. Each defaults to `none`. The running fence's `labelModes` holds the effective values.
+   */
   readonly labelModes: LabelModes;
-  /** The label modes that the fence learns from its app. */
+  /** The fields of `labelModes` that the fence detects from its app's traffic. */
   readonly learnedModes: readonly (keyof LabelModes)[];
-  /** What the previous fence had learned, if this fence replaces one. */
+  /** What the previous fence had detected about the app's label, if this fence replaces one. */
   readonly learned?: LearnedLabel | undefined;
   readonly mode: ListenMode | TransparentMode;
-  /** The configured value. The engine that is actually used depends only on `mode`. */
+  /** The configured `engine` setting. The engine that is actually used depends only on `mode`. */
   readonly engine: FenceFile['engine'];
   /** The allowed networks. */
   readonly cidrs: readonly Cidr[];
@@ -127,10 +133,10 @@ export interface FenceConfig {
   readonly floodPacketsPerSecond: number;
   readonly encryption: {
     readonly keyFiles: readonly string[];
-    /** Whether outbound frames are re-encrypted in the way that a native member encrypts them. */
+    /** Whether outbound frames are re-encrypted as if the app had set the cluster label itself. */
     readonly reseal: boolean;
   };
-  /** Undefined without a TLS transport. */
+  /** The TLS settings. Undefined without a TLS transport. */
   readonly tls: Omit<FenceFile['tls'], 'unterminated'> | undefined;
   readonly streams: StreamSettings;
   readonly memory: PeerTableOptions;
@@ -141,7 +147,7 @@ export interface FenceConfig {
     readonly strangerWaitMs: number;
     readonly strangerWaitBytes: number;
     readonly probeIntervalMs: number;
-    /** How long a step must have been safe before `auto` takes it. */
+    /** How long the next stage must have been safe before `auto` advances to it. */
     readonly settleMs: number;
   };
 }
@@ -187,7 +193,7 @@ export function ringKeyOf({ cluster }: Pick<FenceConfig, 'cluster'>): string {
   return hexOf(cluster);
 }
 
-/** `fence` must have passed findProblems. */
+/** Converts one fence's settings to a FenceConfig. `fence` must have passed findProblems. */
 export function resolveFence(fence: FenceFile): FenceConfig {
   const { app, limits } = fence;
   const { pods } = fence.admit;
@@ -259,9 +265,9 @@ export function resolveFence(fence: FenceFile): FenceConfig {
 }
 
 /**
- * Returns the label modes that the fence learns from its app. It learns none if `sends` is configured, because in all
- * releases that implies `none` for the other two modes. It also learns none in listen mode or without inspection,
- * because it cannot see what the app sends.
+ * Returns which label modes (whether the label is sent and accepted) the fence detects from its app's traffic. It
+ * detects none if `sends` is configured, because in all releases that implies `none` for the other two modes. It also
+ * detects none in listen mode or without inspection, because it cannot see what the app sends.
  */
 export function learnedModesOf({ app, wire, transparent, limits }: FenceFile): FenceConfig['learnedModes'] {
   if (app.sends !== undefined || transparent === undefined || limits.inspectBytesPerSecond === 0) return [];

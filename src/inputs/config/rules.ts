@@ -45,7 +45,7 @@ export function findFenceProblems(fence: FenceFile): Problem[] {
   return problems;
 }
 
-/** `local` is rejected rather than ignored, so that nobody assumes that it works. */
+/** The error message for `local`. The setting is rejected rather than ignored, so that nobody assumes that it works. */
 const LOCAL_WHY = 'has no effect: to configure a gateway, replace the fences section with gateway';
 
 function checkMode({ transparent, listen, app, engine }: FenceFile, report: Report): void {
@@ -186,7 +186,10 @@ function checkAdminPort({ fences, admin }: ConfigFile, report: Report): void {
   if (clash !== undefined) report(`port ${own.port} is already used by the fence ${clash.name}`, 'admin', 'address');
 }
 
-/** Returns the configured label modes, which apply until the fence learns others from its app. */
+/**
+ * Returns the configured `app.sends`, `app.takes` and `wire` settings, which describe who sends and accepts the label.
+ * They apply until the fence detects other values from its app.
+ */
 export function labelModesOf({ app: { sends = 'none', takes = 'none' }, wire = 'none' }: FenceFile): LabelModes {
   return { sends, takes, wire };
 }

@@ -73,7 +73,7 @@ interface FenceAdmissionOptions {
 
 /** What the fence knows about addresses, in addition to the configuration, DNS and gossip. */
 interface AddressFacts {
-  /** Addresses where the members listed in gossip no longer respond. */
+  /** Addresses at which the member that gossip lists no longer responds, so that they may have been reassigned. */
   readonly changed: readonly string[];
   /** Addresses that are temporarily allowed although no source lists them (control/identity/temporary-admission.ts). */
   readonly temporary: readonly string[];
@@ -126,7 +126,7 @@ export class FenceAdmission {
       graceMs: config.graceMs,
       onChange: (newlyListed) => this.#takeAnswer(newlyListed),
       onProblem: ({ kind, name }, why) => {
-        // The pod watch reports its own problems.
+        // Report only DNS problems here, because the pod watch reports its own.
         if (kind === 'dns') onFault(dnsFault(name, why, this.sources()));
         this.#updateRules();
       },
@@ -204,8 +204,8 @@ export class FenceAdmission {
   }
 
   /**
-   * Whether only the grace period can still allow `address`: sources are configured, none lists it, and no configured
-   * CIDR contains it.
+   * Whether `address` can now be allowed only by the grace period for addresses that disappeared. That is the case if
+   * sources are configured, none lists the address, and no configured CIDR contains it.
    */
   isLeaving(address: string): boolean {
     return this.#config.sources.length > 0 && !this.#listed.has(address) && !this.#byCidr.admits(address);
@@ -292,7 +292,8 @@ export class FenceAdmission {
     if (this.answered()) this.#answeredMs ??= this.#options.clock.now();
     this.#updateIdentity();
     this.#updateRules();
-    // This follows the rule update, so that an address is already allowed when its foreign evidence is cleared.
+    // Do this after updating the rules, so that an address is already allowed when the evidence that it is foreign is
+    // cleared.
     for (const address of newlyListed) this.#options.absolve(address);
     // One source may respond long before another, and a frame should not wait for the remaining sources.
     for (const check of this.#waiting) check();

@@ -1,7 +1,7 @@
 /**
  * Finds the expected members of one ring through DNS and the Kubernetes API server. Each fence queries these sources on
- * its own schedule (resolver.ts). Otherwise a foreign member that keeps triggering look-ups at one fence would delay
- * them at another, where a new member's frames can wait only for a limited time.
+ * its own schedule (resolver.ts). With a shared schedule, a foreign member that keeps triggering look-ups at one fence
+ * would delay those of other fences, where a new member's frames can wait only for a limited time.
  */
 
 import type { Source } from '../../core/policy/source.ts';

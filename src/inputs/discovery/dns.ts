@@ -101,7 +101,8 @@ async function firstAnswer(
   // All candidates up to the one that resolved last time must be queried anyway. Query them concurrently, so that a
   // slow server causes only one delay.
   const early = candidates.slice(0, candidates.indexOf(before?.candidate ?? '') + 1).map(begin);
-  // Once that candidate resolves again, stop waiting for unresponsive domains earlier in the search list.
+  // Once the name that resolved last time resolves again, stop waiting for unresponsive domains earlier in the search
+  // list.
   const overtaken = new Promise<Outcome<never>>((resolve) => {
     void early.at(-1)?.outcome.then(({ is }) => is === 'found' && resolve({ is: 'absent' }));
   });

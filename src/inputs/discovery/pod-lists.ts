@@ -12,14 +12,18 @@ import type { SourceAnswer } from './resolver.ts';
 const FIRST_LIST_MS = 1_500;
 
 /**
- * How long a scheduled sibling is expected to get an address. The time is limited because most siblings never gossip,
- * and a pod may stay pending forever.
+ * How long a scheduled sibling is expected to get an address. A sibling is a pod of the same release as the members
+ * that lacks their Kubernetes label. The time is limited because most siblings never gossip, and a pod may stay pending
+ * forever.
  */
 export const SIBLING_EXPECTED_MS = 60_000;
 
 export interface RingMember {
   readonly pod: Pick<Pod, 'addresses'> & Partial<Pick<Pod, 'uid' | 'node'>>;
-  /** A sibling is a member only if it listens, which only its own node can see. */
+  /**
+   * `siblingOf` is set for a pod that only belongs to the same release as the members. It is a member only if it
+   * listens on the gossip port, which only the gateway on its node can see.
+   */
   readonly origin?: { readonly siblingOf?: unknown };
 }
 
@@ -55,21 +59,27 @@ interface RingPods {
   readonly addresses: readonly string[];
   /** The addresses of each pod that has several. */
   readonly hosts: readonly (readonly string[])[];
-  /** The addresses that are allowed but not required to have a member, because they belong to siblings. */
+  /**
+   * The addresses that are allowed but need not have a member, because their pods only belong to the same release as
+   * the members (siblings).
+   */
   readonly optional?: readonly string[];
   /** The deadline until which a pod without an address is expected to get one. */
   readonly expectsUntilMs: number;
-  /** The array stays the same until the Services change. */
+  /** The Services that route to the ring's pods. The array stays the same until they change. */
   readonly services?: readonly RingService[] | undefined;
 }
 
 const NO_PODS: RingPods = { addresses: [], hosts: [], expectsUntilMs: 0 };
 
 export function createPodLists(clock: Clock): PodLists {
-  /** Undefined until the first `take`. */
+  /** The pods of each ring. Undefined until the first `take`. */
   let rings: ReadonlyMap<string, RingPods> | undefined;
   let failure: { readonly problem: string; readonly asOfMs: number } | undefined;
-  /** The deadline for each sibling that has no address yet, by pod UID. */
+  /**
+   * For each sibling (see SIBLING_EXPECTED_MS) that has no address yet, the time until which it is expected to get one,
+   * keyed by pod UID.
+   */
   let expected: ReadonlyMap<string | undefined, number> = new Map();
   /** Callbacks of pending look-ups, run after each change. */
   const waiting = new Set<() => void>();

@@ -104,7 +104,7 @@ export class SourceResolver {
   #listed: readonly string[] = [];
   #listedByDns: readonly string[] = [];
   #isRunning = false;
-  /** Always set while the resolver is running and has sources. */
+  /** The scheduled or running round. Always set while the resolver is running and has sources. */
   #round: Round | undefined;
   #isUnderWay = false;
   /** Set if the sources changed during a round, so that the next round starts as early as possible. */
@@ -139,17 +139,20 @@ export class SourceResolver {
     return this.#listedByDns;
   }
 
-  /** SourceAnswer.hosts of all sources. */
+  /** Returns the addresses of each host that has several, from all sources. */
   hosts(): readonly (readonly string[])[] {
     return this.#states.flatMap(({ hosts }) => hosts);
   }
 
-  /** SourceAnswer.optional of all sources. */
+  /** Returns the addresses that are allowed but need not have a member, from all sources. */
   optional(): ReadonlySet<string> {
     return new Set(this.#states.flatMap(({ optional }) => optional));
   }
 
-  /** SourceAnswer.services of the only source that has any. The array stays the same until they change. */
+  /**
+   * Returns the Services that route to the listed pods. Only one source can have any. The array stays the same until
+   * they change.
+   */
   services(): readonly RingService[] | undefined {
     return this.#states.find(({ services }) => services !== undefined)?.services;
   }
@@ -267,7 +270,7 @@ export class SourceResolver {
     round.end();
   }
 
-  /** `done` never rejects. After `abort`, the answer is discarded. */
+  /** Starts a look-up of one source. The returned `done` never rejects. After `abort`, the answer is discarded. */
   #lookUp(
     state: SourceState,
     atOnce: boolean,
@@ -402,13 +405,13 @@ class SourceState {
   readonly key: string;
   /** The addresses in the last successful answer. */
   listed: ReadonlySet<string> = new Set();
-  /** SourceAnswer.hosts of the last successful answer. */
+  /** The addresses of each host that has several, from the last successful answer. */
   hosts: readonly (readonly string[])[] = [];
-  /** SourceAnswer.optional of the last successful answer. */
+  /** The addresses that need not have a member, from the last successful answer. */
   optional: readonly string[] = [];
-  /** SourceAnswer.services of the last successful answer. */
+  /** The Services in the last successful answer. */
   services: readonly RingService[] | undefined;
-  /** 0 until the source has answered. */
+  /** The time of the last successful answer, or 0 until the source has answered. */
   lastSuccessMs = 0;
   /** Whether more than LEFT_MAX addresses were in the grace period after the last change. */
   hasOverflow = false;

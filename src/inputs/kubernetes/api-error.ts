@@ -58,7 +58,8 @@ export function statusError(
   const { message, details } = fieldsOf(body);
   const { retryAfterSeconds } = fieldsOf(details);
   const words = typeof message === 'string' ? message.replace(/\p{C}+/gu, ' ').slice(0, MESSAGE_MAX_CHARS) : '';
-  // Our text for 403 is about reads. For a write, the server's message identifies the missing RBAC verb.
+  // The text for 403 in MEANINGS describes reads only. For a write, rely on the server's message, which identifies the
+  // missing RBAC verb.
   const meaning = isWrite && status === 403 ? undefined : MEANINGS[status];
   const told = [`${url} returned HTTP ${status}`, meaning ?? '', words].filter((part) => part !== '');
   const seconds = Number(retryAfter ?? retryAfterSeconds);

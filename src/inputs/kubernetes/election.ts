@@ -27,7 +27,7 @@ const PROBLEM_ANNOTATION = 'ringfence.dev/problem';
 interface Lease {
   readonly uid: string;
   readonly version: string;
-  /** Empty while the Lease is free. */
+  /** The pod name of the leader. Empty while the Lease is free. */
   readonly holder: string;
   readonly problem: string | undefined;
 }
@@ -121,8 +121,8 @@ export class Election {
     this.#cancel = clock.after(LOOK_MS, () => this.#look());
     const [lease, nowMs] = [this.#lease, clock.now()];
     if (!this.#watch.synced() || this.#writing !== undefined || nowMs < this.#notBeforeMs || !mayLead()) return;
-    // Wait as long for a missing Lease as for an unresponsive holder. Helm creates the Lease after the pods, and may
-    // fail if it already exists.
+    // Treat a missing Lease like an unresponsive holder, and wait LEASE_MS before creating it. Helm creates the Lease
+    // after the pods, and may fail if it already exists.
     const isFree = this.#watch.problem() === undefined && (lease?.holder === '' || nowMs - this.#changedMs > LEASE_MS);
     if (!(lease?.holder === identity ? nowMs - this.#renewedMs >= RENEW_MS : isFree)) return;
     this.#writing = this.#write(identity, timeoutSignal(clock, RENEW_MS)).finally(() => {

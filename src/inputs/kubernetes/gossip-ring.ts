@@ -79,8 +79,9 @@ export function handoversOf({ status }: RingObject): number {
 }
 
 /**
- * Sorts GossipRings with the same name so that the authoritative one comes first: most handovers, then oldest. A
- * superseded GossipRing still has its status if its namespace rejects writes.
+ * Sorts GossipRings with the same name so that the authoritative one comes first: the one with the most handovers, then
+ * the oldest. Having a status is not enough, because a superseded GossipRing keeps its status if its namespace rejects
+ * writes.
  */
 export function rulingFirst(a: RingObject, b: RingObject): number {
   return handoversOf(b) - handoversOf(a) || (`${a.created} ${a.namespace}` < `${b.created} ${b.namespace}` ? -1 : 1);

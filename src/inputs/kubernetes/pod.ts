@@ -21,7 +21,10 @@ export interface Pod {
   readonly addresses: readonly string[];
   /** Whether it uses the network namespace of its node. */
   readonly hostNetwork: boolean;
-  /** Set if the pod declares host ports and its node's addresses are known. */
+  /**
+   * The node addresses and host ports that forward to this pod. Set if the pod declares host ports and its node's
+   * addresses are known.
+   */
   readonly hostEndpoints?: readonly HostEndpoint[];
   /** Whether its containers have started. */
   readonly running: boolean;
@@ -31,12 +34,12 @@ export interface Pod {
   readonly finished: boolean;
   /** Whether its deletion has begun. */
   readonly leaving: boolean;
-  /** Includes native sidecars (init containers that keep running). */
+  /** The pod's containers, including native sidecars (init containers that keep running). */
   readonly containers: readonly Container[];
   /** The ports that the kubelet probes by HTTP or gRPC, if there are any. */
   readonly httpPorts?: readonly number[];
   readonly mesh?: MeshSettings;
-  /** Set if it has AWAIT_CONTAINER. */
+  /** Set if the pod has the init container that waits for its fence (AWAIT_CONTAINER). */
   readonly awaitsFence?: true;
   /** Set if a container may enter the network namespaces of other pods, as a gateway must. */
   readonly isPrivileged?: true;

@@ -61,11 +61,11 @@ export interface Watch<T> {
   /** Whether a first list has been read completely. */
   synced(): boolean;
   /**
-   * The wall-clock time of the server's last response, when the objects were known to be up to date, or 0 if it has
-   * never responded. On a healthy watch, this is at most about two minutes ago.
+   * Returns when the objects were last known to be up to date: the wall-clock time of the server's last response, or 0
+   * if it has never responded. On a healthy watch, this is at most about two minutes ago.
    */
   lastAnswerMs(): number;
-  /** What onProblem was last called with. */
+  /** Returns why updates are currently failing, or undefined if they work. */
   problem(): string | undefined;
   /** Whether the last request failed for lack of permission (403). */
   isForbidden(): boolean;

@@ -15,9 +15,9 @@ import {
   SystemError,
 } from '../transparent/syscalls.ts';
 
-/** BPF_MAXINSNS. */
+/** The kernel's limit on the number of instructions in a program (BPF_MAXINSNS). */
 export const INSTRUCTIONS_MAX = 4_096;
-/** struct sock_filter. */
+/** The size of one instruction (struct sock_filter). */
 export const INSTRUCTION_BYTES = 8;
 
 /** Instruction codes. */
@@ -120,7 +120,7 @@ export class BpfProgram {
   }
 }
 
-/** struct sock_fprog {u16 len, padding, struct sock_filter *filter}. */
+/** The size of struct sock_fprog {u16 len, padding, struct sock_filter *filter}. */
 const PROGRAM_BYTES = 16;
 /** SO_MEMINFO (Linux 4.12) gives nine u32 (linux/sock_diag.h); SK_MEMINFO_DROPS is the last. */
 const MEMINFO_BYTES = 36;

@@ -19,18 +19,21 @@ import { IPV4_SOURCE, IPV6_SOURCE } from './interpreter.ts';
 export const BLOCKED_MAX = { 4: 256, 6: 64 } as const;
 /** The maximum number of allowed networks in a filter. */
 export const NETWORKS_MAX = 64;
-/** The sample rate at which the filter passes every packet that it could drop. */
+/** The highest value of `samplePerThousand`. At this value the filter drops nothing. */
 export const SAMPLE_MAX = 1_000;
 
 /** A filter's return value is the number of bytes of the packet to keep. */
 const LET_IN = 0xffff_ffff;
 const DROP = 0;
-/** LOOPBACK_IFINDEX: the same in every network namespace. */
+/** The index of the loopback interface (LOOPBACK_IFINDEX), which is the same in every network namespace. */
 const LOOPBACK = 1;
 /** A binary search ends with a linear comparison once only this many addresses are left. */
 const LEAF = 4;
 
-/** `address` has 16 bytes and `prefix` is out of 128 bits, so an IPv4 network has a prefix of at least 96. */
+/**
+ * An IP network. `address` has 16 bytes and `prefix` is out of 128 bits, so an IPv4 network has a prefix of at least
+ * 96.
+ */
 export interface Network {
   readonly address: Uint8Array;
   readonly prefix: number;
@@ -39,7 +42,7 @@ export interface Network {
 /** Which unlabelled packets may be dropped. */
 export type UnlabelledFilter =
   | { readonly kind: 'none' }
-  /** All of them, because the stage accepts no unlabelled packet. */
+  /** All unlabelled packets may be dropped, because the stage accepts none. */
   | { readonly kind: 'all' }
   /** Packets from these addresses (16 bytes each). Addresses beyond BLOCKED_MAX are ignored. */
   | { readonly kind: 'from'; readonly sources: readonly Uint8Array[] }
@@ -214,7 +217,8 @@ function addLeaf(program: BpfProgram, keys: readonly Key[], found: Verdict): voi
       const other = program.newLabel();
       program.add(BPF.loadWord, IPV6_SOURCE + i * 4);
       program.branch(BPF.jumpEqual, word, other, undefined);
-      // The address only shares its last word with this key. Reload that word for the next comparison.
+      // The source address has the same last word as this key, but differs in another word. Reload the last word for
+      // the next comparison.
       program.add(BPF.loadWord, IPV6_SOURCE + 12);
       program.goto(next);
       program.place(other);

@@ -19,10 +19,10 @@ import { FloodMeter, FloodSources } from './meter.ts';
 /** The interval between rate checks while packets are being rejected. */
 export const LOOK_MS = 100;
 /**
- * A burst is as many rejections as the limit allows in BURST_MS, and at least BURST_MIN. The guard reacts to a burst
- * immediately. By the next regular check a flood would have filled the receive buffer, and code that V8 has not
- * optimised yet would need a second to work through the backlog ahead of the ring's own packets. A fence that was
- * paused can also find a burst in its queue.
+ * A burst is the number of rejections that the rate limit allows in BURST_MS, and at least BURST_MIN. The guard reacts
+ * to a burst immediately, because a flood would fill the receive buffer before the next regular check. Until V8 has
+ * optimised the code, that backlog would delay the ring's own packets by a second. The backlog of a fence that was
+ * paused can also look like a burst.
  */
 export const BURST_MS = 20;
 export const BURST_MIN = 100;
@@ -81,8 +81,9 @@ export class FloodGuard {
   readonly #backlogFilters = new Map<number, Uint32Array>();
   readonly #burstPackets: number;
   /**
-   * A potential burst: the time of its first rejection, and the rejection count before it. A timer ends it, not a clock
-   * comparison. Timers only fire between reads, so even a thread that is short of CPU and reads slowly detects a burst.
+   * The start of a potential burst: the time of its first rejection, and the rejection count before that. The burst's
+   * window is closed by a timer instead of by comparing times. Timers fire only between reads, so even a thread that is
+   * short of CPU and reads slowly detects the burst.
    */
   #burst: { readonly fromMs: number; readonly before: number; readonly timer: Timer } | undefined;
   #timer: Timer | undefined;
@@ -142,9 +143,9 @@ export class FloodGuard {
   }
 
   /**
-   * Returns the filter that the datagrams just read from `fd` may have bypassed, because they were queued before it was
-   * attached. Returns undefined if the kernel already filtered them, or there is no filter. The caller runs the filter
-   * (interpreter.ts), which is far cheaper than evaluating the datagrams. `wereLast` is true if this read emptied the
+   * Returns the filter that the caller must run (interpreter.ts) on the datagrams just read from `fd`, because they may
+   * have been queued before the filter was attached. Running it is far cheaper than evaluating the datagrams. Returns
+   * undefined if the kernel already filtered them, or there is no filter. `wereLast` is true if this read emptied the
    * queue.
    */
   backlogFilter(fd: number, wereLast: boolean): Uint32Array | undefined {
@@ -323,8 +324,8 @@ export class FloodGuard {
     }
     if (filtered > 0) counters.dropped('kernel_filter', filtered);
     if (dropped > filtered) counters.dropped('socket_overflow', dropped - filtered);
-    // Both kinds count towards the flood's rate. Otherwise overflows of other sockets in the namespace could make the
-    // flood appear to be over.
+    // Both filter drops and overflows count towards the flood's rate. Otherwise overflows of other sockets in the
+    // namespace could make the flood appear to be over.
     if (this.#attached) this.#dropped += dropped;
   }
 
@@ -370,13 +371,14 @@ export function droppable(
   isScattered: boolean,
 ): UnlabelledFilter | undefined {
   const { policy, admission, starting } = rules;
-  // Drop nothing at `observe`, or while packets wait for the initial stage. A filter cannot allow a second label.
+  // Drop nothing at `observe`, or while packets wait for the initial stage. Also drop nothing while the ring accepts
+  // two labels, because a filter can match only one.
   if (starting || policy.stage === 'observe' || policy.secondLabel !== undefined) return undefined;
   if (policy.stage === 'enforce') return { kind: 'all' };
   const { cidrs, byListing, dns } = admission;
-  // DNS may still list an unknown peer, so its packets normally wait for a lookup, and only the flooding addresses are
-  // blocked. But a scattered flood exhausts the lookups for unknown peers (pending-frames.ts), so their packets would
-  // be rejected without a lookup anyway.
+  // DNS may list an unknown peer at any moment, so its packets normally wait for a lookup, and the filter blocks only
+  // the flooding addresses. A flood from many addresses is different: it exhausts the lookups for unknown peers
+  // (pending-frames.ts). Their packets would be rejected without a lookup anyway, so the filter may drop them all.
   if ((byListing ? isScattered : cidrs.length > 0) && cidrs.length <= NETWORKS_MAX) {
     const networks = cidrs.flatMap(({ address, prefix }) => networkOf(address, prefix) ?? []);
     const addresses = byListing ? dns.flatMap((address) => parseAddress(address) ?? []) : [];

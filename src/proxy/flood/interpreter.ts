@@ -11,7 +11,7 @@ export interface ReceivedDatagram {
   readonly memory: Uint8Array;
   readonly payloadAt: number;
   readonly payloadBytes: number;
-  /** The source address has 4 or 16 bytes, as in the IP header. */
+  /** The offset of the source address in `memory`. The address has 4 or 16 bytes, as in the IP header. */
   readonly sourceAt: number;
   readonly isIpv4: boolean;
   readonly interfaceIndex: number;

@@ -27,8 +27,8 @@ export interface ListenGuard {
 }
 
 /**
- * Without `flood`, or with a limit of 0, drops are only counted. The same happens when koffi is missing, which is
- * reported as a fault.
+ * Creates the guard. Without `flood`, or with a limit of 0, it filters nothing and only counts the kernel's drops. It
+ * does the same if koffi is missing, and reports that as a fault.
  */
 export async function createListenGuard(context: FenceContext, flood?: FloodOptions): Promise<ListenGuard> {
   if (flood === undefined || flood.packetsPerSecond === 0) return countingGuard(context);

@@ -13,7 +13,7 @@ const HEAD_BYTES = 24;
 /** An IPv6 address has at most 45 characters. */
 const ADDRESS_MAX_CHARACTERS = 64;
 
-/** The size of the largest source. */
+/** The maximum size of a serialised FrameSource. */
 export const SOURCE_MAX_BYTES = HEAD_BYTES + ADDRESS_MAX_CHARACTERS + LABEL_MAX_BYTES;
 
 export function sourceBytes({ peer, label }: FrameSource): number {

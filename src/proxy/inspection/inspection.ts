@@ -18,13 +18,13 @@ import {
 import type { InspectionScheduler } from './scheduler.ts';
 
 /**
- * Holds more than a second of a busy member's packets. It is no larger because older packets are less useful, and
- * because a hundred overloaded fences would each fill their queues completely.
+ * The size of a packet queue. It holds more than a second of a busy member's packets. It is no larger because older
+ * packets are less useful, and because a hundred overloaded fences would each fill their queues completely.
  */
 const PACKET_QUEUE_BYTES = 256 * 1024;
 /**
- * A push/pull arrives faster than it is read, so it must fit completely, even with ten thousand members or several MB
- * of dskit's keys.
+ * The size of a stream queue. A push/pull arrives faster than it is inspected, so it must fit completely, even with ten
+ * thousand members or several MB of dskit's KV data.
  */
 const STREAM_QUEUE_BYTES = 8 * 1024 * 1024;
 const REJECTED_STREAM_QUEUE_BYTES = 1024 * 1024;
@@ -50,9 +50,10 @@ export function createInspectionQueues(): InspectionQueues {
 
 interface InspectionWriter extends Pick<PayloadAccess, 'room' | 'packet' | 'stream'> {
   /**
-   * Whether the reader should be woken now. That is the case for rejected frames, when packets could fill their queue
-   * before the reader's regular run, and for streams, because the writer can stop copying a stream once the reader has
-   * seen enough.
+   * Whether the reader should be woken before its regular run. That is the case if:
+   * - rejected frames are queued
+   * - packets could fill their queue before that run
+   * - streams are queued, because the writer can stop copying a stream once the reader has seen enough
    */
   isUrgent(): boolean;
 }
@@ -89,7 +90,7 @@ export function createInspectionWriter(
 interface InspectionOptions {
   readonly bytesPerSecond: number;
   readonly scheduler: InspectionScheduler;
-  /** The clock of FrameSource.atMs. */
+  /** Returns the current time, on the same clock as FrameSource.atMs. */
   now(): number;
   readonly inspector: Inspector;
   /** The queues that the engine thread writes to. The main thread has its own. */

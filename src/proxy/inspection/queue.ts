@@ -47,14 +47,14 @@ interface StreamInspector {
 
 const WRITTEN = 0;
 const TAKEN = 1;
-/** In the order of INSPECTION_SKIP_REASONS. */
+/** The indexes of the skip counters in the queue header, in the order of INSPECTION_SKIP_REASONS. */
 const QUEUE_FULL = 2;
 const FRAME_TOO_LARGE = 3;
 const STREAMS_LIMIT = 4;
 const STREAM_CUT_SHORT = 5;
 /**
- * The value of WRITTEN that corresponds to the start of the buffer. It changes only while the queue is empty, so never
- * while the reader is using it.
+ * The index of the header word that holds the value of WRITTEN at the start of the buffer. That word changes only while
+ * the queue is empty, so never while the reader is using it.
  */
 const ORIGIN = 6;
 const SLOTS_AT = 16;
@@ -67,7 +67,7 @@ const HEAD_BYTES = (SLOTS_AT + INSPECTED_STREAMS_MAX) * Int32Array.BYTES_PER_ELE
 
 const FREE = 0;
 const OPEN = 1;
-/** The inspector needs no more of this stream, so the writer can skip its remaining bytes. */
+/** A slot state: the inspector needs no more of this stream, so the writer can skip its remaining bytes. */
 const SATISFIED = 2;
 
 const PACKET = 0;
@@ -129,7 +129,7 @@ export interface QueueWriterOptions {
    * end.
    */
   readonly streams: number;
-  /** The clock of FrameSource.atMs. */
+  /** Returns the current time, on the same clock as FrameSource.atMs. */
   now(): number;
   /** Called after each record. */
   readonly onWritten?: (() => void) | undefined;
@@ -139,7 +139,10 @@ export interface QueueWriterOptions {
 export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterOptions) {
   const { capacity, words, records, heads, place } = viewsOf(buffer);
   const { streams, now, onWritten } = options;
-  /** A record must not cross the end of the buffer, so a larger one might not fit even into an empty queue. */
+  /**
+   * A record must not cross the end of the buffer, so a record of more than half the capacity might not fit even into
+   * an empty queue.
+   */
   const recordMaxBytes = capacity / 2;
   /** The peer of each slot in use. */
   const peers = new Array<string | undefined>(streams).fill(undefined);
@@ -242,7 +245,10 @@ export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterO
 
   return {
     waitingBytes,
-    /** Whether a packet of `bytes` fits, with a source of any size. If not, it is counted as skipped. */
+    /**
+     * Whether a packet of `bytes` fits, together with a FrameSource of the maximum size. If not, the packet is counted
+     * as skipped.
+     */
     room: (bytes: number): boolean => gapForPacket(sizeOf(SOURCE_MAX_BYTES + bytes)) >= 0,
     /** Copies the bytes of `memory` from `at` to `end`. If they do not fit, counts the skip and returns false. */
     packet(source: FrameSource, memory: Uint8Array, at: number, end: number): boolean {

@@ -9,17 +9,18 @@ import { monotonicNow, untilMultiple } from '../../base/process/clock.ts';
 /** The share of the process's CPU time that inspection may always use. */
 export const BUSY_SHARE = 0.04;
 /**
- * Inspection may also use IDLE_SHARE of the idle time that exceeds IDLE_FROM of the elapsed time. Idle time is time in
- * which this thread waited and no other thread of the process ran. The threshold exists because a late wake-up by the
- * kernel also looks like idle time: on an overloaded machine, a thread below the threshold may be forwarding as fast as
- * it can.
+ * Inspection may also use spare idle time. Time is idle if this thread waited and no other thread of the process ran.
+ * Only idle time above the fraction IDLE_FROM of the elapsed time is spare, and inspection gets IDLE_SHARE of it.
+ *
+ * The threshold exists because a late wake-up by the kernel also looks like idle time. On an overloaded machine, a
+ * thread below the threshold may be forwarding as fast as it can.
  */
 const IDLE_SHARE = 0.6;
 const IDLE_FROM = 0.5;
 
 /**
- * The longest run, and also the most time that can be saved up, so that idle time does not build up credit for a flood.
- * A frame is never interrupted.
+ * The maximum duration of one run, although a frame is never interrupted. It also caps the unused time that inspection
+ * can save up, so that an idle period does not build up credit for a flood.
  */
 export const RUN_MS = 4;
 /** The interval between runs while frames are queued. */

@@ -34,7 +34,7 @@ interface Arrived {
   readonly packet: Uint8Array;
   readonly direction: Direction;
   readonly remote: Remote;
-  /** For an inbound packet, the sender for the local address that the packet was sent to. */
+  /** For an inbound packet, the socket that received it, from which replies must be sent. */
   readonly asked: BoundedSender | undefined;
   readonly atMs: number;
 }
@@ -63,7 +63,7 @@ export class ListenPath implements DataPath {
   #arrived: Arrived | undefined;
   readonly #keep: Keep = () => {
     const arrived = this.#arrived;
-    // An app in this process may reuse its buffer.
+    // Copy the packet, because an app in this process may reuse its buffer.
     const kept = arrived === undefined ? undefined : { ...arrived, packet: Buffer.from(arrived.packet) };
     return () => {
       if (kept !== undefined) this.#pass(kept, this.#context.now());
@@ -261,8 +261,8 @@ export class ListenPath implements DataPath {
   #pass({ packet, direction, remote, asked, atMs }: Arrived, nowMs: number, keep?: Keep): void {
     const gate = this.#gates[direction];
     if (!gate.pass(packet, 0, packet.length, remote.peer, nowMs, keep)) return;
-    // Do this only for a packet that passes: a spoofed datagram must not change the source address of replies to a
-    // member.
+    // Remember the receiving socket only for a packet that passes: a spoofed datagram must not change the source
+    // address of replies to a member.
     if (asked !== undefined) remote.asked = asked;
     const out = passedPacket(gate);
     if (this.#bound === undefined || this.#stopped || out.length > UDP_PAYLOAD_MAX_BYTES) {

@@ -22,7 +22,10 @@ interface SessionsOptions {
   onAnswer(packet: Buffer, remote: Remote): void;
 }
 
-/** A session is open as long as `remote.session` refers to it. */
+/**
+ * The socket through which one remote peer's datagrams reach the app. It is open as long as `remote.session` refers to
+ * it.
+ */
 interface Session extends Listed<Session> {
   readonly remote: Remote;
   readonly socket: Socket;
@@ -220,7 +223,10 @@ export class Remote {
   /** The address in the format of Node.js sockets: with its zone, and with IPv4 mapped to IPv6 on an IPv6 socket. */
   readonly socketAddress: string;
   session: Session | undefined;
-  /** The sender for the local address that this peer last sent to. Undefined until one of its packets has passed. */
+  /**
+   * The socket that received this peer's last passing packet, from which replies must be sent. Undefined until a packet
+   * has passed.
+   */
   asked: BoundedSender | undefined;
 
   constructor(socketAddress: string, port: number) {
@@ -257,7 +263,7 @@ export class Remotes {
     return this.#count;
   }
 
-  /** Evicts the peers without a session. The number of the others is capped by the session limit. */
+  /** Evicts the peers without a session. The session limit already caps the number of peers that have one. */
   #sweep(): void {
     for (const [address, ports] of this.#known) {
       for (const [port, { session }] of ports) if (session === undefined && ports.delete(port)) this.#count--;

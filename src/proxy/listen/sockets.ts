@@ -141,7 +141,8 @@ export class LocalSockets {
    */
   async open(address: string): Promise<void> {
     const local = socketAddressFor(address, this.#at.address);
-    // An interface has one link-local address, so the kernel chooses the right one.
+    // Skip the other address family. Also skip link-local addresses: an interface has only one, so the kernel chooses
+    // the right source address anyway.
     if (isIPv6(local) !== isIPv6(this.#at.address) || local.startsWith('fe80:')) return;
     if (this.#addresses.has(local) || this.#addresses.size >= LOCAL_SOCKETS_MAX) return;
     this.#addresses.add(local);

@@ -28,7 +28,7 @@ export interface HoldClaim {
  */
 export class HoldBudget {
   readonly #sharedBytes: number;
-  /** In order of arrival. */
+  /** The open claims, in order of arrival. */
   readonly #claims = new LinkedList<Claim>();
   /** The number of claims that are waiting for capacity. */
   #waiting = 0;
@@ -179,8 +179,9 @@ export interface AnnouncedClaim {
 const NOTHING_ANNOUNCED: AnnouncedClaim = { release: () => undefined };
 
 /**
- * Limits the memory that open streams make their receiver allocate through the counts and lengths that they announce
- * (StreamShield). When capacity is freed, the oldest stream that fits gets it. Each peer is limited to a share.
+ * Limits the memory that open streams make their receiver allocate. memberlist allocates according to the counts and
+ * lengths that a message announces (StreamShield). When capacity is freed, the oldest stream that fits gets it. Each
+ * peer is limited to a share.
  */
 export class AnnouncedBudget {
   readonly #totalBytes: number;
@@ -248,7 +249,7 @@ export class AnnouncedBudget {
 export interface StreamBudgets {
   readonly held: HoldBudget;
   readonly announced: AnnouncedBudget;
-  /** For dskit packets that are buffered only for inspection. Rejected streams have a separate budget. */
+  /** The budget for dskit packets that are buffered only for inspection. Rejected streams have a separate budget. */
   readonly watched: HoldBudget;
   readonly watchedRejected: HoldBudget;
 }

@@ -38,7 +38,10 @@ export interface Held {
 /** The base class of HeldRequest and HeldAnswer. Calls either `ready` or `refused`, once. */
 export abstract class Hold implements Held {
   protected readonly settings: HoldSettings;
-  /** Created when the first bytes arrive, because a response may take a long time to start. */
+  /**
+   * This stream's share of the buffer budget. It is created only when the first bytes arrive, because a response may
+   * take a long time to start.
+   */
   #claim: HoldClaim | undefined;
   #announced: AnnouncedClaim | undefined;
   #timer: Timer | undefined;
@@ -239,8 +242,8 @@ export function holding(
 class HeldAnswer extends Hold implements Flow {
   readonly #sink: FlowSink;
   /**
-   * Cleared after its only call, because the closure may retain a lot of memory and this object lives as long as the
-   * stream.
+   * Returns the bytes to forward. It is cleared after its only call, because the closure may retain a lot of memory and
+   * this object lives as long as the stream.
    */
   #release: (() => readonly Uint8Array[] | undefined) | undefined;
   #flowing = false;

@@ -58,16 +58,16 @@ export class ExchangeRecord {
   }
 
   /**
-   * Whether the member that the app dials must confirm its name before it receives broadcasts or ring state, because
-   * its address may have a new owner.
+   * Whether the member that the app dials must confirm its name before it receives broadcasts or ring state, in case
+   * its address was reassigned.
    */
   checksMember(): boolean {
     return this.#stream.direction === 'outbound' && this.#context.admission().asksMembers;
   }
 
   /**
-   * Whether the handshake will probably confirm the member's identity, so that it can be dialled without a ping by
-   * name.
+   * Whether the peer will probably identify itself as a member in the TCP handshake (protocol/ring-tag.ts). The fence
+   * can then dial it without first verifying it with a ping.
    */
   expectsTag(): boolean {
     return this.#peer.wasTagged && !this.#context.admission().hasNewOwner(this.#peer.address);

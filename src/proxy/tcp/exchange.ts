@@ -32,12 +32,15 @@ import { IdleOwner, reset, type SocketOwner, type StreamSocket } from './socket.
 const NO_BYTES = Buffer.alloc(0);
 const NOBODY: SocketOwner = new IdleOwner();
 
-/** If a dial takes longer than this, a new owner of the address may have accepted it. */
+/**
+ * The longest dial after which an earlier check of the member still counts. During a slower dial, the address may have
+ * been reassigned to another process.
+ */
 const PROMPT_CONNECT_MS = 20;
 
 /**
- * The kernel accepts this much in one write even under memory pressure, so a packet up to this size needs no relay and
- * no timeout.
+ * The largest dskit packet that is sent without a relay or a timeout. The kernel accepts this much in one write, even
+ * under memory pressure.
  */
 const ONE_WAY_MAX_BYTES = 4_096;
 
@@ -52,7 +55,7 @@ interface Passing {
   /** The request bytes that were already read, in the form in which they are to be sent. */
   readonly first: readonly Uint8Array[];
   readonly request: FlowOf;
-  /** The same bytes as they were received, after the label. Used for inspection. */
+  /** The bytes of `first` as they were received, without the label header. Used for inspection. */
   readonly seen: readonly Uint8Array[];
   /** The dskit packet after its label, if it was buffered completely. */
   readonly packet: Uint8Array | undefined;
@@ -232,7 +235,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     if (this.#waitedForApp || this.#stream.direction === 'inbound' || !isReadable) return false;
     if (!isUnexpectedLabel(context.snapshot().settings, context.label, label)) return false;
     this.#waitedForApp = true;
-    // The check must be encrypted if the app's gossip is, and this may be the app's first frame, so record that now.
+    // The fence's check of the app must be encrypted if the app's gossip is. This may be the app's first frame, so
+    // record now whether it is encrypted.
     noteDialOfApp(context, kind, head.subarray(bodyAt));
     const peer = {
       ...this.#record.unclearPeer(false),
@@ -329,7 +333,10 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     else this.#reject(header, seen, reason, scan);
   }
 
-  /** A pod behind a ClusterIP is always pinged first, so that another pod can be chosen if it has died. */
+  /**
+   * Whether to rely on the TCP handshake to identify the member. A pod behind a ClusterIP is always pinged first
+   * instead, so that another pod can be chosen if it has died.
+   */
   #expectsTag(): boolean {
     return this.#pod === undefined && this.#record.expectsTag();
   }
@@ -337,7 +344,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   /** Whether the request may carry broadcasts or ring state, which only the dialled member may receive. */
   #needsMember({ kind }: StreamHeader, scan: StreamScan | undefined, isProbe = false): boolean {
     if (!this.#record.checksMember()) return false;
-    // Checking the tag is cheaper than decoding the packet.
+    // If the TCP handshake will identify the member anyway, assume that the packet has broadcasts. That is cheaper than
+    // decoding it.
     return kind === 'packet' ? this.#record.expectsTag() || scan?.hasBroadcasts() === true : !isProbe;
   }
 
@@ -502,9 +510,9 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   /**
-   * Calls `start` once it is certain that the expected member accepted the connection, based on the ring's tag in the
-   * handshake or else on a ping. An earlier ping counts only if the dial was fast: TCP retries a SYN for seconds, and
-   * the address may have been reassigned to another pod in that time.
+   * Calls `start` once it is certain that the expected member accepted the connection. The evidence is the ring's tag
+   * in the TCP window of the handshake (protocol/ring-tag.ts), or else a ping. An earlier ping counts only if the dial
+   * was fast: TCP retries a SYN for seconds, and the address may have been reassigned to another pod in that time.
    */
   #confirmMember(upstream: StreamSocket, start: () => void): void {
     const { context, settings } = this.#parts;

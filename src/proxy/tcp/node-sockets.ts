@@ -25,7 +25,10 @@ function warmUpSocketOptions(): void {
   for (let made = 0; made < WARM_UP_SOCKETS; made++) new Socket({ [`shape${made % SHAPES}`]: made });
 }
 
-/** More shapes than V8 tracks at one call site (4), and enough sockets that V8 has started to collect type feedback. */
+/**
+ * SHAPES exceeds the 4 object shapes that V8 tracks at one call site. WARM_UP_SOCKETS is high enough for V8 to start
+ * collecting type feedback.
+ */
 const SHAPES = 8;
 const WARM_UP_SOCKETS = 20 * SHAPES;
 warmUpSocketOptions();
@@ -39,7 +42,7 @@ type Adapted = Socket & { adapter?: NodeSocket };
  */
 export class NodeSocket implements StreamSocket {
   owner: SocketOwner | undefined = undefined;
-  /** Set for TLS (tls-socket.ts). */
+  /** Set for TLS sockets, whose end is never a disguised reset (tls-socket.ts). */
   readonly endIsFin?: true;
   closed = false;
   readableEnded = false;

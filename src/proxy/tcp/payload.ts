@@ -1,7 +1,7 @@
 /**
  * Handles the payload of one exchange, which is the part after the label. Before bytes are forwarded, it chooses the
- * scans that the rules need, and how to re-encrypt an encrypted message. After they are forwarded, it feeds inspection,
- * and at `observe` lets the shield count what it would have rejected.
+ * scans that the rules need, and how to re-encrypt an encrypted message. After they are forwarded, it feeds inspection.
+ * At `observe` it also lets the exploit scan (the shield) count what it would have rejected.
  */
 
 import type { FrameSource } from '../../core/gossip/gossip.ts';
@@ -194,7 +194,7 @@ export class StreamPayload {
     this.#answerWatch?.push(chunk);
   }
 
-  /** Whether inspection or the shield needs more bytes in this direction. */
+  /** Whether inspection or the exploit scan needs more bytes in this direction. */
   isWatching(direction: 'request' | 'answer'): boolean {
     return (direction === 'request' ? this.#requestWatch : this.#answerWatch)?.wantsMore() === true;
   }
@@ -307,7 +307,7 @@ export class StreamPayload {
     if (exploit !== undefined) this.#record.judgeLate(exploit);
   }
 
-  /** Creates the scan for a stream at `observe`, where the shield counts exploits but does not reject them. */
+  /** Creates the scan for a stream at `observe`, where exploits are counted but not rejected. */
   #lateScan(header: StreamHeader, answer: boolean): LateScan | undefined {
     const rules = this.#rulesOf(header, answer, false);
     if (!rules.shield) return undefined;
@@ -319,8 +319,8 @@ export class StreamPayload {
 }
 
 /**
- * Submits the first bytes of a connection without readable gossip for inspection, which identifies the kind of traffic
- * and adds that to the rejection.
+ * Submits the first bytes of a connection that has no readable gossip for inspection. Inspection identifies the kind of
+ * traffic, and adds that to the rejection.
  */
 export function inspectHead(payload: PayloadAccess, source: FrameSource, head: Uint8Array = NO_BYTES): void {
   const tap = payload.stream(source);
@@ -337,7 +337,7 @@ export interface Watch {
   wantsMore(): boolean;
 }
 
-/** Feeds a stream of messages to the shield, and to inspection for as long as it needs more. */
+/** Feeds a stream of messages to the exploit scan, and to inspection for as long as inspection needs more. */
 function watchStream(source: FrameSource, tap: StreamTap | undefined, late: LateScan | undefined): Watch {
   const interest = createStreamInterest(source);
   let inspects = tap !== undefined;
@@ -397,7 +397,7 @@ function watchPacket(
  * buffered bytes, and stops if that budget is full.
  */
 class LateScan implements Watch {
-  /** Cleared at the end, because the scan may retain a lot of memory. */
+  /** The scan and its limits. Cleared at the end of the stream, because the scan may retain a lot of memory. */
   #settings: HoldSettings | undefined;
   readonly #announcedMax: number;
   readonly #onReason: (reason: LateReason) => void;

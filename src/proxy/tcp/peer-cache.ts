@@ -2,8 +2,9 @@
 import { CachedPeer } from '../judge.ts';
 
 /**
- * The cache size for each direction, at half a kilobyte per peer. A whole ring must fit, because a member whose tag is
- * evicted is pinged before the next broadcast to it.
+ * The maximum number of cached peers in each direction, at half a kilobyte per peer. A whole ring must fit: after an
+ * eviction the fence no longer knows that the member identifies itself in the TCP handshake, and pings it before the
+ * next broadcast.
  */
 const PEERS_MAX = 10_000;
 

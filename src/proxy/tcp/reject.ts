@@ -1,7 +1,7 @@
 /**
- * Sends the client of a rejected stream the reason. A push/pull client writes its whole state before it reads, so the
- * fence must drain the rest of the request while the error waits in the client's receive buffer. Closing earlier would
- * reset the connection, and the error would be lost.
+ * Tells the client of a rejected stream why it was rejected. A push/pull client writes its whole state before it reads,
+ * so the fence must drain the rest of the request while the error waits in the client's receive buffer. Closing earlier
+ * would reset the connection, and the error would be lost.
  */
 import type { Direction } from '../../core/policy/decide.ts';
 import { type RejectReason, SHIELD_REASONS } from '../../core/policy/reason.ts';

@@ -1,7 +1,7 @@
 /**
- * Scans a stream's message for the shield and for quarantine before it is forwarded. An encrypted message is decrypted
- * first. Afterwards the scan returns the bytes to forward in place of the message. A scan does no I/O: buffer.ts feeds
- * it.
+ * Scans a stream's message before it is forwarded, for exploits (the shield) and for quarantined members. An encrypted
+ * message is decrypted first. Afterwards the scan returns the bytes to forward in place of the message. A scan does no
+ * I/O: buffer.ts feeds it.
  */
 
 import { createHash, hash } from 'node:crypto';
@@ -125,7 +125,9 @@ export abstract class StreamScan {
     return false;
   }
 
-  /** Whether the bytes themselves prove that they are complete, however the connection ended. */
+  /**
+   * Whether the message's own content shows that it is complete, so that it does not matter how the connection ended.
+   */
   isWhole(): boolean {
     return false;
   }
@@ -157,7 +159,7 @@ export function sizeOf(chunks: readonly Uint8Array[]): number {
 /** The rules that a stream's message is scanned for. A rule that is false or undefined does not apply. */
 export interface StreamRules extends SealLabels {
   readonly shield: boolean;
-  /** How large a message may be, for the shield and for quarantine. */
+  /** The size limits of a message, for both the exploit scan and quarantine. */
   readonly limits: StreamShieldLimits;
   readonly quarantine: QuarantineSet | undefined;
   readonly keyring: Keyring | undefined;

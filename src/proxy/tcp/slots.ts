@@ -14,7 +14,7 @@ export type Progress = (typeof PROGRESS)[keyof typeof PROGRESS];
 
 /** How much a peer is trusted. `admitted`: it is on the allowlist. `proven`: it recently sent the ring's label. */
 const TRUST = { unknown: 0, admitted: 1, proven: 2 } as const;
-/** Each trust level has two ranks (`rankOf`). */
+/** The number of ranks (`rankOf`): two for each of the three trust levels. */
 const RANKS = 6;
 
 /** The most connections that a member needs at once. It runs a push/pull, a ping, and dskit's three packet writers. */
@@ -71,8 +71,8 @@ export class Slots<C extends { progress(): Progress }> {
   }
 
   /**
-   * Returns the oldest idle connection of an address. Behind NAT, another client may have opened it and so be blocking
-   * a member with the same address.
+   * Returns the oldest idle connection of an address, as a candidate for eviction. Behind NAT, another client's idle
+   * connections could otherwise block a member with the same address.
    */
   idleOf(address: string): Slot<C> | undefined {
     const own = this.#holders.get(address);
@@ -107,13 +107,15 @@ export class Slots<C extends { progress(): Progress }> {
 function yields(holder: Holder, progress: Progress, newcomer: Holder): boolean {
   const lead = rankOf(newcomer) - rankOf(holder);
   if (lead > 0 || (lead === 0 && progress !== PROGRESS.passing)) return true;
-  // Even proven peers must not use up all slots. An unknown peer may be a new member whose label has not been read yet.
+  // Even peers that sent the ring's label must not use up all slots, because an unknown peer may be a new member whose
+  // label has not been read yet.
   return holdsMany(holder) && !holdsMany(newcomer) && (progress === PROGRESS.idle || newcomer.trust !== TRUST.unknown);
 }
 
 /**
- * Allowlists often cover a whole network, so a member and a flooding peer may have the same trust level. The flooding
- * peer has more connections, so it ranks lower.
+ * Returns a peer's priority, based on its trust level and its number of connections. Allowlists often cover a whole
+ * network, so a member and a flooding peer may have the same trust level. The flooding peer has more connections, so it
+ * ranks lower.
  */
 function rankOf(holder: Holder): number {
   return 2 * holder.trust + (holdsMany(holder) ? 0 : 1);

@@ -37,7 +37,7 @@ export class IdleOwner implements SocketOwner {
 
 /** A connection that `reset` can end. */
 export interface Resettable {
-  /** Closed, or closing. */
+  /** Whether the socket is closed or closing. */
   readonly destroyed: boolean;
   readonly connecting: boolean;
   /** Whether `end` has been called. */
@@ -53,9 +53,9 @@ export interface Resettable {
 /** A socket reads nothing while it is paused or has no owner. A half-close leaves the other half open. */
 export interface StreamSocket extends Resettable {
   owner?: SocketOwner | undefined;
-  /** `onClose` was called, or is about to be. */
+  /** Whether `onClose` was called, or is about to be. */
   readonly closed: boolean;
-  /** `onEnd` was called. */
+  /** Whether `onEnd` was called. */
   readonly readableEnded: boolean;
   pause(): this;
   resume(): this;

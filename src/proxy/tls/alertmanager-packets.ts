@@ -152,7 +152,7 @@ export class AlertmanagerPackets implements Connection {
     if (waits || this.#isFull()) {
       this.#socket.pause();
       if (!waits) this.#startStallTimer();
-      // The frame is complete, so the delay is now the fence's and must not time out the sender.
+      // The frame is complete and waits for the fence, so stop the timeout for the sender.
       else clearTimeout(this.#frameTimer);
       return;
     }
@@ -171,7 +171,8 @@ export class AlertmanagerPackets implements Connection {
     else {
       const upstream = this.#upstream;
       this.#startStallTimer();
-      // Alertmanager does not close a connection that has ended (tls_transport.go `handle`).
+      // Close the socket ourselves, because Alertmanager does not close its side after our FIN (tls_transport.go
+      // `handle`).
       upstream.end(() => upstream.destroy());
       this.#socket.end();
     }

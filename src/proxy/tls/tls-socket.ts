@@ -271,7 +271,8 @@ class Ciphertext extends Duplex {
   }
 
   #end(why: Error | undefined): void {
-    // An error counts even after a FIN, because it means that nothing more can be written.
+    // Keep the first result, except that an error replaces an earlier FIN, because it means that nothing more can be
+    // written.
     if (this.#over !== undefined && (this.#over.why !== undefined || why === undefined)) return;
     this.#over = { why };
     this.#checkOver();

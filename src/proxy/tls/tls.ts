@@ -133,8 +133,8 @@ export class TlsConnection implements Connection {
       dial: (to) => {
         const raw = this.#stream.dial(to).setKeepAlive(true, KEEP_ALIVE_MS);
         // If the stream is redirected from a ClusterIP to a pod, the pod's certificate must still contain the
-        // ClusterIP, as the app would require without a fence. The pod's address would prove less, because a new owner
-        // of that address can have a certificate for it.
+        // ClusterIP, as the app would require without a fence. The pod's address would prove less, because another pod
+        // that reuses the address can have a certificate for it.
         const tls = dialTls(raw, terms, serverCheck(terms, direction, sni, peer.address));
         tls.on('error', (error) => this.#dialFailed(causeOf(error), to ?? peer));
         return tls;

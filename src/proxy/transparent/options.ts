@@ -11,7 +11,7 @@ export interface TransparentOptions {
   readonly proxyPort: number;
   /** The user id that the fence runs under. The rules exempt its traffic. */
   readonly uid: number;
-  /** On a host, the app's user id, and the packet marks to use instead of a pod's. */
+  /** Set on a host only: the app's user id, and the packet marks that replace those used in pods. */
   readonly appUid?: number | undefined;
   readonly marks?: Marks | undefined;
   readonly tcpSource: TcpSource;

@@ -56,7 +56,8 @@ export function openPacketSocket(calls: Syscalls, family: Family, proxyPort: num
 
 /** Opens a TCP socket on the proxy port, bound but not yet listening. Throws a StartError. */
 export function openStreamSocket(calls: Syscalls, family: Family, proxyPort: number): number {
-  // A restart must not wait for earlier connections to leave TIME_WAIT. A second listener is still refused.
+  // SO_REUSEADDR lets a restarted fence bind while earlier connections are in TIME_WAIT. A second listener is still
+  // refused.
   return open(calls, family, SOCK_STREAM, proxyPort, (fd) => calls.setInt(fd, SOL_SOCKET, SO_REUSEADDR, 1));
 }
 

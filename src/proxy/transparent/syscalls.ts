@@ -368,8 +368,8 @@ const CAP_NET_ADMIN = 12;
 
 /**
  * Sets the mark that the kernel rules see on a socket's packets. Since Linux 5.17, NET_RAW allows that. Earlier kernels
- * require NET_ADMIN, so only on those does the calling thread make that capability effective. Throws a StartError if it
- * is not permitted, and a SystemError for other failures.
+ * require NET_ADMIN, which this function then makes effective in the calling thread. Throws a StartError if NET_ADMIN
+ * is needed but not permitted, and a SystemError for other failures.
  */
 export function markSocket(calls: Syscalls, fd: number, mark: number): void {
   try {
@@ -415,7 +415,8 @@ export function inNamespace(calls: Syscalls, fd: number | undefined): Syscalls {
     socket(...options) {
       const socket = inside(() => calls.socket(...options));
       try {
-        // The kernel rules cannot see the uid of this process in a pod that has a user namespace of its own.
+        // Mark the socket, because the kernel rules cannot see this process's uid in a pod that has its own user
+        // namespace.
         markSocket(calls, socket, calls.marks.fence);
         return socket;
       } catch (error) {

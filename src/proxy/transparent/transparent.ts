@@ -228,8 +228,8 @@ export function createTransparentPath(
           `the nftables or routing rules for IPv${family} are not in place: ${problem} (\`ringfence intercept\` installs them)`,
       );
       const noApp = health.up() === true ? undefined : await checkApp();
-      // Whatever blocks gossip often drops the self-test too. Omit that failure then, because reinstalling the rules
-      // would not help.
+      // A program that blocks gossip often drops the self-test too. Omit the self-test's failure then, because
+      // reinstalling the rules would not help.
       return { path: blockage === undefined ? why : [], app: [noApp, blockage].filter((one) => one !== undefined) };
     },
     async proveRules(gossipFamilies) {

@@ -1,6 +1,6 @@
 /**
- * Validates the values of a file against the schema. Accepted values stay unchanged. Rejected values are converted to
- * the schema's notation and validated again.
+ * Validates the values of a file against the schema. A value that the schema accepts is never modified. A value that it
+ * rejects may be in another notation, so it is converted (spelling.ts) and validated again.
  */
 import type * as z from 'zod';
 import { describeIssue, pathOf } from '../issues.ts';
@@ -11,7 +11,10 @@ import { valueAt } from './fields.ts';
 import { respell } from './spelling.ts';
 import { unknownKeyAdvice } from './unknown-keys.ts';
 
-/** One round converts the values, and a second converts the entries of any value that became a list. */
+/**
+ * The number of conversion rounds. The first converts the values, and the second converts the entries of any value that
+ * became a list.
+ */
 const RESPELL_ROUNDS = 2;
 
 /** Advice is computed for at most this many problems. Fewer than this are displayed. */
@@ -27,7 +30,7 @@ export function checkValues(values: unknown, written: unknown): ConfigFile | Pro
   }
 }
 
-/** Returns whether anything changed. */
+/** Converts each rejected value to the schema's notation, in place. Returns whether any value changed. */
 function respellAll(values: unknown, written: unknown, issues: readonly z.core.$ZodIssue[]): boolean {
   let changed = false;
   for (const path of issues.map(pathOf)) {

@@ -13,7 +13,10 @@ export interface Field {
   readonly properties?: Readonly<Record<string, Field>>;
 }
 
-/** Built on first use, because a file that already uses the schema's notation never needs it. */
+/**
+ * The JSON Schema of the whole file. It is built on first use, because a file that already uses the schema's notation
+ * never needs it.
+ */
 let root: Field | undefined;
 
 export function fieldAt(path: Path): Field {

@@ -10,8 +10,8 @@ import { fieldAt, isEndpoint } from './fields.ts';
 const TEXT_MAX_CHARACTERS = 4_096;
 
 /**
- * For these settings, an empty mapping allows every peer or fences every pod. An empty template result must therefore
- * not be converted to an empty mapping.
+ * The settings whose missing value is never converted to an empty mapping. For them, an empty mapping allows every peer
+ * or fences every pod, and a template that renders nothing must not have that effect.
  */
 const NEVER_IMPLIED: readonly unknown[] = ['admit', 'pods', 'gateway', 'encryption'];
 

@@ -8,7 +8,10 @@ import type { Fault, StreamSettings } from '../../../proxy/contract.ts';
 import type { FenceConfig } from '../resolve.ts';
 import { type LastGoodFiles, loadFiles, openWatchedFiles, sameContents, type WatchedFiles } from './watched-files.ts';
 
-/** A chain with a few intermediate certificates takes a few KiB, and a bundle of all public roots about 250 KiB. */
+/**
+ * The size limit of a certificate file. A chain with a few intermediate certificates takes a few KiB, and a bundle of
+ * all public roots about 250 KiB.
+ */
 const CERT_FILE_MAX_BYTES = 1024 * 1024;
 
 /** How long before a certificate expires the warning starts. */

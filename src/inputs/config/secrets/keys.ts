@@ -6,7 +6,7 @@ import type { Fault } from '../../../proxy/contract.ts';
 import { type KeyReadings, parseKeyFile } from './key-file.ts';
 import { type LastGoodFiles, loadFiles, openWatchedFiles, sameContents, type WatchedFiles } from './watched-files.ts';
 
-/** Far more than a full keyring in base64 with a comment for each key. */
+/** The size limit of a key file. It is far more than a full keyring in base64 with a comment for each key. */
 const KEY_FILE_MAX_BYTES = 64 * 1024;
 
 export interface GossipKeys extends Pick<WatchedFiles<unknown>, 'problem' | 'check' | 'stop'> {
@@ -14,11 +14,14 @@ export interface GossipKeys extends Pick<WatchedFiles<unknown>, 'problem' | 'che
   keyring(): Keyring | undefined;
   /** Returns the keyring's raw keys, primary key first, for the engine thread. Never log or display them. */
   bytes(): readonly Uint8Array[];
-  /** The number of keys in the files. The keyring is larger while a key has several readings (see key-file.ts). */
+  /**
+   * Returns the number of keys in the files. The keyring has more entries while a key's encoding is still ambiguous
+   * (key-file.ts).
+   */
   count(): number;
   /**
-   * Records that the app encrypts with the key at `position` in the current keyring, and drops the other readings of
-   * that key. If the keyring changes as a result, returns the new keyring and the key's index in it.
+   * Records that the app encrypts with the key at `position` in the current keyring, and drops the other possible
+   * decodings of that key. If the keyring changes as a result, returns the new keyring and the key's index in it.
    */
   confirm(position: number): { readonly keyring: Keyring; readonly key: number } | undefined;
   /** Starts watching the files. */
@@ -111,8 +114,8 @@ function parseKeyFiles(files: readonly string[], contents: readonly Uint8Array[]
 }
 
 /**
- * Returns each key's confirmed reading, or all of its readings if none is confirmed. The most likely reading of every
- * key comes first, because each attempt costs a decryption.
+ * Returns each key's confirmed decoding ("reading"), or all possible ones if none is confirmed. The most likely reading
+ * of every key comes first, because each attempt costs a decryption.
  */
 function readingsInUse(keys: readonly KeyReadings[], confirmed: readonly Uint8Array[]): readonly Uint8Array[] {
   const left = keys.map((readings) => {

@@ -13,8 +13,8 @@ export interface HoldChannel {
   /** Sends a command, and returns whether the rules acknowledged it. */
   give(order: number, number?: number): boolean;
   /**
-   * Sends a command about a member. Call it only after the rules have acknowledged another command: rules without the
-   * kernel fallback would redirect this one to the fence as gossip.
+   * Sends a command about a member. Call it only after the rules have acknowledged another command, because rules
+   * without the kernel fallback would mistake this datagram for gossip and redirect it to the fence.
    */
   giveAbout(order: number, address: string): boolean;
   /** Reads a number that is stored in the kernel. Returns 0 if it was never written. */
@@ -37,7 +37,8 @@ export function openHoldChannel(calls: Syscalls, port: number, families: readonl
   };
   try {
     const toRules = open(4, calls.marks.toRules);
-    // A member's address is routed to lo only for packets with this mark.
+    // Commands about a member are addressed to that member, so they need the `toFence` mark in order to be routed to
+    // lo.
     const aboutMembers = new Map(families.map((family) => [family, open(family, calls.marks.toFence)]));
     const renewal = encodeOrder(port, ORDER.renew);
     const isTaken = (fd: number, message: Buffer, to: Uint8Array): boolean =>

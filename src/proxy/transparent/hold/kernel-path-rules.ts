@@ -2,9 +2,10 @@
  * The kernel rules of the kernel path (docs/design/kernel-path.md). While the fence keeps the path open
  * (kernel-path.ts), connections between members bypass the fence.
  *
- * Each connection is verified by its own handshake: the peer's SYN or SYN-ACK must carry a DSCP mark, and the ring's
- * tag as its TCP window. The peer's rules add both only for their own members. A SYN is tagged only if it took the
- * sender's kernel path. So a connection that one fence dials or samples also goes through the other fence.
+ * Each connection is verified by its own handshake. The peer's SYN or SYN-ACK must carry a DSCP mark, and its TCP
+ * window must be the tag, a number derived from the ring's name (protocol/ring-tag.ts). The peer's rules add both only
+ * for their own members. A SYN is tagged only if it took the sender's kernel path. So a connection that one fence dials
+ * or samples also goes through the other fence.
  */
 import { kernelPathTagOf } from '../../../core/protocol/ring-tag.ts';
 import { ANY_DSCP, DSCP } from './mark-rules.ts';
@@ -55,7 +56,7 @@ export function kernelPathRules({ port, gossipPorts, ringTag }: HeldFence, sends
       `numgen inc mod ${SAMPLE_EVERY} 0 return`,
       ...FAMILIES.map(({ ip, v }) => `${ip} daddr @members${v}_${port} ${ip} daddr @tagged${v}_${port} ${pass}`),
     ]),
-    // Nothing adds or strips the label on this path, so the sender's app must use the same label mode as ours.
+    // Nothing adds or strips the label on this path, so either both apps must set the label themselves, or neither.
     chain(`kernel_in_${port}`, [
       ...fromMember(DSCP.plain, pathTag, () => `${FACT} @unlabelled_${port} ${pass}`),
       ...fromMember(DSCP.labelled, pathTag, () => `${FACT} != @unlabelled_${port} ${pass}`),
@@ -64,11 +65,11 @@ export function kernelPathRules({ port, gossipPorts, ringTag }: HeldFence, sends
       `${FACT} != @kernel_path_${port} ct mark != ${kernelPathMark(port)} return`,
       ...fromMember(ANY_DSCP, pathTag, (ip, v) => `update @tagged${v}_${port} { ${ip} saddr } return`),
       ...FAMILIES.map(({ ip, v }) => `delete @tagged${v}_${port} { ${ip} saddr }`),
-      // A member that has just closed its path still gets this last connection. A reset would delay gossip to it by a
-      // second each time the path closes.
+      // If a member has just closed its kernel path, let this last connection through. A reset would delay gossip to
+      // that member by a second each time its path closes.
       ...fromMember(ANY_DSCP, ringTag, () => 'return'),
-      // The address may have a new owner. The app never sees this SYN-ACK, so it retransmits its SYN, which then goes
-      // to the fence.
+      // The SYN-ACK does not identify a member, so the address may have been reassigned. The app never sees this
+      // SYN-ACK, so it retransmits its SYN, which then goes to the fence.
       `${isOnPath} reject with tcp reset`,
     ]),
     chain(`kernel_pass_${port}`, [

@@ -24,7 +24,7 @@ export interface KernelSync {
   forget(): void;
 }
 
-/** The command to send for each member's address. */
+/** The command to send to the kernel for each member, keyed by the member's address. */
 type Orders = ReadonlyMap<string, number>;
 
 /**
@@ -107,13 +107,14 @@ function factsOf(
   const { stage, sends, takes, wire, appLabel, takesAny, isLabelShared } = policy;
   const { whenDown, dscpMarks, opensAtObserve } = settings;
   const translates = stage !== 'observe' && (wireLabelMode(stage, wire) !== sends || appLabel !== undefined);
-  // If the fence adds or strips the label, frames that bypass it would arrive in the wrong label mode and be lost. So
-  // they wait for the fence instead, unless DSCP marks can signal the peers to omit the label.
+  // If the fence adds or strips the label, frames that bypass it would arrive with a missing or unexpected label and be
+  // lost. So they wait for the fence instead, unless DSCP marks can signal the peers to omit the label.
   const canPass = !translates || (sends === 'none' && dscpMarks);
   const holds = stage !== 'observe' && whenDown !== 'closed' && canPass;
   const sendsMarks = holds && dscpMarks;
   const lacksLabel = sendsMarks && sends === 'none';
-  // An app that verifies its own label rejects a new owner of a member's address without help from the fence.
+  // An app that verifies the label itself needs no fence to reject a foreign process that has taken over a member's
+  // address.
   const appRefuses = takes === 'own' && !takesAny && !isLabelShared;
   return [
     ['trusting', whenDown !== 'closed' && (whenDown !== undefined || appRefuses)],

@@ -23,8 +23,8 @@ export const STEADY_MS = 3_000;
 /** How often a fence that is running but keeps lagging reports an absence. */
 const REPORT_EVERY_MS = 10_000;
 /**
- * The kernel stores the time of the last renewal in whole seconds. So a shorter gap than this after a previous process
- * does not count as an absence.
+ * The shortest gap since a previous process's last renewal that counts as an absence. Shorter gaps cannot be measured,
+ * because the kernel stores the time of that renewal in whole seconds.
  */
 const NOTED_GAP_MS = 2_000;
 
@@ -53,7 +53,7 @@ export interface LeaseOptions {
   readonly settings: HoldSettings;
   readonly renewals: Renewals;
   now(): number;
-  /** The time of the last renewal is stored as wall clock time, because the next process reads it. */
+  /** Returns wall clock time, which is used to store the last renewal, because the next process reads that value. */
   wallNow(): number;
   rules(): FenceRules;
   /**

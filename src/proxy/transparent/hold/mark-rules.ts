@@ -2,15 +2,17 @@
  * The kernel rules that write and read the DSCP marks of the kernel fallback.
  *
  * Datagrams, SYNs and SYN-ACKs to members carry a DSCP mark. An address that has sent marks must keep sending them, so
- * the kernel can detect a new owner of the address without any lookup.
+ * the kernel can detect without any lookup that another process (a "new owner") has taken over the address.
  *
  * The marks also signal to the peers' kernels that a fence is down and its app cannot set the label. Those peers then
  * bypass their own fences, which would add the label, and talk to that member directly. Each peer's first datagram is
  * lost, or its first connection waits for the fence.
  *
- * While this fence is down, a member that has stopped sending marks is mistaken for a new owner. That includes a member
- * that stopped earlier but has sent this one nothing since, which can take 15 minutes in a quiet ring of 1,000. It also
- * includes a member that was lowered to `observe` and has received nothing from this one for a minute.
+ * While this fence is down, a member that has stopped sending marks is mistaken for a new owner. This also happens in
+ * two less obvious cases:
+ * - The member stopped earlier, but has sent nothing to this app since. In a quiet ring of 1,000 that can last 15
+ *   minutes.
+ * - The member was lowered to `observe`, and has received nothing from this app for a minute.
  */
 import { kernelPathTagOf } from '../../../core/protocol/ring-tag.ts';
 import { markText } from '../kernel/layout.ts';
@@ -35,7 +37,7 @@ import {
 export const DSCP = {
   /** Neither the sender's app nor its fence puts a label on the packet. */
   plain: '0x07',
-  /** The sender's fence puts the label on it, because the app cannot. */
+  /** The sender's fence adds the label to the packet, because the app cannot. */
   translated: '0x17',
   /** The sender's app sets the label itself. */
   labelled: '0x1f',
@@ -69,7 +71,7 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
         `${ip} dscp ${DSCP.away} ${note('update', 'away_peers')} return`,
         `${ip} dscp != ${DSCP.late} ${note('delete', 'away_peers')}`,
       ]),
-      // Either the address has a new owner, or its fence has stopped sending marks. Only a running fence can determine
+      // Either the address was reassigned, or its fence has stopped sending marks. Only a running fence can determine
       // which.
       chain(`unmarked${v}_${port}`, [
         note('delete', 'away_peers'),
@@ -95,8 +97,9 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
 }
 
 /**
- * A SYN-ACK announces the ring's tag, or the kernel path's tag while the path is open. A SYN announces the kernel
- * path's tag if it took that path.
+ * Returns the rules that write a tag, which identifies the ring, into the TCP window of a handshake
+ * (protocol/ring-tag.ts). A SYN-ACK gets the ring's tag, or the kernel path's tag while that path is open. A SYN gets
+ * the kernel path's tag if it took that path.
  */
 function tagRules(port: number, ringTag: number): readonly string[] {
   const announce = (tag: number) => `tcp window > ${tag} tcp window set ${tag}`;
@@ -107,7 +110,7 @@ function tagRules(port: number, ringTag: number): readonly string[] {
   ];
 }
 
-/** Returns the chains that put the DSCP marks and the tags on outbound packets. */
+/** Returns the chains that set the DSCP marks of outbound packets, and the TCP window that identifies the ring. */
 export function markingChains({ fences, uid, sendsDscp, marks }: HoldOptions): readonly string[] {
   if (!sendsDscp) return [];
   const ofFence = ({ port, ringTag }: HeldFence) =>

@@ -52,24 +52,24 @@ export const ORDER = {
   addMember: 2,
   removeMember: 3,
   /**
-   * For a member that no longer replies to pings by name. It is kept only if it has sent DSCP marks, which would reveal
-   * a new owner of its address. Acknowledged like `addMember`.
+   * Reports a member that no longer replies to pings with its name. The rules keep it only if it has sent DSCP marks,
+   * because missing marks then reveal a reassigned address. Acknowledged like `addMember`.
    */
   doubtMember: 4,
   /**
-   * These two commands write to the note `count` how many frames the rules have passed or dropped while the fence was
-   * down.
+   * These two commands store how many frames the rules have passed or dropped while the fence was down. The fence then
+   * reads the number from `count` (NOTES).
    */
   countPassed: 5,
   countDropped: 6,
-  /** Like `renew`, but also writes its number to the note `lastRenewal`, which saves a datagram. */
+  /** Like `renew`, but also stores the command's number as `lastRenewal` (NOTES), which saves a datagram. */
   renewAndNote: 7,
   /** Acknowledged like `renew`, but does not renew the lease. */
   testGreeted: 8,
   /** Opens the kernel path for KERNEL_PATH_MS. */
   openKernelPath: 9,
   closeKernelPath: 10,
-  /** Writes to the note `count` how many connections have taken the kernel path. */
+  /** Stores how many connections have taken the kernel path as `count` (NOTES). */
   countInKernel: 11,
 } as const;
 
@@ -93,8 +93,9 @@ export const FACTS = [
   /** DSCP marks are sent, the app sends no label, and the fence adds the label on the network. */
   'translating',
   /**
-   * The fence was lowered to `observe`. It sends DSCP marks only to members whose marks of the last minute show a
-   * higher stage, because their kernel fallback would otherwise treat it as a new owner of its address.
+   * The fence was lowered to `observe`. It sends DSCP marks only to members whose own marks showed a higher stage
+   * within the last minute. Without marks, their kernel fallback would assume that this member's address was
+   * reassigned.
    */
   'answeringMarks',
 ] as const;
@@ -108,8 +109,8 @@ export type Note = (typeof NOTES)[number];
 
 export const writeOrder = (note: Note): number => 20 + NOTES.indexOf(note);
 /**
- * This command is acknowledged only if the note and the command's number have a bit in common. A note is read with it,
- * one bit at a time.
+ * Returns the command with which a fence reads a note, one bit at a time. The rules acknowledge it only if the note and
+ * the command's number have a bit in common.
  */
 export const testOrder = (note: Note): number => 30 + NOTES.indexOf(note);
 

@@ -15,8 +15,8 @@ import {
 import { chain, FACT, FAMILIES, type Family, field, type HoldOptions, LASTING } from './rule-parts.ts';
 
 /**
- * A fence lacks the capability to read nft counters, so these chains count with `numgen` instead. It writes its value
- * into the mark of each packet that passes.
+ * Returns the chains that count packets. A fence lacks the capability to read nft counters, so they use `numgen`
+ * instead, and write the count into the mark of each packet that traverses them.
  */
 export function counterChains(port: number): readonly string[] {
   return ['passed', 'dropped', 'in_kernel'].map((name) =>

@@ -14,7 +14,7 @@ export interface HeldFence {
   readonly gossipPorts: string;
   /** Whether all traffic passes while the fence is down. */
   readonly failOpen: boolean;
-  /** The tag that SYN-ACKs to members announce (protocol/ring-tag.ts). */
+  /** The TCP window that SYN-ACKs to members announce, which identifies the ring (protocol/ring-tag.ts). */
   readonly ringTag?: number | undefined;
 }
 
@@ -43,15 +43,15 @@ export const MEMBER_TIMEOUT = '15m';
  */
 export const FACT = 'meta mark & 0';
 /**
- * The kernel path also requires the lease. Without the lease the kernel fallback must apply instead, because the peers
- * of a lagging fence depend on its DSCP marks.
+ * Returns the condition that the kernel path is open and the fence has its lease. Without the lease the kernel fallback
+ * must apply instead, because the peers of a lagging fence depend on the fallback's DSCP marks.
  */
 export const isKernelPathOpen = (port: number): string => `${FACT} @kernel_path_${port} ${FACT} @lease_${port}`;
 
 /**
- * Returns the options of a set whose entries expire. They specify no size, because the kernel would then reserve 2 MB
- * for each such set up front. Without a size the set grows as needed, up to the kernel's limit of 65,535 entries, which
- * is six times the number of addresses that a DNS response may list.
+ * Returns the options of a set whose entries expire. The options omit the size, because the kernel would otherwise
+ * reserve 2 MB for each such set up front. Without a size the set grows as needed, up to the kernel's limit of 65,535
+ * entries, which is six times the number of addresses that a DNS response may list.
  */
 export function expiring(timeout: string): string {
   return `timeout ${timeout}; gc-interval 1m;`;

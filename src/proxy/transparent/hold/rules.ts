@@ -206,7 +206,8 @@ function fallbackChains(fence: HeldFence, sendsDscp: boolean): readonly string[]
 function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): readonly string[] {
   const is = (fact: string) => `${FACT} @${fact}_${port}`;
   const both = (rules: (family: Family) => readonly string[]) => FAMILIES.flatMap(rules);
-  // Without DSCP marks the peers would not learn that the app's frames arrive unlabelled.
+  // If the fence adds the label and DSCP marks are unavailable, do not bypass the fence: the peers would not learn that
+  // the app's frames now arrive unlabelled.
   const unlessCutOff = sendsDscp ? [] : [`${is('translating')} return`];
   const everybody = `${failOpen ? '' : `${is('observing')} `}goto held_${port}`;
   return [
@@ -300,5 +301,5 @@ function noSocketChains(port: number): readonly string[] {
   ];
 }
 
-/** The first byte of a labelled packet. */
+/** The first byte of every labelled packet (memberlist's message type for a label header). */
 const LABEL_TYPE = 244;

@@ -17,8 +17,8 @@ export const DELIVERY_TEST_MS = 1_000;
 /** How many members are tested at once if the test fails for the member that passed last. */
 export const TESTED_MAX = 8;
 /**
- * A test datagram arrives immediately or not at all. It is retried, because a full conntrack table drops individual
- * datagrams.
+ * How many times a test datagram is sent. It arrives immediately or not at all, but a full conntrack table drops
+ * individual datagrams.
  */
 const TRIES_MAX = 10;
 const RETRY_MS = 20;

@@ -26,9 +26,9 @@ function firstRival(rules: readonly IpRule[]): IpRule | undefined {
 
 /**
  * Returns the preference that puts Ringfence's routing rule before all competing rules, or undefined if it is already
- * ahead of them. It is the highest such number, because a rule that is added without a preference (as wg-quick does)
- * gets the number just below the lowest one in use. There must be free numbers below Ringfence's rule for those rules
- * to keep their order.
+ * ahead of them. It returns the highest such number, to leave lower numbers free. A rule that is added later without a
+ * preference (as wg-quick does) gets the number just below the lowest one in use, and such rules keep their order only
+ * while free numbers remain.
  */
 export function preferenceToTake(rules: readonly IpRule[]): number | undefined {
   const rival = firstRival(rules)?.priority ?? MAIN_PREFERENCE;
@@ -57,8 +57,8 @@ export function findRoutingClash(
 }
 
 /**
- * With br_netfilter, tproxy has no effect on packets from a bridge. `uplinks` are the interfaces that lead to the
- * members: those with a default route, or with an address in `admit.cidrs`.
+ * Checks for br_netfilter, which makes tproxy ineffective for packets from a bridge. `uplinks` are the interfaces that
+ * lead to the members: those with a default route, or with an address in `admit.cidrs`.
  */
 export function findBridgeClash(family: FamilyFlag, uplinks: readonly string[]): string | undefined {
   const sysctl = `net.bridge.bridge-nf-call-${family === '-4' ? 'iptables' : 'ip6tables'}`;
@@ -86,8 +86,8 @@ const DROPS_UNLESS_FROM_VPN = [
 ];
 
 /**
- * The fence delivers a peer's packets to the app over lo, and a VPN's firewall drops them as spoofed. `mayCarryRing`
- * returns whether an interface may carry gossip.
+ * Checks for a VPN's anti-spoofing rule. The fence delivers a peer's packets to the app over lo, and such a rule drops
+ * them as spoofed. `mayCarryRing` returns whether an interface may carry gossip.
  */
 export function findVpnClash(rulesets: readonly string[], mayCarryRing: (name: string) => boolean): string | undefined {
   for (const rule of rulesets.flatMap((text) => text.split('\n')).map((line) => line.trim())) {
@@ -109,7 +109,10 @@ const SAVES_EVERY_MARK = [
   /^-A (PREROUTING|INPUT|OUTPUT|POSTROUTING) (-p tcp )?-j CONNMARK --save-mark --nfmask 0xffffffff --ctmask 0xffffffff$/,
 ];
 
-/** `rulesets` are the listings of nftables and of legacy iptables, without comments. */
+/**
+ * Checks for another program's rule that uses Ringfence's marks or overwrites the connection mark. `rulesets` are the
+ * listings of nftables and of legacy iptables, without comments.
+ */
 export function findMarkClash(rulesets: readonly string[]): string | undefined {
   let [table, chain, isHooked] = ['', '', true];
   for (const line of rulesets.flatMap((text) => text.split('\n'))) {

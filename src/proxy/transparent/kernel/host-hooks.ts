@@ -21,7 +21,7 @@ export interface HostFence extends Ports {
  */
 const QUOTED_PORT_AT = { icmp: 8 * (8 + 20 + 2), icmpv6: 8 * (8 + 40 + 2) } as const;
 
-/** `uid` is the fence's uid. */
+/** Returns the base chains for a host. `uid` is the fence's uid. */
 export function hostHooks(fences: readonly HostFence[], uid: number, hold: HoldRules): string {
   const { toFence, asPeer, fence } = markTexts(HOST_LAYOUT.marks);
   const own = ownPorts(fences);

@@ -128,7 +128,7 @@ export async function leaveOnlyWatch(fences: readonly FencePorts[], place: Rules
   await run(place, 'nft', ['-f', '-'], renderWatchOnly(fences, podAddresses(state, POD_LAYOUT)));
 }
 
-/** A host's rules need no list of its addresses. */
+/** Returns the pod's own addresses. On a host it returns none, because a host's rules do not need them. */
 function podAddresses({ routing }: HostState, layout: Layout): readonly string[] {
   return layout === HOST_LAYOUT ? [] : routing.flatMap(({ localAddresses }) => localAddresses);
 }
@@ -254,7 +254,7 @@ interface Routing {
   /** The routes in Ringfence's routing table. */
   readonly routes: readonly IpRoute[];
   readonly ownRules: readonly IpRule[];
-  /** Earlier releases gave a pod's route no metric, so there may be two. */
+  /** Ringfence's own routes. There may be two, because earlier releases gave a pod's route no metric. */
   readonly ownRoutes: readonly IpRoute[];
   /** The interfaces of the default routes. */
   readonly uplinks: readonly string[];

@@ -94,8 +94,8 @@ function outboundUdpChain(options: Interception): string {
   const { fences, uid, hold } = options;
   const marks = marksOf(options);
   return chain('out_udp', [
-    // On kernels before 6.9, a reassembled datagram from the fence's raw socket has no owner, so it is recognised by
-    // its mark.
+    // On kernels before 6.9, a reassembled datagram from the fence's raw socket has no uid, so it is recognised by its
+    // mark.
     `meta mark ${marks.fence} return`,
     ...hold.orders,
     `meta skuid ${uid} return`,
@@ -107,8 +107,8 @@ function outboundUdpChain(options: Interception): string {
 }
 
 /**
- * Segments in TIME_WAIT and LAST-ACK have no owner, so the fence's connections are also recognised by their conntrack
- * marks.
+ * Returns the chain for outbound TCP. Segments in TIME_WAIT and LAST-ACK have no uid, so it also recognises the fence's
+ * connections by their conntrack marks.
  */
 function outboundTcpChain(options: Interception): string {
   const { fences, uid, marksSockets, hold } = options;
@@ -140,8 +140,8 @@ function outboundTcpChain(options: Interception): string {
 }
 
 /**
- * tproxy finds the fence's socket: that of an established connection, or else its listener. The rules after tproxy
- * apply if there is none.
+ * Returns the chain that delivers packets to one fence. tproxy finds the fence's socket: that of an established
+ * connection, or else its listener. The rules after tproxy apply if there is no such socket.
  */
 function fenceChain({ fences, hold }: Interception, fence: InterceptedFence): string {
   const { port, proxyPort } = fence;

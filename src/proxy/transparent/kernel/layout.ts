@@ -12,25 +12,25 @@
  * out unfiltered.
  */
 export interface Marks {
-  /** The packet must go to the fence. It is routed to lo, where tproxy picks it up. */
+  /** The mark of a packet that must go to the fence. Such a packet is routed to lo, where tproxy picks it up. */
   readonly toFence: number;
-  /** The fence's own connection to the app, from the peer's address. */
+  /** The mark of the connections that the fence opens to the app from a peer's address. */
   readonly asPeer: number;
   /**
-   * The fence's own datagrams, and everything else that a gateway sends. It is `asPeer` + 1, because the rules match
-   * both as a range.
+   * The mark of the fence's own datagrams, and of everything else that a gateway sends. It must be `asPeer` + 1,
+   * because the rules match both as a range.
    */
   readonly fence: number;
   /**
-   * Commands to the kernel fallback that are not about a member (hold/messages.ts). Rules without the fallback do not
-   * redirect datagrams with this mark to the fence.
+   * The mark of the fence's commands to the kernel fallback, except those about a member (hold/messages.ts). Rules
+   * without the fallback do not redirect datagrams with this mark to the fence.
    */
   readonly toRules: number;
 }
 
 export interface Layout {
   readonly marks: Marks;
-  /** The routing table that leads to lo. */
+  /** The number of the routing table that routes packets to lo. */
   readonly table: number;
   /** The `protocol` of the routing rule and the route. In a pod it distinguishes them from those of other programs. */
   readonly protocol: number;
@@ -49,8 +49,9 @@ export const POD_LAYOUT: Layout = {
 export const UNKNOWN_ADDRESS_MARK = 0x7275_0000;
 
 /**
- * Hand-written rules often use mark 0x1 and table 100, so a host avoids them. The marks also avoid the bits of Cilium
- * (0xf00, 0x80), kube-proxy (0xc000), Tailscale (0xff0000) and Calico (0xffff0000), and wg-quick's mark 51820.
+ * The layout on a host. It avoids mark 0x1 and table 100, which hand-written rules often use. The marks also avoid the
+ * bits of Cilium (0xf00, 0x80), kube-proxy (0xc000), Tailscale (0xff0000) and Calico (0xffff0000), and wg-quick's mark
+ * 51820.
  *
  * Protocol 2 means "kernel". When systemd-networkd restarts, it deletes the routing rules and routes of any other
  * protocol.

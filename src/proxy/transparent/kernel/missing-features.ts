@@ -42,7 +42,10 @@ function modulesFor(rules: string): readonly string[] {
   return MODULES.filter(([word]) => word.test(rules)).map(([, name]) => name);
 }
 
-/** A failed rule may need several modules. If one of them is known to be missing, the others are not blamed for it. */
+/**
+ * Returns the kernel modules to report as missing. A failed rule may need several modules. If one of them is known to
+ * be missing, the others are not reported.
+ */
 function modulesToBlame(refusedRules: readonly string[]): readonly string[] {
   const needs = refusedRules.map(modulesFor);
   const certain = needs.filter((modules) => modules.length === 1).flat();

@@ -44,8 +44,8 @@ function isInboundGossip(fences: readonly Ports[]): readonly string[] {
 }
 
 /**
- * Only TCP needs connection tracking. For UDP it would cost a tenth of a datagram's processing time, and a table entry
- * for each peer.
+ * Returns rules that exempt UDP gossip from connection tracking, which only TCP needs. For UDP it would cost a tenth of
+ * a datagram's processing time, and a table entry for each peer.
  */
 function untracked(sourcePorts: string, destinationPorts: string): readonly string[] {
   return [`udp dport ${destinationPorts} notrack accept`, `udp sport ${sourcePorts} notrack accept`];
@@ -55,8 +55,8 @@ function inboundHooks({ fences, marksSockets, isTrial }: PodHookOptions): readon
   const own = ownPorts(fences);
   const toFence = markText(POD_LAYOUT.marks.toFence);
   const trialLimit = isTrial ? ['iif != "lo" return'] : [];
-  // Only a gateway's rule test (proof.ts) dials the app from the proxy port. A reply that the rules failed to mark must
-  // not reach that test.
+  // Only a gateway's rule test (proof.ts) dials the app from the proxy port. Drop a reply that the rules failed to
+  // mark, because otherwise the test would pass with broken rules.
   const proxyPorts = portSet(fences.map(({ proxyPort }) => proxyPort));
   const unmarkedAnswers = marksSockets ? [`tcp sport ${own} tcp dport ${proxyPorts} drop`] : [];
   return [
@@ -104,9 +104,10 @@ function leavingHook(hold: HoldRules): string {
 }
 
 /**
- * Drops gossip that is about to reach the app although `from_network` did not recognise its destination. That includes
- * broadcast and multicast. For a new unicast address the packet is dropped unless the stage is `observe`, even while
- * the fence is down with `whenDown: open`. If it is a SYN, the connection takes a second longer.
+ * Drops gossip that is about to reach the app unfiltered, because `from_network` did not recognise its destination
+ * address. That includes broadcast and multicast. A packet for a new unicast address passes only at `observe`. At other
+ * stages it is dropped, even while the fence is down with `whenDown: open`. If it is a SYN, the connection takes a
+ * second longer.
  *
  * The rules cannot distinguish a new address from an IPv6 anycast address, or from a subnet's broadcast address in a
  * unicast frame. After one such packet they treat that address as the pod's own, so the fence filters its traffic.

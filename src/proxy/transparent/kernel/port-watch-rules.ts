@@ -21,8 +21,9 @@ export const QUESTION = { isTaken: 'rf:taken', isFree: 'rf:free?', hasExited: 'r
 /** The interval between probes. */
 export const PROBE_EVERY_MS = 5_000;
 /**
- * Probes miss a rule that matches on the app's user or on an interface. In that case only real gossip reveals the
- * interception, so the result must last from one push/pull to the next.
+ * How long the port counts as intercepted after another program has intercepted real gossip. Probes miss a rule that
+ * matches on the app's user or on an interface. Only real gossip reveals such a rule, so the result must last from one
+ * push/pull to the next.
  */
 const GOSSIP_TIMEOUT = '5m';
 
@@ -34,8 +35,8 @@ export const IS_TAKEN = [`${FACT} @probe_taken`, `${FACT} @gossip_taken`] as con
 const AFTER_NAT = 'ct status dnat jump after_nat';
 
 /**
- * Only tproxy assigns a socket to a probe before it is routed, and only a packet with a socket has a uid. Unlike
- * `socket`, this test needs no kernel module.
+ * The condition that tproxy has intercepted a probe. Only tproxy assigns a socket to a probe before it is routed, and
+ * only a packet with a socket has a uid. Unlike the `socket` expression, this test needs no kernel module.
  */
 const HAS_SOCKET = 'meta skuid >= 0';
 
@@ -45,7 +46,10 @@ export const PORT_WATCH_SETS = [
   set('probe_exited', 'mark', expiring('1m')),
 ].join('');
 
-/** On a host only probes count, because other programs there may use the same port numbers. */
+/**
+ * Returns the chains that detect interception. On a host they examine only probes, not real gossip, because other
+ * programs there may use the same port numbers.
+ */
 export function portWatchChains(fences: readonly Ports[], isHost: boolean): string {
   const asks = (question: string) => `${field(0, 8)} 0x${Buffer.from(question).toString('hex')}`;
   const isFree = `${FACT} != @probe_taken ${FACT} != @gossip_taken`;

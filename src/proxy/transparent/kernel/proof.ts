@@ -20,8 +20,8 @@ import { LOOPBACK, mtuOf, TEST_ADDRESSES } from './self-test.ts';
 import { IPPROTO_TCP, sendSynProbe } from './syn-probe.ts';
 
 /**
- * Replies arrive immediately, unless the kernel defers its work. The timeout is a number of polls, so that time in
- * which the process gets no CPU does not count.
+ * How many times the test polls for replies. They arrive immediately, unless the kernel defers its work. Counting polls
+ * instead of time excludes periods in which the process gets no CPU.
  */
 const POLLS_MAX = 15;
 const POLL_MS = 20;
@@ -33,8 +33,8 @@ const PEERS_MAX = 4;
 
 export interface ProofOptions extends Pick<TransparentOptions, 'port' | 'proxyPort' | 'tcpSource'> {
   /**
-   * The system calls for the pod's network namespace. They are used to open sockets only before `proveRules` returns
-   * its promise.
+   * The system calls for the pod's network namespace. `proveRules` opens all of its sockets with them synchronously,
+   * before it returns its promise.
    */
   readonly calls: Syscalls;
   /** The families that the fence listens on. */

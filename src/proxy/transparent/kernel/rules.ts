@@ -32,7 +32,7 @@ export interface FencePorts extends Ports {
    * `observe`.
    */
   readonly isObserving?: boolean;
-  /** The tag that SYN-ACKs to members announce (protocol/ring-tag.ts). */
+  /** The TCP window that SYN-ACKs to members announce, which identifies the ring (protocol/ring-tag.ts). */
   readonly ringTag?: number | undefined;
   /** On a host, the user id of the app. Either all fences of a namespace have one, or none has. */
   readonly appUid?: number | undefined;
@@ -55,8 +55,8 @@ export interface InterceptOptions {
    */
   readonly marksSockets?: boolean;
   /**
-   * The part to omit, for a kernel that does not support all of the kernel fallback: the DSCP marks, or the whole
-   * fallback.
+   * What to omit on a kernel that does not support all of the kernel fallback: `marks` omits the DSCP marks, and `hold`
+   * omits the whole fallback.
    */
   readonly without?: 'marks' | 'hold';
   /**
@@ -185,8 +185,8 @@ export function renderTables(options: InterceptOptions, podAddresses: readonly s
 }
 
 /**
- * Returns a no-op rule whose comment identifies exactly this rule set. Identical rules with the kernel fallback are not
- * reinstalled, because that would empty their sets.
+ * Returns a no-op rule whose comment identifies exactly this rule set. The installer uses it to skip reinstalling
+ * identical rules, because that would empty the kernel fallback's sets.
  */
 export function signatureOf(options: InterceptOptions): string {
   const settings = options.fences.map(({ whenDown }) => whenDown);

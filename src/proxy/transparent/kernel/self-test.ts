@@ -24,8 +24,8 @@ const MARK = new TextEncoder().encode('selftest');
 /** This many leading bytes of a nonce are the same in all tests of one fence. */
 const FENCE_BYTES = 16;
 /**
- * How many of another process's test datagrams are resent between two tests of this process. There is a limit because
- * the other process may have exited.
+ * The limit on how many test datagrams of another process this process resends between two of its own tests. Without a
+ * limit they would circulate forever if the other process has exited.
  */
 export const RESENDS_MAX = 64;
 

@@ -27,7 +27,7 @@ const scratch = Buffer.alloc(64);
 
 export interface Syn {
   readonly family: Family;
-  /** Both have 16 bytes (protocol/address.ts). */
+  /** The source and destination addresses, 16 bytes each (protocol/address.ts). */
   readonly from: Uint8Array;
   readonly to: Uint8Array;
   readonly sourcePort: number;
@@ -38,7 +38,7 @@ export interface Syn {
 /** A SYN from an address of this network namespace to the same address. */
 export interface SynProbe {
   readonly family: Family;
-  /** 16 bytes (protocol/address.ts). */
+  /** The address, as 16 bytes (protocol/address.ts). */
   readonly address: Uint8Array;
   readonly sourcePort: number;
   readonly port: number;

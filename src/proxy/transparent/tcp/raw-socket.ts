@@ -55,12 +55,15 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   #paused: boolean;
   /** Whether there may be data to read. */
   #readable: boolean;
-  /** Whether epoll has reported an end or an error. It reports that only once. */
+  /**
+   * Whether epoll has reported the end of the stream or an error. This is remembered because epoll reports it only
+   * once.
+   */
   #endNear = false;
   #isDeferred = false;
   /**
-   * The work that `later` has to do, besides closing a destroyed socket: the first write of a dialling socket, and a
-   * read.
+   * These two flags record the work that `later` has to do: the first write of a dialling socket, and a read. `later`
+   * also closes a destroyed socket.
    */
   #firstWrites: boolean;
   #reads = false;
@@ -296,8 +299,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
       const moved = calls.splice(pipe.readFd, to.fd, length);
       if (moved > 0) onMoved(moved);
       if (moved === length) continue;
-      // All sockets share the pipe, so it must be left empty. The next write will hit the same error or full buffer
-      // again.
+      // Read the rest out of the pipe, because all sockets share it. Writing that rest normally then hits the same
+      // error or full buffer as the splice did.
       const rest = Buffer.allocUnsafeSlow(length - Math.max(0, moved));
       calls.read(pipe.readFd, rest);
       this.owner?.onData(this, rest);
@@ -318,16 +321,16 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   }
 
   /**
-   * Disables Nagle's algorithm at the second write. It only delays a write that follows another, and most sockets write
-   * at most once.
+   * Disables Nagle's algorithm at the second write. The algorithm never delays a first write, and most sockets write at
+   * most once, so this usually saves a system call.
    */
   #countWrite(): void {
     if (++this.#writes === 2) this.#io.calls.setInt(this.fd, SOL_TCP, TCP_NODELAY, 1);
   }
 
   /**
-   * `length` is the result of recv: 0 at the end of the stream, or -1 on the error `code` or if there is nothing to
-   * read yet.
+   * Handles a read that returned no data. `length` is the result of recv: 0 at the end of the stream, or -1 on the
+   * error `code` or if there is nothing to read yet.
    */
   #endRead(length: number, code: string | undefined): void {
     this.#readable = false;

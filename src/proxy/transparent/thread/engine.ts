@@ -42,8 +42,8 @@ export function createLinuxEngine(): LinuxEngine {
   const copyPods = (pods: PodDirectory, to: EngineThread): void => {
     copying?.stop();
     to.post({ type: 'pods', changes: { changed: [...pods.all()], forgotten: [] } });
-    // Defer the message with a microtask. The fences also watch the pods, and their exceptions for a new pod must reach
-    // the thread before the pod does.
+    // Defer the message with a microtask. The fences also watch the pods, and their quarantine exemptions for a new pod
+    // must reach the thread before the pod does.
     copying = { to, stop: pods.watch((changes) => queueMicrotask(() => to.post({ type: 'pods', changes }))) };
   };
 
@@ -189,9 +189,9 @@ export class EngineFence {
   }
 
   /**
-   * Tests the kernel rules: a test datagram of each family must come back. Only the engine thread can determine that
-   * one did not, so this waits as long as that thread gets no CPU, and never resolves once the fence is closed.
-   * Concurrent calls share one test.
+   * Tests the kernel rules: a test datagram of each family must come back. Only the engine thread can determine that a
+   * datagram was lost. So this promise stays pending while that thread gets no CPU, and never resolves once the fence
+   * is closed. Concurrent calls share one test.
    */
   selfTest(families: readonly Family[]): Promise<RuleProblems> {
     this.#testing ??= this.#test(families).finally(() => {

@@ -35,7 +35,10 @@ export interface FenceStart
   /** The settings for streams. Undefined if the main thread handles them. */
   readonly streams: StreamSettings | undefined;
   readonly families: readonly Family[];
-  /** FenceContext.now() minus monotonicMs(). The offset is the same in every thread. */
+  /**
+   * The offset from which the engine thread recreates the fence's clock: FenceContext.now() minus monotonicMs(). It is
+   * the same in every thread.
+   */
   readonly clockOffsetMs: number;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Briefly delays a burst of reports to the main thread. At the start of a flood the main thread would spend as much CPU
- * on them as the engine thread needs to clear its backlog, and a fence often has only one core for both.
+ * Briefly delays a burst of rejection reports to the main thread. At the start of a flood, handling them would cost the
+ * main thread as much CPU as the engine thread needs to clear its backlog, and both threads often share one core.
  */
 import type { Timer, Timers } from '../../timers.ts';
 

@@ -62,7 +62,8 @@ class EngineWorker {
     this.#readMessages();
     while (!this.#stopped) {
       loop.turn(this.#waitMs());
-      // Polling for messages costs as much as handling a datagram, and a turn may handle only one datagram.
+      // Poll for messages only after a wake-up or when the status is due. A poll costs as much as handling a datagram,
+      // and a turn may handle only one datagram.
       const isDue = loop.now() - this.#publishedMs >= PUBLISH_MS;
       if (isDue || this.#woken) this.#readMessages();
       if (isDue) this.#publish(loop.now());
@@ -122,7 +123,7 @@ class EngineWorker {
     switch (message.type) {
       case 'rules':
         fence.takeRules(message.rules);
-        // A draining fence resends its rules in order to get current counts.
+        // Publish the counts now, because a draining fence resends its rules in order to get current counts.
         sockets.publish();
         fence.post({ type: 'rules', revision: message.revision });
         break;

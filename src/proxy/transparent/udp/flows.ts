@@ -17,8 +17,8 @@ import { createFlowHeaders, type FlowHeaders } from './headers.ts';
  */
 const FLOWS_MAX = 4_096;
 /**
- * The revision of a flow whose direction is uncertain. Such a flow is not cached, so the direction is determined again
- * for the next datagram.
+ * The value of Flow.revision for a flow whose direction is uncertain. Such a flow is not cached, so the direction is
+ * determined again for the next datagram.
  */
 const UNCLEAR = -1;
 

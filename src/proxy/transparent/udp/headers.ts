@@ -55,16 +55,17 @@ const ADDRESS_WORDS = new Int32Array(8);
 const ADDRESSES = new DataView(ADDRESS_WORDS.buffer);
 
 const BARE_ID = 1;
-/** Makes the kernel choose an identification for each packet. */
+/** The IPv4 identification value that makes the kernel choose a real one for each packet. */
 const KERNELS_ID = 0;
 
 /**
- * `source` and `destination` have 16 bytes each, and the same family. `stays` means that the datagrams are delivered
- * over this host's lo, and that the kernel verified them on arrival. Over IPv4 they then need no checksum (RFC 768),
- * and no unique identification because they are never fragmented (RFC 6864).
+ * Precomputes the header fields of a flow. `source` and `destination` have 16 bytes each, and the same family. `stays`
+ * means that the datagrams are delivered over this host's lo, and that the kernel verified them on arrival. Over IPv4
+ * they then need no checksum (RFC 768), and no unique identification because they are never fragmented (RFC 6864).
  *
- * Datagrams above MTU_EVERYWHERE keep both. The kernel may send them elsewhere after all (DNAT, or an address that has
- * just moved) and fragment them, and without a checksum, fragments of different datagrams could be joined undetected.
+ * Datagrams above MTU_EVERYWHERE always get a checksum and an identification. The kernel may send them elsewhere after
+ * all (DNAT, or an address that has just moved) and fragment them. Without a checksum, fragments of different datagrams
+ * could be joined undetected.
  */
 export function createFlowHeaders(
   source: Uint8Array,

@@ -134,7 +134,7 @@ type Sender = Pick<PacketSender, 'send' | 'flush' | 'exceededMtu'>;
 export class PacketPath implements SenderEvents {
   readonly #context: FenceContext;
   readonly #options: PacketPathOptions;
-  /** In network byte order, as in a sockaddr. */
+  /** The proxy port in network byte order, as in a sockaddr. */
   readonly #proxyPort: number;
   readonly #flows: Flows;
   readonly #queued: QueuedDatagram;
@@ -164,9 +164,9 @@ export class PacketPath implements SenderEvents {
   }
 
   /**
-   * A member piggybacks broadcasts on its reply to the fence's own ping. That reply does not go to the app's port, so
-   * the app never receives the broadcasts. It uses the `beside` gate, so that inspection does not treat them as known
-   * to the app.
+   * Returns the gate for a flow. Inbound datagrams that are not addressed to the app's port use the `beside` gate. They
+   * are replies to the fence's own pings, on which members piggyback broadcasts. The app never receives those
+   * broadcasts, so inspection must not treat them as known to the app.
    */
   #gateOf({ inbound, to }: Flow): PacketGate {
     if (!inbound) return this.#gates.outbound;

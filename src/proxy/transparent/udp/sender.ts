@@ -49,7 +49,10 @@ export class PacketSender implements SendFailures {
   readonly #flows: Flow[] = [];
   readonly #bytes = new Int32Array(BATCH_SIZE);
 
-  /** Throws a SystemError (EPERM without CAP_NET_RAW), or a StartError where the kernel refuses the mark. */
+  /**
+   * Opens the raw socket. Throws a SystemError (EPERM without CAP_NET_RAW), or a StartError if the kernel refuses to
+   * set the socket's mark.
+   */
   constructor(calls: Syscalls, family: Family, batches: DatagramBatches, events: SenderEvents) {
     this.#calls = calls;
     this.#family = family;
