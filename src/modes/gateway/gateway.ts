@@ -108,7 +108,7 @@ export function createGateway(options: GatewayOptions): Gateway {
   let cancel = () => {};
 
   const all = () => [...reconcilers.values()];
-  const node: SharedNodeState = {
+  const shared: SharedNodeState = {
     opening: 0,
     isStopped: false,
     isRetired: false,
@@ -116,14 +116,14 @@ export function createGateway(options: GatewayOptions): Gateway {
     isInUse: (file) => leftovers?.has(file) || all().some((reconciler) => reconciler.usesNetns(file)),
     isRingNew: (ring) => isFencedFromStartByRing.get(ring) === true,
     reconcileAll() {
-      if (!node.isStopped) for (const reconciler of reconcilers.values()) void reconciler.reconcile();
+      if (!shared.isStopped) for (const reconciler of reconcilers.values()) void reconciler.reconcile();
     },
   };
 
   /** Plans the pods of all nodes, and passes the members of each ring on to the pod lists and the pod index. */
-  const plan = (cluster: ClusterSnapshot) => {
-    const { pods, annotations, otherGateways, ringNames } = cluster;
-    const specOf = createSpecLookup(cluster);
+  const planAllPods = (snapshot: ClusterSnapshot) => {
+    const { pods, annotations, otherGateways, ringNames } = snapshot;
+    const specOf = createSpecLookup(snapshot);
     const specsOf = memoize(({ rings = [] }: PodPlan) => JSON.stringify(rings.map(({ cluster }) => specOf(cluster))));
     const specs = { specOf, specsOf, ringLimits: new RingLimits(byRing.all, ringNames) };
     // A ring's stage may have changed since the last planning pass.
@@ -159,34 +159,34 @@ export function createGateway(options: GatewayOptions): Gateway {
       } else isFencedFromStartByRing.set(ring, isFencedFromStart(members, isFencedFromStartByRing.get(ring) === true));
     }
     joinTargets.apply(changes);
-    options.podLists.take(byRing.all, findRingServices(cluster.services ?? [], joinTargets.all));
-    options.podIndex?.update(changes, cluster.slices);
+    options.podLists.take(byRing.all, findRingServices(snapshot.services ?? [], joinTargets.all));
+    options.podIndex?.update(changes, snapshot.slices);
   };
 
   /** Reads the current inputs, updates the plans, and starts applying them to the local pods. */
   const reconcile = () => {
     isReconcileQueued = false;
-    const cluster = options.cluster();
+    const snapshot = options.cluster();
     // Wait for the complete list of pods. A fence that knew only part of its ring would cut off the rest.
-    if (node.isStopped || cluster === undefined) return;
-    plan(cluster);
+    if (shared.isStopped || snapshot === undefined) return;
+    planAllPods(snapshot);
     const localMembers = new Map(
       selected.filter(({ pod }) => pod.node === options.node).map((one) => [one.pod.uid, one]),
     );
     options.addresses.pollFor([...localMembers.values()].flatMap(({ pod }) => (isMissingAddress(pod) ? pod.uid : [])));
     for (const [uid, reconciler] of reconcilers) if (!localMembers.has(uid)) reconciler.clearPlan();
     for (const [uid, one] of localMembers) {
-      const reconciler = reconcilers.get(uid) ?? new PodReconciler(options, node, () => reconcilers.delete(uid));
+      const reconciler = reconcilers.get(uid) ?? new PodReconciler(options, shared, () => reconcilers.delete(uid));
       reconcilers.set(uid, reconciler);
       reconciler.setPlan(one);
     }
     if (options.previousPods !== undefined)
       leftovers ??= removeLeftovers(options.previousPods, all().map(netnsToGuard), options);
-    node.reconcileAll();
+    shared.reconcileAll();
   };
 
   const refresh = () => {
-    if (isReconcileQueued || node.isStopped) return;
+    if (isReconcileQueued || shared.isStopped) return;
     isReconcileQueued = true;
     // Changes arrive in bursts, so they are handled together.
     queueMicrotask(reconcile);
@@ -207,7 +207,7 @@ export function createGateway(options: GatewayOptions): Gateway {
         : [];
     });
     openPorts.check(fenced, clock.now());
-    node.reconcileAll();
+    shared.reconcileAll();
   };
 
   return {
@@ -217,13 +217,13 @@ export function createGateway(options: GatewayOptions): Gateway {
     refresh,
     start: tick,
     async stop() {
-      node.isStopped = true;
+      shared.isStopped = true;
       cancel();
       await Promise.all(all().map((reconciler) => reconciler.close(true)));
     },
     async retire() {
-      node.isStopped = true;
-      node.isRetired = true;
+      shared.isStopped = true;
+      shared.isRetired = true;
       // Forget how the rings were named, so that a later installation discovers them from scratch.
       appNamings.update(new Map(), advanced, options.settings());
       cancel();

@@ -21,10 +21,10 @@ export function netnsPathOf(
   namespaces: Pick<NetworkNamespaces, 'find' | 'has'>,
 ): string | undefined {
   if (finished) return undefined;
-  const kept = current !== undefined && namespaces.has(current.file) ? current.file : undefined;
+  const existing = current !== undefined && namespaces.has(current.file) ? current.file : undefined;
   // The address of a terminating pod may already belong to a newer pod.
-  const isUnchanged = kept !== undefined && (leaving || addresses.join() === current?.addresses);
-  return isUnchanged ? kept : (namespaces.find(addresses) ?? kept);
+  const isUnchanged = existing !== undefined && (leaving || addresses.join() === current?.addresses);
+  return isUnchanged ? existing : (namespaces.find(addresses) ?? existing);
 }
 
 /**

@@ -134,25 +134,30 @@ export function planPod(
   };
   if (pod.finished) return skip('has finished', false, []);
   const annotations = parseAnnotations(pod.annotations, namespaceAnnotations);
-  const { wanted, suspendedRings } = wantedRings(known, annotations, gateway);
+  const { candidateRings, suspendedRings } = wantedRings(known, annotations, gateway);
   const suspended = suspendedRings.length > 0 && { suspendedRings };
   if (origin.whySkipped !== undefined) return { ...skip(origin.whySkipped, false, []), ...suspended };
-  const { rings: allowed, refusal, ...waiting } = ringLimits.allocate(pod, 'why' in wanted ? [] : wanted);
+  const {
+    rings: allowed,
+    refusal,
+    ...waiting
+  } = ringLimits.allocate(pod, 'why' in candidateRings ? [] : candidateRings);
   if (refusal !== undefined && allowed.length === 0) return { ...skip(refusal, false, []), ...waiting };
-  const found = 'why' in wanted ? wanted : allowed;
-  const rings = 'why' in found ? undefined : found;
+  const memberships = 'why' in candidateRings ? candidateRings : allowed;
+  const rings = 'why' in memberships ? undefined : memberships;
   const notFenceable = whyNotFenceable(known, annotations);
   if (notFenceable !== undefined) return skip(notFenceable, false, rings);
   const fault = essentialError(annotations);
   if (fault !== undefined) return skip(fault, true, rings);
-  if ('why' in found) return skip(found.why, true);
+  if ('why' in memberships) return skip(memberships.why, true);
   if (pod.addresses.length === 0) return skip('has no address yet', false, rings);
 
   const isAppDiscovered =
-    origin.app !== undefined || (origin.hasAppName === true && !found.some(({ isWritten }) => isWritten));
-  const isDiscovered = found.map(({ isExtra }) => isAppDiscovered || isExtra === true);
-  const written = found.map((ring) => configuredStageOf(pod, annotations, ring, gateway));
-  const fencesBy = (spec: SpecOf) => fenceFilesOf(pod, found, annotations, gateway, spec, written, isDiscovered);
+    origin.app !== undefined || (origin.hasAppName === true && !memberships.some(({ isWritten }) => isWritten));
+  const isDiscovered = memberships.map(({ isExtra }) => isAppDiscovered || isExtra === true);
+  const configuredStages = memberships.map((ring) => configuredStageOf(pod, annotations, ring, gateway));
+  const fencesBy = (spec: SpecOf) =>
+    fenceFilesOf(pod, memberships, annotations, gateway, spec, configuredStages, isDiscovered);
   const specified = fencesBy(specOf);
   const specConflict = conflictIn(specified);
   // If the GossipRing's spec conflicts with the pod's settings, apply only its stage. That is better than leaving the
@@ -162,7 +167,7 @@ export function planPod(
   const conflict = specConflict && conflictIn(fences);
   if (conflict !== undefined) return skip(`has conflicting settings: ${conflict}`, true, rings);
   const warnings = [
-    ...found.flatMap(labelWarnings),
+    ...memberships.flatMap(labelWarnings),
     ...annotations.errors.values(),
     ...suspendedRings.map(
       ({ port }) =>
@@ -173,7 +178,7 @@ export function planPod(
       ? []
       : [`ignores its GossipRing's spec, which conflicts with the pod's settings: ${specConflict}`]),
   ];
-  const labels = found.map(({ cluster }) => specOf(cluster)?.label ?? cluster);
+  const labels = memberships.map(({ cluster }) => specOf(cluster)?.label ?? cluster);
   const fixedSettings = [...fences.map(fixedSettingsOf), JSON.stringify(labels)].join();
   // Earlier releases did not fence pods in a service mesh, and the mesh may prevent other members from getting a fence.
   // So a pod in a mesh starts at its ring's current stage, or at `observe`.
@@ -181,7 +186,7 @@ export function planPod(
   const configs = fences.map(
     (fence, i): FenceConfig => ({
       ...resolveFence(fence),
-      ...(fence.stage && written[i] && stageSettings(written[i], startOf(i))),
+      ...(fence.stage && configuredStages[i] && stageSettings(configuredStages[i], startOf(i))),
       ...fenceLabelsOf(fence.cluster, specOf(fence.cluster)),
     }),
   );
@@ -189,7 +194,7 @@ export function planPod(
     rings,
     fences: configs,
     fixedSettings,
-    written,
+    written: configuredStages,
     isStageAnnotated: annotations.values.stage !== undefined && configs.some(({ ownStage }) => ownStage !== undefined),
     ...(specConflict && { specConflict }),
     ...waiting,
@@ -221,13 +226,13 @@ function wantedRings(
   known: PodFacts,
   annotations: PodAnnotations,
   gateway: GatewayFile,
-): { readonly wanted: readonly Membership[] | Failure; readonly suspendedRings: readonly Membership[] } {
+): { readonly candidateRings: readonly Membership[] | Failure; readonly suspendedRings: readonly Membership[] } {
   const own = ownRingsOf(known, annotations, gateway);
-  if ('why' in own) return { wanted: own, suspendedRings: [] };
+  if ('why' in own) return { candidateRings: own, suspendedRings: [] };
   const extra = extraRings(known.pod, annotations.values, own, gateway.rings);
-  if (known.origin?.isSuspended) return { wanted: [], suspendedRings: [...own, ...extra] };
-  if (known.olderGateway !== undefined) return { wanted: own, suspendedRings: extra };
-  return { wanted: [...own, ...extra], suspendedRings: [] };
+  if (known.origin?.isSuspended) return { candidateRings: [], suspendedRings: [...own, ...extra] };
+  if (known.olderGateway !== undefined) return { candidateRings: own, suspendedRings: extra };
+  return { candidateRings: [...own, ...extra], suspendedRings: [] };
 }
 
 function ownRingsOf(
@@ -260,11 +265,11 @@ function conflictIn(fences: readonly FenceFile[]): string | undefined {
  * environment variables.
  */
 function labelWarnings({ cluster }: Membership): string[] {
-  const found = suspectLabel(cluster, {}, 'gateway');
-  if (found === undefined) return [];
+  const suspicion = suspectLabel(cluster, {}, 'gateway');
+  if (suspicion === undefined) return [];
   const where = `gateway.cluster, gateway.rings or ${ANNOTATION_PREFIX}cluster`;
   return [
-    `has a SUSPICIOUS LABEL '${cluster}': ${found.causes.join('; ')}. You probably meant '${found.meant}': correct ${where}`,
+    `has a SUSPICIOUS LABEL '${cluster}': ${suspicion.causes.join('; ')}. You probably meant '${suspicion.meant}': correct ${where}`,
   ];
 }
 
@@ -310,8 +315,8 @@ function fenceFilesOf(
     // traffic carries a cluster label.
     const forRing = (settings: RingSettings) => (isExtra ? { ...settings, app: undefined, wire: undefined } : settings);
     const spec = withoutLabels(specOf(cluster) ?? {});
-    const written = { gateway, entries, annotated: forRing(ringSettingsOf(annotations)) };
-    const general = isDiscovered[i] ? settingsForDiscoveredRing(written) : written;
+    const configured = { gateway, entries, annotated: forRing(ringSettingsOf(annotations)) };
+    const general = isDiscovered[i] ? settingsForDiscoveredRing(configured) : configured;
     const overrides = [general.annotated, spec, forRing(podSettings)];
     const fence = fenceFileOf(general.gateway, general.entries, overrides, { name, cluster, port });
     // The leader moves the whole ring to the spec's stage, so no fence may start at a different configured stage or

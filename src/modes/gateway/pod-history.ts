@@ -137,9 +137,9 @@ function updatedAddresses(
   const left = knownAddresses(false).filter((address) => !current.includes(address));
   // A dual-stack pod's addresses change in two separate slices, one after the other. So a previous address is only
   // replaced by one of the same family.
-  const kept = knownAddresses(true).filter((old) => !left.some((address) => isIPv6(address) === isIPv6(old)));
+  const olderAddresses = knownAddresses(true).filter((old) => !left.some((address) => isIPv6(address) === isIPv6(old)));
   const listed = last?.listing === 'unlisted' ? [] : known;
-  return [...new Set([...current, ...left, ...kept])].map((address) => ({
+  return [...new Set([...current, ...left, ...olderAddresses])].map((address) => ({
     address,
     isPrevious: !current.includes(address),
     sinceMs: listed.find((one) => one.address === address)?.sinceMs ?? nowMs,

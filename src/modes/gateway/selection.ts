@@ -47,7 +47,7 @@ export interface SelectionContext {
 interface App {
   readonly pods: readonly Pod[];
   readonly selected: readonly Pod[];
-  readonly kept: AppRecord | undefined;
+  readonly record: AppRecord | undefined;
 }
 
 /**
@@ -66,7 +66,7 @@ export function selectPods<One extends PlannedMember>(
   pods: readonly Pod[],
   settings: Pick<GatewayFile, 'selector' | 'cluster' | 'ports'>,
   plan: (pod: Pod, origin: PodOrigin) => One,
-  { kept, otherGateways = {}, ringNames = [] }: SelectionContext = {},
+  { kept: appNamings, otherGateways = {}, ringNames = [] }: SelectionContext = {},
 ): readonly One[] {
   const { selector, cluster, ports } = settings;
   const idOf = (pod: Pod) => (pod.finished ? undefined : appIdOf(pod));
@@ -78,18 +78,18 @@ export function selectPods<One extends PlannedMember>(
   // names change on all nodes together.
   const hasOlderGateway = otherGateways.ofEarlierRelease !== undefined;
   const maySplit = selector === undefined && cluster === DEFAULT_CLUSTER && !hasOlderGateway;
-  const separated = maySplit ? appsNeedingOwnRing(byApp, (id) => kept?.get(id)?.naming) : new Set<string>();
+  const separated = maySplit ? appsNeedingOwnRing(byApp, (id) => appNamings?.get(id)?.naming) : new Set<string>();
 
   const discovered: App[] = [];
   for (const [id, all] of byApp) {
-    const known = kept?.get(id);
+    const record = appNamings?.get(id);
     const selected = all.filter((pod) => isSelected(pod, settings));
     // Automatic discovery applies without a selector, and to a ring above `observe`. But if a selector excludes a pod
     // that has MEMBER_LABEL, assume that the user wants to stop fencing that ring.
     const usesDiscovery =
       selector === undefined ||
-      (keepsFencesOutsideSelector(known) && all.every((pod) => !hasMemberLabel(pod) || isSelected(pod, settings)));
-    const app = { pods: usesDiscovery ? all : selected, selected, kept: known };
+      (keepsFencesOutsideSelector(record) && all.every((pod) => !hasMemberLabel(pod) || isSelected(pod, settings)));
+    const app = { pods: usesDiscovery ? all : selected, selected, record };
     const naming =
       hasOlderGateway && selected.length > 0 ? 'release' : separated.has(id) ? 'app' : namingFor(app, selector, plan);
     // An older gateway cannot derive a ring name for a pod without a release label, even if it selects the pod.
@@ -99,13 +99,13 @@ export function selectPods<One extends PlannedMember>(
   }
 
   const hasHadFences = (app: App): boolean =>
-    app.kept?.naming === 'table' ||
+    app.record?.naming === 'table' ||
     knownAppPods(app)
       .slice(0, 1)
       .some((one) => plan(...one).rings?.some(({ cluster }) => ringNames.includes(objectNameOf(cluster))));
   const allowlists = discovered.length > 0 ? extraAllowlistsOf(planned) : [];
   for (const app of discovered) {
-    const doubt = app.kept?.isAdvanced ? undefined : whyMayBeInOtherRing(app, allowlists);
+    const doubt = app.record?.isAdvanced ? undefined : whyMayBeInOtherRing(app, allowlists);
     // Any team can configure `admit`, so an allowlist never causes existing fences to be removed.
     const whySkipped =
       whySkippedForOtherGateways(app, otherGateways) ?? (doubt === undefined || hasHadFences(app) ? undefined : doubt);
@@ -121,18 +121,18 @@ export function selectPods<One extends PlannedMember>(
 }
 
 function namingFor(
-  { selected, kept }: App,
+  { selected, record }: App,
   selector: GatewayFile['selector'],
   plan: (pod: Pod, origin: PodOrigin) => PlannedMember,
 ): Naming {
   const [first] = selected;
-  if (kept?.isAdvanced) return kept.naming;
+  if (record?.isAdvanced) return record.naming;
   if (first === undefined) return 'table';
   const asSelected = () => plan(first, SELECTED).plan.rings;
   // At `observe`, an explicit ring name replaces the name from the table.
-  if (kept?.naming === 'table') return asSelected()?.some(({ isWritten }) => isWritten) ? 'release' : 'table';
+  if (record?.naming === 'table') return asSelected()?.some(({ isWritten }) => isWritten) ? 'release' : 'table';
   const mayLackName = selector === undefined && releaseAppKeyOf(first) === undefined;
-  return mayLackName && asSelected() === undefined ? 'table' : (kept?.naming ?? 'release');
+  return mayLackName && asSelected() === undefined ? 'table' : (record?.naming ?? 'release');
 }
 
 /**
@@ -153,7 +153,7 @@ function planApp<One extends PlannedMember>(
   ports: GatewayFile['ports'],
   plan: (pod: Pod, origin: PodOrigin) => One,
 ): One[] {
-  const { pods, selected, kept } = app;
+  const { pods, selected, record } = app;
   const matching = naming === 'table' ? knownAppPods(app) : [];
   const origin = naming === 'release' ? SELECTED : WITH_APP_NAME;
   const members = matching.length > 0 ? matching.map((one) => plan(...one)) : selected.map((pod) => plan(pod, origin));
@@ -171,7 +171,9 @@ function planApp<One extends PlannedMember>(
   // An app has no listed member while its only member is being replaced, or after its members have lost MEMBER_LABEL or
   // no longer match the selector.
   const ofSiblings =
-    members.length === 0 && kept?.isAdvanced ? (kept.ofSiblings ?? presumedOrigin()) : siblingOrigin(members, rings);
+    members.length === 0 && record?.isAdvanced
+      ? (record.ofSiblings ?? presumedOrigin())
+      : siblingOrigin(members, rings);
   const others = pods.flatMap((pod) => {
     if (memberPods.has(pod)) return [];
     if (ofSiblings !== undefined && mayBeSibling(pod, ofSiblings, rings)) return plan(pod, ofSiblings);
@@ -223,7 +225,7 @@ function whySkippedForOtherGateways(app: App, others: OtherGateways): string | u
   const older = isSuspended(app, others) ? ofEarlierRevision : ofEarlierRelease;
   if (older !== undefined)
     return `belongs to a known app that gets no fences while the gateway ${older} of an earlier release is running`;
-  if (app.kept?.isAdvanced || ofOtherInstallation === undefined) return undefined;
+  if (app.record?.isAdvanced || ofOtherInstallation === undefined) return undefined;
   return `may be fenced by the gateway ${ofOtherInstallation} of another installation: if it is not, add it to gateway.selector`;
 }
 

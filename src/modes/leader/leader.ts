@@ -204,20 +204,20 @@ export class Leader {
       usersOf: labelUsers(all),
       gatewayProblems: this.#options.gatewayProblems(),
     };
-    const used = new Map(rings.map((ring) => [objectNameOf(ring.ring), ring]));
-    const work = new Map<string, Reconcile>();
+    const used = new Map(rings.map((listed) => [objectNameOf(listed.ring), listed]));
+    const jobs = new Map<string, Reconcile>();
     const suspended = new Set(suspendedGossipRings(members).map(keyOf));
     for (const object of all) {
       const key = keyOf(object);
-      work.set(key, (state) => this.#reconcileUnused(object, used.get(object.name), suspended.has(key), state));
+      jobs.set(key, (state) => this.#reconcileUnused(object, used.get(object.name), suspended.has(key), state));
     }
-    for (const [name, ring] of used)
-      work.set(keyOf({ ...ring, name }), (state) => this.#reconcileRing(ring, cluster, state));
-    this.#states = new Map([...work.keys()].map((key) => [key, this.#states.get(key) ?? {}]));
+    for (const [name, listed] of used)
+      jobs.set(keyOf({ ...listed, name }), (state) => this.#reconcileRing(listed, cluster, state));
+    this.#states = new Map([...jobs.keys()].map((key) => [key, this.#states.get(key) ?? {}]));
     // If a roster (a ring's list of fences and their stages) has changed, run the next round soon. Until the nodes
     // receive it, they evaluate the next stage change against the other fences' previous stages.
     this.#needsFastRounds = [...this.#rosters].some(([ring, { digest }]) => rosters.get(ring)?.digest !== digest);
-    const byNamespace = groupBy([...work], ([key]) => key.slice(0, key.indexOf('/')));
+    const byNamespace = groupBy([...jobs], ([key]) => key.slice(0, key.indexOf('/')));
     await inLanes(byNamespace, WRITE_CONCURRENCY, (ofOne) => this.#reconcileNamespace(...ofOne));
   }
 
@@ -225,11 +225,11 @@ export class Leader {
    * Reconciles the GossipRings of one namespace, and returns within NAMESPACE_BUDGET_MS. A hanging write continues in
    * the background and blocks only its own namespace.
    */
-  async #reconcileNamespace(namespace: string, work: readonly (readonly [string, Reconcile])[]): Promise<void> {
+  async #reconcileNamespace(namespace: string, jobs: readonly (readonly [string, Reconcile])[]): Promise<void> {
     const { clock } = this.#options;
     const untilMs = clock.now() + NAMESPACE_BUDGET_MS;
     const reconciledMs = (key: string): number => this.#states.get(key)?.reconciledMs ?? 0;
-    for (const [key, reconcile] of work.toSorted(([a], [b]) => reconciledMs(a) - reconciledMs(b))) {
+    for (const [key, reconcile] of jobs.toSorted(([a], [b]) => reconciledMs(a) - reconciledMs(b))) {
       if (this.#writing.has(namespace) || clock.now() >= untilMs) return;
       this.#writing.add(namespace);
       await new Promise<void>((resolve) => {
@@ -263,7 +263,7 @@ export class Leader {
   }
 
   async #reconcileRing(
-    ring: ListedRing,
+    listed: ListedRing,
     { selected, usersOf, gatewayProblems }: ClusterFacts,
     state: ReconcileState,
   ): Promise<void> {
@@ -272,38 +272,38 @@ export class Leader {
     const create = () =>
       api.send(
         'POST',
-        ringsPath(ring.namespace),
-        { ...RING_KIND, metadata: { name: objectNameOf(ring.ring) } },
+        ringsPath(listed.namespace),
+        { ...RING_KIND, metadata: { name: objectNameOf(listed.ring) } },
         this.#stopped.signal,
       );
-    const object = ring.object ?? (readRingObject(await create()) as RingObject);
-    const factsOf = (node: string) => this.#nodeFacts(node, ring);
-    const withSiblings = siblingNodesOf(ring)
+    const object = listed.object ?? (readRingObject(await create()) as RingObject);
+    const factsOf = (node: string) => this.#nodeFacts(node, listed);
+    const withSiblings = siblingNodesOf(listed)
       .map(factsOf)
       .filter(({ report, waiting }) => report !== undefined || waiting.length > 0);
-    const nodes = [...ring.nodes.map(factsOf), ...withSiblings];
+    const nodes = [...listed.nodes.map(factsOf), ...withSiblings];
     const reports = nodes.flatMap(({ report }) => report ?? []);
-    const isHere = ({ subject = '' }: Finding) => Number(ring.nodes.includes(subject));
-    const podInDoubt = ring.pods.find(({ origin }) => origin?.doubt !== undefined);
+    const isHere = ({ subject = '' }: Finding) => Number(listed.nodes.includes(subject));
+    const podInDoubt = listed.pods.find(({ origin }) => origin?.doubt !== undefined);
     const { status, messageDigest, settling, isRelabelling } = ringStatusOf({
       ...this.#statusContextOf(object),
-      ...acceptSpec(object, ring, settings),
-      ring: escapeText(ring.ring, Buffer.byteLength(ring.ring)),
+      ...acceptSpec(object, listed, settings),
+      ring: escapeText(listed.ring, Buffer.byteLength(listed.ring)),
       labelFacts: {
-        ...labelFactsOf(ring),
+        ...labelFactsOf(listed),
         before: readStatus(object.status),
-        othersWith: (label) => usersOf(ring.ring, label),
+        othersWith: (label) => usersOf(listed.ring, label),
       },
       selectedAddresses: selected,
-      app: appNameOf(ring),
+      app: appNameOf(listed),
       pods: countMembers(
-        ring,
+        listed,
         reports.flatMap(({ fences }) => fences),
       ),
       nodes,
-      podStages: configuredStagesOf(ring),
+      podStages: configuredStagesOf(listed),
       gatewayProblems: gatewayProblems.toSorted((a, b) => isHere(b) - isHere(a)).slice(0, GATEWAY_PROBLEMS_MAX),
-      hasOptedOut: ring.pods.every(hasOptedOut),
+      hasOptedOut: listed.pods.every(hasOptedOut),
       doubt: podInDoubt && escapeText(`${qualifiedName(podInDoubt.pod)} ${podInDoubt.origin?.doubt}`, 1_000),
       settling: state.settling,
     });
@@ -313,12 +313,12 @@ export class Leader {
     // After `auto` has lowered the stage for a member that was cut off, that member should rejoin within seconds.
     const isRecovering = status.wentBack !== undefined && status.findings?.kind === 'cut_off';
     this.#needsFastRounds ||= isStepImminent || hasNewSettings || isRelabelling || isRecovering;
-    const namings = namingsOf(ring, settings, nodes, status);
+    const namings = namingsOf(listed, settings, nodes, status);
     const podFields = {
       ...(namings && { release: this.#options.release, namings }),
-      namespaces: [...ring.namespaces],
-      handovers: ring.handovers || undefined,
-      startUnfenced: (status.members ?? 0) - ring.pods.filter(({ pod }) => pod.awaitsFence || hasSidecar(pod)).length,
+      namespaces: [...listed.namespaces],
+      handovers: listed.handovers || undefined,
+      startUnfenced: (status.members ?? 0) - listed.pods.filter(({ pod }) => pod.awaitsFence || hasSidecar(pod)).length,
     };
     await this.#write(object, { ...status, ...podFields }, state, messageDigest);
   }

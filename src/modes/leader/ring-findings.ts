@@ -113,9 +113,9 @@ function coverageFinding({ ring, nodes, hasOptedOut }: RingFacts): Finding | und
   const isUnfenced = nodes.every(({ report }) => report === undefined);
   if (isUnfenced && hasOptedOut) return found('opted_out', { ring });
   if (nodes.length > 0 && nodes.every(({ isIdle }) => isIdle)) return found('no_gossip', { ring });
-  const whyUnresponsive = describeUnresponsive(nodes);
-  if (whyUnresponsive !== undefined)
-    return found('node_silent', { ring, nodes: unresponsiveNodes(nodes).length, silence: whyUnresponsive });
+  const description = describeUnresponsive(nodes);
+  if (description !== undefined)
+    return found('node_silent', { ring, nodes: unresponsiveNodes(nodes).length, silence: description });
   if (isUnfenced) return found('no_fence', { ring });
   const hasGaps = nodes.some(({ report, waiting }) => report === undefined || waiting.length > 0);
   return hasGaps ? found('pods_unreported', { ring }) : undefined;

@@ -187,8 +187,8 @@ function reportedFencesOf(node: NodeFacts, manualStep: FleetStep | undefined): R
 
 function unresponsiveStageOf({ nodes, podStages, spec }: RingFacts, fences: ReportedRing['fences']): Stage | undefined {
   if (spec.stage !== undefined || unresponsiveNodes(nodes).length === 0) return undefined;
-  const annotated = podStages.flatMap((rawSpec) =>
-    rawSpec?.source === 'pod annotation' ? finalStageOf(rawSpec.stage) : [],
+  const annotated = podStages.flatMap((podStage) =>
+    podStage?.source === 'pod annotation' ? finalStageOf(podStage.stage) : [],
   );
   const reported = fences.filter(({ ownStage }) => ownStage !== undefined);
   return annotated.length > reported.length ? highestOf(annotated) : undefined;
@@ -236,7 +236,7 @@ function unconfirmedSeparation({ spec, doubt }: RingFacts, reports: readonly Rep
  * gateway reports neither `isRaised` nor `ownStage`, and would move the annotated pod along with every stage change.
  */
 function unreportedAnnotations({ podStages, spec }: RingFacts, fences: ReportedRing['fences']): readonly string[] {
-  const isAnnotated = podStages.some((rawSpec) => rawSpec?.source === 'pod annotation' && rawSpec.stage !== 'auto');
+  const isAnnotated = podStages.some((podStage) => podStage?.source === 'pod annotation' && podStage.stage !== 'auto');
   if (spec.stage !== undefined || !isAnnotated || fences.every(({ isRaised }) => isRaised !== undefined)) return [];
   return ['A pod has a stage annotation, so the ring waits until all gateways are upgraded'];
 }

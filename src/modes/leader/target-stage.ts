@@ -41,7 +41,7 @@ export interface TargetStage {
 export function targetStageOf(facts: TargetStageFacts): TargetStage | undefined {
   const { fences, heldAt } = facts;
   const configured = configuredStage(facts);
-  const written = configured && finalStageOf(configured.stage);
+  const configuredEnd = configured && finalStageOf(configured.stage);
   // A pod stays at its annotated stage, and fences two stages above it would cut it off, so the annotation limits the
   // whole ring. A fence that started above its annotation is lowered together with the ring, unless it was raised
   // manually.
@@ -52,7 +52,7 @@ export function targetStageOf(facts: TargetStageFacts): TargetStage | undefined 
 
   const raisedTo = raisedStage(facts, configured);
   if (raisedTo !== undefined) {
-    const atLeast = lowestOf([highestOf([raisedTo, written]), heldAt, podCeiling]) as Stage;
+    const atLeast = lowestOf([highestOf([raisedTo, configuredEnd]), heldAt, podCeiling]) as Stage;
     const stage = heldAt ?? (highestOf([atLeast, ...fences.map((fence) => fence.stage)]) as Stage);
     const source = isBelow(stage, raisedTo) ? 'pod annotation' : 'operator';
     return { stage, source, atLeast, atMost: 'enforce', configured, raisedTo };
@@ -60,10 +60,10 @@ export function targetStageOf(facts: TargetStageFacts): TargetStage | undefined 
   if (configured === undefined)
     return heldAt && { stage: heldAt, source: 'operator', atLeast: 'observe', atMost: 'enforce', configured };
 
-  const stage = lowestOf([written, podCeiling]) as Stage;
+  const stage = lowestOf([configuredEnd, podCeiling]) as Stage;
   if (heldAt !== undefined && isBelow(heldAt, stage))
     return { stage: heldAt, source: 'operator', atLeast: heldAt, atMost: stage, configured };
-  const source = stage === written ? configured.source : 'pod annotation';
+  const source = stage === configuredEnd ? configured.source : 'pod annotation';
   return { stage, source, atLeast: stage, atMost: stage, configured };
 }
 
@@ -80,9 +80,9 @@ function configuredStage({ specStage, podStages, before }: TargetStageFacts): Ta
   if (specStage !== undefined) return { stage: specStage, source: 'spec' };
   // Pods are planned only once they have addresses, so keep the previous value until then.
   if (podStages.length === 0) return before?.configured;
-  const general = podStages.filter((written) => written?.source !== 'pod annotation');
-  const all = (general.length > 0 ? general : podStages).filter((written) => written !== undefined);
-  const best = STAGE_SOURCES.find((source) => all.some((written) => written.source === source));
+  const general = podStages.filter((podStage) => podStage?.source !== 'pod annotation');
+  const all = (general.length > 0 ? general : podStages).filter((podStage) => podStage !== undefined);
+  const best = STAGE_SOURCES.find((source) => all.some((podStage) => podStage.source === source));
   const counted = all.filter(({ source }) => source === best);
   const lowest = lowestOf(counted.map(({ stage }) => finalStageOf(stage)));
   return counted.find(({ stage }) => finalStageOf(stage) === lowest);
@@ -98,16 +98,16 @@ function raisedStage(
 ): Stage | undefined {
   const isReconfigured = before !== undefined && before.configured?.stage !== configured?.stage;
   if (configured?.source === 'spec' || isReconfigured) return undefined;
-  const written = finalStageOf(configured?.stage ?? 'observe');
+  const configuredEnd = finalStageOf(configured?.stage ?? 'observe');
   const stages = fences.map(({ stage }) => stage);
   const raised = fences.flatMap(({ stage, isRaised }) => (isRaised ? stage : []));
   // A node that has not received the new configuration yet still reports a manual stage change from before that
   // configuration. So only a fence that was newly raised counts.
-  const previousHighest = highestOf(before?.stages ?? []) ?? written;
+  const previousHighest = highestOf(before?.stages ?? []) ?? configuredEnd;
   if (before?.raisedTo === undefined && !raised.some((stage) => isBelow(previousHighest, stage))) return undefined;
   // A fence that missed a `--fleet` command to raise the stage catches up one stage at a time, with safety checks.
   const fleetStage = newCommand?.kind === 'up' ? newCommand.stage : undefined;
   const commonStage = raised.find((stage) => stage === lowestOf(stages) || stage === fleetStage);
-  const raisedTo = lowestOf([highestOf([written, before?.raisedTo, commonStage]), heldAt]) as Stage;
-  return [raisedTo, ...stages].some((stage) => isBelow(written, stage)) ? raisedTo : undefined;
+  const raisedTo = lowestOf([highestOf([configuredEnd, before?.raisedTo, commonStage]), heldAt]) as Stage;
+  return [raisedTo, ...stages].some((stage) => isBelow(configuredEnd, stage)) ? raisedTo : undefined;
 }

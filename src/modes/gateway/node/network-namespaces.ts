@@ -57,7 +57,7 @@ interface NetnsEntry {
 
 export function watchNetworkNamespaces(options: NetnsOptions): NetworkNamespaces {
   const { directory, clock } = options;
-  const found = new Map<string, NetnsEntry>();
+  const namespaces = new Map<string, NetnsEntry>();
   let problem: string | undefined;
   let watcher: FSWatcher | undefined;
   let cancel = () => {};
@@ -72,33 +72,33 @@ export function watchNetworkNamespaces(options: NetnsOptions): NetworkNamespaces
 
   /** Reads the directory, and then the addresses of either all namespaces or only the new ones. */
   const scan = (all: boolean) => {
-    const before = JSON.stringify([...found]);
+    const before = JSON.stringify([...namespaces]);
     const ids = readNamespaceIds(directory);
     setProblem(ids === undefined ? `${directory} cannot be read, so no pod on this node can be fenced` : undefined);
     // Keep the known namespaces while the directory is unreadable, because their pods are still running.
     if (ids === undefined) return;
-    for (const [file, { id }] of found) if (ids.get(file) !== id) found.delete(file);
+    for (const [file, { id }] of namespaces) if (ids.get(file) !== id) namespaces.delete(file);
     for (const [file, id] of ids) {
-      const known = found.get(file) ?? { id, sinceMs: clock.now(), addresses: [] };
-      found.set(file, known);
+      const known = namespaces.get(file) ?? { id, sinceMs: clock.now(), addresses: [] };
+      namespaces.set(file, known);
       if (all || isNew(known)) known.addresses = readAddresses(options, file);
     }
-    if (JSON.stringify([...found]) !== before) options.onChange();
+    if (JSON.stringify([...namespaces]) !== before) options.onChange();
   };
   const scanAndReschedule = (all: boolean) => {
     cancel();
     scan(all);
-    cancel = [...found.values()].some(isNew)
+    cancel = [...namespaces.values()].some(isNew)
       ? clock.after(NEW_NETNS_POLL_MS, () => scanAndReschedule(false))
       : clock.after(SCAN_INTERVAL_MS, () => scanAndReschedule(true));
   };
 
   return {
     find(addresses) {
-      const matches = [...found].filter(([, one]) => one.addresses.some((address) => addresses.includes(address)));
+      const matches = [...namespaces].filter(([, one]) => one.addresses.some((address) => addresses.includes(address)));
       return matches.sort(([, a], [, b]) => b.sinceMs - a.sinceMs)[0]?.[0];
     },
-    has: (file) => found.has(file),
+    has: (file) => namespaces.has(file),
     start() {
       scanAndReschedule(true);
       try {

@@ -57,15 +57,15 @@ export function createNodeAddresses({ clock, read, onChange, onProblem }: NodeAd
     cancel();
     isReading = true;
     const before = missing().length;
-    let found: string | undefined;
+    let newProblem: string | undefined;
     try {
       known = parseCniResults(await read());
     } catch (error) {
-      found = error instanceof Error ? error.message : String(error);
+      newProblem = error instanceof Error ? error.message : String(error);
     }
     isReading = false;
-    if (found !== problem) onProblem(found);
-    problem = found;
+    if (newProblem !== problem) onProblem(newProblem);
+    problem = newProblem;
     if (missing().length < before) onChange();
     cancel = clock.after(backoff.next(), () => void poll());
   };
@@ -99,7 +99,7 @@ export function parseCniResults(
   text: string,
   pod?: Pick<Pod, 'uid' | 'namespace' | 'name'>,
 ): ReadonlyMap<string, readonly string[]> {
-  const found = new Map<string, readonly string[]>();
+  const addressesByUid = new Map<string, readonly string[]>();
   for (const line of text.split('\n')) {
     const { ifName, cniArgs, result } = parseLine(line);
     const argument = (key: string) => cniArgs?.find(([name]) => name === key)?.[1];
@@ -113,9 +113,9 @@ export function parseCniResults(
       return bytes === undefined ? [] : [formatAddress(bytes)];
     });
     // A pod with several networks has one file per network.
-    if (addresses.length > 0) found.set(uid, [...(found.get(uid) ?? []), ...addresses]);
+    if (addresses.length > 0) addressesByUid.set(uid, [...(addressesByUid.get(uid) ?? []), ...addresses]);
   }
-  return found;
+  return addressesByUid;
 }
 
 interface CachedInfo {
