@@ -63,6 +63,10 @@ function blockedUdp(reading: RingReading): Finding | false {
   });
 }
 
+/**
+ * Reports hash ring instances whose member is gone. A ring with a single member never gets this finding, because it has
+ * no gossip that would show the instance.
+ */
 function deadInstances(reading: RingReading): Finding | false {
   const { orphans, missing, suspectInstances } = reading;
   if (orphans.length === 0) return false;
