@@ -87,7 +87,8 @@ export function createAuto(options: AutoOptions): Auto {
   const lowest = (): Stage => nearestPossible('observe', options.bounds());
 
   const nextStage = (): Stage | undefined => {
-    const [stage, goal] = [options.stage(), on ? 'enforce' : options.goal()];
+    const stage = options.stage();
+    const goal = on ? 'enforce' : options.goal();
     if (goal === undefined || goal === stage) return undefined;
     if (isBelow(stage, goal)) return stageAbove(stage);
     return options.hasLeader() || stage === lowest() ? undefined : stageBelow(stage);

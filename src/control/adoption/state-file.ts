@@ -382,10 +382,8 @@ function formatApp(app: LearnedLabel | undefined, stage: Stage): object {
 function readApp(value: unknown): { readonly app: LearnedLabel; readonly stage: Stage } | undefined {
   if (!isRecord(value) || typeof value['label'] !== 'string' || !/^(?:[0-9a-f]{2}){0,255}$/.test(value['label']))
     return undefined;
-  const [wire, stage] = [
-    LABEL_MODES.find((one) => one === value['wire']),
-    STAGES.find((one) => one === value['stage']),
-  ];
+  const wire = LABEL_MODES.find((one) => one === value['wire']);
+  const stage = STAGES.find((one) => one === value['stage']);
   return (
     wire &&
     stage && {

@@ -98,7 +98,8 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     members: () => Math.max(gossip?.size() ?? 0, admission.listed().length),
     isResting: fence.rest.isResting,
     isStepAwaited() {
-      const [next, goal] = [stageAbove(machine.stage()), fence.ring.leader.targetStage()];
+      const next = stageAbove(machine.stage());
+      const goal = fence.ring.leader.targetStage();
       return (
         next !== undefined && goal !== undefined && !isBelow(goal, next) && evidence.step(next).readiness === 'safe'
       );

@@ -118,7 +118,8 @@ export class FenceApp implements App {
    */
   #contact(): AppContact | undefined {
     const { context, inspection, labelModes } = this.#fence;
-    const [transport, appLabel] = [this.transport(), inspection.gossip?.appLabel()];
+    const transport = this.transport();
+    const appLabel = inspection.gossip?.appLabel();
     const address = inspection.gossip?.appAddress() ?? this.#listed()[0];
     const isUnderstood =
       appLabel !== undefined &&

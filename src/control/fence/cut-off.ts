@@ -137,7 +137,8 @@ function snapshotOf(
     failing: [...rows.filter(isFailing), ...dialled.slice(0, DIALLED_MAX), ...vetoed].map(({ address }) => address),
     rejections,
     factsAbout(address, refusal) {
-      const [pod, isListed] = [podAt(address), admission.namedBy(address) === 'listing'];
+      const pod = podAt(address);
+      const isListed = admission.namedBy(address) === 'listing';
       const hasOtherLabel = !isListed && foreignPeers().has(address);
       const isOtherPod = pod?.rings.includes(ringIdOf(fence.config)) === false;
       const hasNoMember = adoption.evidence.isSpare(address) || adoption.evidence.isIdle(address);
@@ -153,7 +154,11 @@ function snapshotOf(
         situation.stage === 'enforce' &&
         fence.proofs.ownLabelMs(address) < refusal.lastMs;
       return {
-        ...{ address, refusal, isListed, isAdmitted: isAdmitted(address), guarded: guarded.get(address) },
+        address,
+        refusal,
+        isListed,
+        isAdmitted: isAdmitted(address),
+        guarded: guarded.get(address),
         hasAliveMember: isUnreadable()
           ? !lacksLabel && hasPassed(CUT_OFF_MS.firstExamination)
           : aliveAddresses.has(address),

@@ -461,7 +461,10 @@ function watchGrowth(count: () => number, now: () => number): () => number {
   let grownMs = 0;
   return () => {
     const current = count();
-    if (current !== known) [known, grownMs] = [current, now()];
+    if (current !== known) {
+      known = current;
+      grownMs = now();
+    }
     return grownMs;
   };
 }

@@ -9,7 +9,9 @@ import type { FenceParts } from './parts.ts';
 /** Returns undefined outside of a gateway, and while inspection is off. */
 export function composeNeighbours(fence: FenceParts, { own }: FenceAdoption): Neighbours | undefined {
   const { pods, podHasAddress: hasAddress, clock } = fence.env;
-  const [{ gossip }, { now, admission }, { port }] = [fence.inspection, fence.context, own];
+  const { gossip } = fence.inspection;
+  const { now, admission } = fence.context;
+  const { port } = own;
   if (pods === undefined || hasAddress === undefined || gossip === undefined) return undefined;
   // The other ring met the app while the app had no fence, so its members are probed the way the unfenced app would
   // contact them.

@@ -34,7 +34,8 @@ export function isAdvancing(
   { config, ring }: Pick<FenceParts, 'config' | 'ring'>,
   machine: Pick<StageMachine, 'stage' | 'auto' | 'isManuallyLowered'>,
 ): boolean {
-  const [stage, goal] = [machine.stage(), ring.leader.targetStage() ?? config.goal];
+  const stage = machine.stage();
+  const goal = ring.leader.targetStage() ?? config.goal;
   const next = stageAbove(stage);
   const wantsMore = goal === undefined ? machine.auto() : isBelow(stage, goal);
   return (
@@ -101,8 +102,10 @@ export class Pace {
   }
 
   #needsAll(): boolean {
-    const [nowMs, from] = [this.#sources.now(), this.#sources.stage()];
-    const [isAwaited, last] = [this.#sources.isStepAwaited(), this.#awaited];
+    const nowMs = this.#sources.now();
+    const from = this.#sources.stage();
+    const isAwaited = this.#sources.isStepAwaited();
+    const last = this.#awaited;
     const totalMs = last?.from === from ? last.totalMs + (isAwaited ? nowMs - last.checkedMs : 0) : 0;
     this.#awaited = { from, totalMs, checkedMs: nowMs };
     if (this.#request?.from === from && nowMs < this.#request.untilMs) return true;

@@ -48,7 +48,8 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   const { gossip } = fence.inspection;
   if (gossip === undefined || fence.config.mode.kind !== 'transparent') return NO_REPAIRS;
   const { admission, identity, machine, own } = adoption;
-  const [{ port }, { openJoins }] = [own, gossip];
+  const { port } = own;
+  const { openJoins } = gossip;
   for (const { address, atMs, transport } of fence.env.starts?.get(fence.config.cluster)?.openJoins ?? [])
     openJoins.renew(address, atMs, transport);
   const toApp: Send = (contact, rows) => fence.app.pushRows(contact, rows, rows.length === 0);

@@ -143,7 +143,8 @@ export class CutOffWatch {
 
   /** Call it every few seconds. Resolves when the examinations that it started have ended. */
   async tick(): Promise<void> {
-    const [nowMs, snapshot] = [this.#options.clock.now(), this.#options.snapshot()];
+    const nowMs = this.#options.clock.now();
+    const snapshot = this.#options.snapshot();
     for (const address of snapshot.failing) this.#note(address, nowMs);
     for (const { peer, reason, direction, kind, wouldRejectAt, lastMs } of snapshot.rejections.toReversed()) {
       // The source address of a datagram can be forged.
@@ -202,8 +203,11 @@ export class CutOffWatch {
       noteTable(trouble, answers.unfencedTable, startMs);
     const found = answers && diagnose(suspicion(), answers, startMs);
     if (found !== undefined) this.#recordDiagnosis(trouble, found, known.address, startMs);
-    else if (trouble.wasCleared || known.hasAliveMember || trouble.cutOff === undefined)
-      [trouble.cutOff, trouble.diagnosedSinceMs, trouble.proof] = [undefined, undefined, undefined];
+    else if (trouble.wasCleared || known.hasAliveMember || trouble.cutOff === undefined) {
+      trouble.cutOff = undefined;
+      trouble.diagnosedSinceMs = undefined;
+      trouble.proof = undefined;
+    }
     trouble.wasCleared = found === undefined;
     const longestMs = known.isAdmitted ? CUT_OFF_MS.listedPause : CUT_OFF_MS.unlistedPause;
     trouble.pauseMs =

@@ -154,7 +154,8 @@ export function createJoinRetries(options: JoinRetriesOptions): JoinRetries {
 
 /** Runs one attempt. `wereRowsSent` is whether the previous attempt sent each side the other's row. */
 async function introduce(options: JoinRetriesOptions, join: OpenJoin, wereRowsSent: boolean): Promise<Outcome> {
-  const [isOurs, cutOff] = [await options.probeOwnership(join.address), options.cutOffAt?.(join.address)];
+  const isOurs = await options.probeOwnership(join.address);
+  const cutOff = options.cutOffAt?.(join.address);
   if (!isOurs && cutOff === undefined) return 'unproven';
   const ofPeer = await options.toPeer(join, []);
   const ofApp = ofPeer.outcome === 'table' ? await options.toApp(join, []) : ofPeer;
@@ -176,7 +177,8 @@ async function introduce(options: JoinRetriesOptions, join: OpenJoin, wereRowsSe
 }
 
 function vetoAgainst(options: JoinRetriesOptions, join: OpenJoin, ofApp: Table, ofPeer: Table): Veto | undefined {
-  const [facts, quarantine] = [options.facts(), options.quarantine()];
+  const facts = options.facts();
+  const quarantine = options.quarantine();
   // A member that ran without a fence may have learned of another ring's members. Its fence cuts those members off, so
   // they are declared dead within a minute. The join waits until then.
   const disallowed = [...ofPeer.rows, ...ofApp.rows].find(

@@ -105,7 +105,8 @@ export function vetoOfLateJoin(
         : { code, name: id, address: ip, key };
     }),
   ];
-  const [ofApp, ofPeer] = [vetoesIn(here), vetoesIn(there)];
+  const ofApp = vetoesIn(here);
+  const ofPeer = vetoesIn(there);
   const isAppInRing = oursIn(here).length > oursIn(there).length;
   // An instance stays in a hash ring until someone forgets it, so a foreign instance in the ring would block a lone
   // app's join permanently.

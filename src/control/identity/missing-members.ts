@@ -87,7 +87,8 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
       }),
     async poll() {
       if (isPolling) return;
-      const [nowMs, rows] = [clock.now(), evidence()];
+      const nowMs = clock.now();
+      const rows = evidence();
       const entries = missingAmong(rows)
         .filter(({ address }) => mayPing(address))
         .map((row) => ({

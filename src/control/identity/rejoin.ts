@@ -167,7 +167,8 @@ async function join(
     const [here, there] = await Promise.all([toApp([]), toPeer(contact, [])]);
     if (here.outcome !== 'table') return failed(`the fence's own app ${UNANSWERED[here.outcome]}`);
     if (there.outcome !== 'table') return failed(`${contact} ${UNANSWERED[there.outcome]}`);
-    const [forApp, forPeer] = [missingFrom(here, there), missingFrom(there, here)];
+    const forApp = missingFrom(here, there);
+    const forPeer = missingFrom(there, here);
     if (tries > 0 && forApp.length + forPeer.length === 0) return { outcome: 'joined', why: undefined };
     const facts = { ...options.facts(), isVerifiedForRejoin: (member: Tuple) => proven.has(tupleKey(member)) };
     const why = refusalOfRejoin(halfOf(here), halfOf(there), others, facts);

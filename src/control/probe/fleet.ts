@@ -262,7 +262,8 @@ export function createFleet(options: FleetOptions): Fleet {
       const admitted = targets().filter(({ address }) => admits(address));
       const members = groupBy(admitted.slice(0, ROUND_TARGETS_MAX), ({ address }) => address);
       for (const address of answers.keys()) if (!members.has(address)) answers.delete(address);
-      const [stage, blocker] = [options.stage(), options.firstBlocker?.()];
+      const stage = options.stage();
+      const blocker = options.firstBlocker?.();
       const candidates = [...members].flatMap(([address, here]) => {
         if (copyRoster(address)) return [];
         const last = answers.get(address);

@@ -49,7 +49,8 @@ export class ProbeRotation {
 
   /** Returns the keys of the members that have changed or are due, and of `quota` others. */
   next(candidates: readonly Candidate[], quota: number): ReadonlySet<string> {
-    const [before, round] = [this.#turns, ++this.#round];
+    const before = this.#turns;
+    const round = ++this.#round;
     // Members with unexpected responses are usually waiting for the same event, such as a stage change. So when one
     // recovers, probe the others again.
     const hasOneRecovered = candidates.some(({ key, isAsExpected }) => {

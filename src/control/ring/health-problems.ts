@@ -102,7 +102,8 @@ function ownWrongAddress(
   ofOthers: readonly WrongAddress[],
   lacksAcks: boolean,
 ): WrongAddress[] {
-  const [name, advertised] = [gossip?.app(), gossip?.appAddress()];
+  const name = gossip?.app();
+  const advertised = gossip?.appAddress();
   if (name === undefined || advertised === undefined) return [];
   const others = adoption.evidence.evidence();
   const isWrong = isHostLocal(advertised)

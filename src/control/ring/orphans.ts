@@ -96,7 +96,8 @@ export function autoForgetS({ rows }: ListedHashRing): number | undefined {
 }
 
 function precedes(pod: string, other: string): boolean {
-  const [first, second] = [splitOrdinal(pod), splitOrdinal(other)];
+  const first = splitOrdinal(pod);
+  const second = splitOrdinal(other);
   return first !== undefined && first.statefulSet === second?.statefulSet && first.ordinal < second.ordinal;
 }
 

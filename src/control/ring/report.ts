@@ -207,7 +207,8 @@ function addForeignNames(
   const rejected = new Set(rejections.map(({ peer }) => peer.address));
   for (const { name, address, label, own } of sighted) {
     if (own || !rejected.has(address)) continue;
-    const [key, shown] = [foreignNameKey(address, escapeBytes(label)), escapeText(name)];
+    const key = foreignNameKey(address, escapeBytes(label));
+    const shown = escapeText(name);
     names.set(key, names.has(key) && names.get(key) !== shown ? null : shown);
   }
 }

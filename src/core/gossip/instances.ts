@@ -170,7 +170,8 @@ export class Instances {
   match(members: readonly Member[], listed: readonly string[] | undefined, nowMs: number): void {
     if (this.#instances.size === 0) return;
     const living = new Set(members.filter(isAliveOrSuspect).map(({ address }) => address));
-    const [certain, seen] = [new Set(listed), new Set<string>()];
+    const certain = new Set(listed);
+    const seen = new Set<string>();
     for (const { address } of members) {
       // An address that was reused may still be listed for its previous owner.
       if (seen.has(address)) certain.delete(address);

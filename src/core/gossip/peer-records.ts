@@ -231,7 +231,10 @@ export class Records {
     let least = this.#worth(victim, nowMs);
     for (let slot = victim + 1, end = victim + WAYS; slot < end; slot++) {
       const value = this.#worth(slot, nowMs);
-      if (value < least) [victim, least] = [slot, value];
+      if (value < least) {
+        victim = slot;
+        least = value;
+      }
     }
     const refused = least >= PROVEN && by !== 'proven';
     if (least > 0) this.#countLoss(refused ? by !== 'unknown' : least >= UNLABELLED, nowMs);

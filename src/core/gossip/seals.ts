@@ -136,7 +136,8 @@ function viewOf(evidence: Evidence, nowMs: number, windowMs: number): SealedPeer
   const verdictOf = (told: Answer | undefined): SealVerdict =>
     told !== undefined && within(told.atMs) ? told.verdict : 'unknown';
   const { address, labelledMs, unlabelledMs, lastMs } = evidence;
-  const [byApp, byPeer] = [verdictOf(evidence.byApp), verdictOf(evidence.byPeer)];
+  const byApp = verdictOf(evidence.byApp);
+  const byPeer = verdictOf(evidence.byPeer);
   const labelled = within(labelledMs);
   const unlabelled = within(unlabelledMs);
   const either = labelled ? 'labelled' : unlabelled ? 'unlabelled' : undefined;

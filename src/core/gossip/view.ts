@@ -372,8 +372,15 @@ export class GossipView {
    */
   appTable({ address, transport, atMs }: Contact, rows: readonly PushPullNode[]): void {
     const source: FrameSource = {
-      ...{ atMs, transport, peer: { address, port: 0 }, direction: 'inbound', kind: 'stream' },
-      ...{ labelState: 'none', label: new Uint8Array(0), rejected: false, answer: true },
+      atMs,
+      transport,
+      peer: { address, port: 0 },
+      direction: 'inbound',
+      kind: 'stream',
+      labelState: 'none',
+      label: new Uint8Array(0),
+      rejected: false,
+      answer: true,
     };
     this.#merge.ownTable(atMs);
     for (const row of rows) this.node(source, row);
@@ -434,7 +441,8 @@ export class GossipView {
     const labels = this.foreignMembers.labelsByPlace(nowMs);
     const pods = this.#otherPods();
     const { outside, outsideName } = createIdentity(this.#identity);
-    const [appIds, appAddress] = [instanceIds(this.app() ?? ''), this.appAddress()];
+    const appIds = instanceIds(this.app() ?? '');
+    const appAddress = this.appAddress();
     return (name, address) => {
       const isMisnamed = outsideName(name);
       if (address === undefined)
@@ -611,7 +619,8 @@ export class GossipView {
       heardMs: (address) => this.#senders.of(address, ANY_PORT)?.ownMs ?? 0,
     });
     if (found.length === 0) return found;
-    const [labels, pods] = [this.foreignMembers.labelsByPlace(nowMs), this.#otherPods()];
+    const labels = this.foreignMembers.labelsByPlace(nowMs);
+    const pods = this.#otherPods();
     return found.filter((one) => {
       const [name, address = ''] = 'id' in one ? [one.id, one.ip] : [one.name, one.address];
       return !labels.has(`${address} ${name}`) && !isOtherPod(pods, name, address);

@@ -91,7 +91,9 @@ export function createAdmission(rules: AdmissionRules): Admission {
   const { cidrs, byListing, asksMembers } = rules;
   const inCidrs = matchCidrs(cidrs);
   const dns = new Set(byListing ? rules.dns : []);
-  const [misnamed, shared, newOwners] = [new Set(rules.misnamed), new Set(rules.shared), new Set(rules.newOwners)];
+  const misnamed = new Set(rules.misnamed);
+  const shared = new Set(rules.shared);
+  const newOwners = new Set(rules.newOwners);
   const byAddress = cidrs.length > 0 || byListing;
   const hasRules = byAddress || rules.byName;
   const judge = (address: string): boolean => {
@@ -233,7 +235,10 @@ export const NAME_PATTERN_MAX_CHARS = 253;
  * name.length steps.
  */
 export function matchesName(pattern: string, name: string): boolean {
-  let [p, n, starAt, retryAt] = [0, 0, -1, 0];
+  let p = 0;
+  let n = 0;
+  let starAt = -1;
+  let retryAt = 0;
   while (n < name.length) {
     if (pattern[p] === '*') {
       starAt = p++;

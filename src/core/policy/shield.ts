@@ -226,7 +226,10 @@ const COMPRESS_PLAN = scanPlan(COMPRESS);
 function visitCompressField(field: number, bytes: Uint8Array, at: number, end: number, scan: Scan): number {
   if (field === 0) scan.algorithm = integerAt(bytes, at);
   else if (isList(bytes[at])) return stop('shield_disguised', scan);
-  else if (rawStart(bytes, at) >= 0) [scan.bufAt, scan.bufEnd] = [rawStart(bytes, at), end];
+  else if (rawStart(bytes, at) >= 0) {
+    scan.bufAt = rawStart(bytes, at);
+    scan.bufEnd = end;
+  }
   return 0;
 }
 

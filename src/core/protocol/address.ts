@@ -87,7 +87,10 @@ export function formatAddress(bytes: Uint8Array, offset = 0): string {
   for (let i = 0; i < 8; i++) {
     let j = i;
     while (j < 8 && words[j] === '0') j++;
-    if (j - i > bestLength) [bestStart, bestLength] = [i, j - i];
+    if (j - i > bestLength) {
+      bestStart = i;
+      bestLength = j - i;
+    }
     if (j > i) i = j;
   }
   if (bestStart < 0) return words.join(':');

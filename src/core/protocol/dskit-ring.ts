@@ -210,8 +210,14 @@ export function decodeRingDesc(
 }
 
 const ZERO_INSTANCE: RingInstance = {
-  ...{ id: '', address: '', zone: '', state: 'ACTIVE' },
-  ...{ timestamp: 0, registered: 0, readOnly: false, tokens: 0 },
+  id: '',
+  address: '',
+  zone: '',
+  state: 'ACTIVE',
+  timestamp: 0,
+  registered: 0,
+  readOnly: false,
+  tokens: 0,
 };
 
 /**

@@ -297,7 +297,8 @@ class MessageReader {
     if (nodes < 0 || nodes > this.#bounds.nodes) this.#failure = failed('nodes_limit', 1);
     else if (this.#isTooLong(userStateBytes)) this.#failure = failed('user_bytes_limit', 1);
     else {
-      [this.#rowsLeft, this.#bodyLeft] = [nodes, userStateBytes];
+      this.#rowsLeft = nodes;
+      this.#bodyLeft = userStateBytes;
       this.#visitor.pushPull?.({ nodes, userStateBytes, join });
       this.#phase = 'rows';
       this.#afterRows();
@@ -441,7 +442,8 @@ class CompressReader {
   #head(bytes: Uint8Array): number {
     const found = structHead(bytes, 0, bytes.length);
     if (typeof found === 'number') return found;
-    [this.#isMap, this.#entries] = [found.isMap, found.entries];
+    this.#isMap = found.isMap;
+    this.#entries = found.entries;
     this.#phase = 'entries';
     this.#finish();
     return found.next;

@@ -91,7 +91,8 @@ export function createMergeLog(log: Levels, ringOf = (fence: string) => fence): 
 
 /** The number of findings is already limited, so these maps need no limit of their own. */
 function takeSnapshot(ring: string, findings: MergeFindings, atMs: number): FindingsSnapshot {
-  const [alarms, warnings] = [findings.alarms(atMs), findings.warnings(atMs)];
+  const alarms = findings.alarms(atMs);
+  const warnings = findings.warnings(atMs);
   const isFromOtherRing = ({ broughtBy, fromOtherRing }: MergeWarning) =>
     broughtBy !== undefined || fromOtherRing === true;
   return {

@@ -56,8 +56,12 @@ export interface OtherPods {
 const never = (): boolean => false;
 
 export const NO_OTHER_PODS: OtherPods = {
-  ...{ scope: undefined, revision: () => 0 },
-  ...{ hasName: never, has: never, isExempt: never, looksForeign: never },
+  scope: undefined,
+  revision: () => 0,
+  hasName: never,
+  has: never,
+  isExempt: never,
+  looksForeign: never,
 };
 
 /** Returns when the address last sent our label, or 0 if never. */
@@ -121,10 +125,13 @@ export function otherPodsOf(directory: PodDirectory, scope: PodScope, ownLabelMs
  */
 export function trackOtherPods(directory: PodDirectory, ownLabelMs: OwnLabelMs): (scope: PodScope) => OtherPods {
   let pods = NO_OTHER_PODS;
-  let [revision, hasAny] = [0, false];
+  let revision = 0;
+  let hasAny = false;
   return (scope) => {
-    if (revision !== directory.revision)
-      [revision, hasAny] = [directory.revision, directory.hasPodsOutside(scope.ring)];
+    if (revision !== directory.revision) {
+      revision = directory.revision;
+      hasAny = directory.hasPodsOutside(scope.ring);
+    }
     if (!hasAny) return NO_OTHER_PODS;
     const last = pods.scope;
     if (

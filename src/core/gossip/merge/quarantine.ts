@@ -181,7 +181,8 @@ function foreignInstances(
   isStrippedName?: (id: string) => boolean,
 ): ForeignInstances {
   const ids = new Set(foreign.flatMap(({ name }) => instanceIds(name)));
-  const [places, ownPlaces] = [new Set(foreign.flatMap(instanceKeys)), new Set(own.flatMap(instanceKeys))];
+  const places = new Set(foreign.flatMap(instanceKeys));
+  const ownPlaces = new Set(own.flatMap(instanceKeys));
   const hasId = (id: string): boolean => ids.has(id) || pods.hasName(id);
   return {
     isEmpty: ids.size === 0 && pods.scope === undefined,

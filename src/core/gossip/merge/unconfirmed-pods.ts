@@ -56,7 +56,8 @@ export class UnconfirmedPods {
   /** Returns the names that look foreign but are not stripped, as the same array until they change. */
   passing(others: OtherPods, nowMs: number): readonly string[] {
     if (others !== this.#others || others.revision() !== this.#revision) {
-      [this.#others, this.#revision] = [others, others.revision()];
+      this.#others = others;
+      this.#revision = others.revision();
       for (const one of this.#inApp()) this.note(one, nowMs, true);
     }
     // A fast path: this runs for every message, and there are usually no sightings.

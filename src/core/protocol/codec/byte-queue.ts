@@ -21,7 +21,8 @@ export class ByteQueue {
       // Allocate twice the needed size, so that appending many small chunks takes amortised linear time.
       if (needed * 2 > this.#bytes.length) this.#bytes = new Uint8Array(needed * 2);
       this.#bytes.set(held);
-      [this.#start, this.#end] = [0, held.length];
+      this.#start = 0;
+      this.#end = held.length;
     }
     this.#bytes.set(chunk, this.#end);
     this.#end += chunk.length;
@@ -31,6 +32,7 @@ export class ByteQueue {
   take(count: number): void {
     this.#start += count;
     if (this.#start < this.#end) return;
-    [this.#start, this.#end] = [0, 0];
+    this.#start = 0;
+    this.#end = 0;
   }
 }

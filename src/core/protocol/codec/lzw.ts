@@ -48,8 +48,14 @@ class State {
   written = 0;
 
   reset(): void {
-    [this.width, this.highest, this.last] = [MIN_WIDTH, END, NONE];
-    [this.bits, this.bitCount, this.ended, this.taken, this.written] = [0, 0, false, 0, 0];
+    this.width = MIN_WIDTH;
+    this.highest = END;
+    this.last = NONE;
+    this.bits = 0;
+    this.bitCount = 0;
+    this.ended = false;
+    this.taken = 0;
+    this.written = 0;
   }
 }
 
@@ -82,7 +88,9 @@ function decode(
       break;
     }
     if (code === CLEAR) {
-      [width, highest, last] = [MIN_WIDTH, END, NONE];
+      width = MIN_WIDTH;
+      highest = END;
+      last = NONE;
       continue;
     }
     if (code > highest) {
@@ -113,11 +121,18 @@ function decode(
     highest++;
     if (highest === 1 << width) {
       if (width < MAX_WIDTH) width++;
-      else [last, highest] = [NONE, highest - 1];
+      else {
+        last = NONE;
+        highest--;
+      }
     }
   }
   state.taken = at;
-  [state.width, state.highest, state.last, state.bits, state.bitCount] = [width, highest, last, bits, bitCount];
+  state.width = width;
+  state.highest = highest;
+  state.last = last;
+  state.bits = bits;
+  state.bitCount = bitCount;
   return reason;
 }
 
@@ -202,7 +217,10 @@ export function createLzwDecoder(maxBytes: number): LzwDecoder {
  */
 export function encodeLzw(input: Uint8Array, clearWhenFull = true): Uint8Array {
   const out: number[] = [];
-  let [bits, bitCount, width, highest] = [0, 0, 9, END];
+  let bits = 0;
+  let bitCount = 0;
+  let width = 9;
+  let highest = END;
   let table = new Map<number, number>();
   const write = (code: number): void => {
     bits |= code << bitCount;
@@ -220,7 +238,9 @@ export function encodeLzw(input: Uint8Array, clearWhenFull = true): Uint8Array {
     if (highest === 1 << width && width < 12) width++;
     if (highest !== TABLE - 1 || !clearWhenFull) return true;
     write(CLEAR);
-    [width, highest, table] = [9, END, new Map()];
+    width = 9;
+    highest = END;
+    table = new Map();
     return false;
   };
   write(CLEAR);
