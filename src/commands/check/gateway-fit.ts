@@ -115,7 +115,8 @@ export function judgeFit({ rings, nodes, namespaces, isInstalled, target, chart 
         ]),
     'A gateway needs the Pod Security level privileged, and effectively has root access to its node. This check cannot see kernel modules or admission policies.',
   ];
-  const [kubectl, helm] = [commandFor('kubectl', target), commandFor('helm', target)];
+  const kubectl = commandFor('kubectl', target);
+  const helm = commandFor('helm', target);
   const install = [
     ...(own === undefined ? [`${kubectl} create namespace ${NAMESPACE}`] : []),
     `${kubectl} label --overwrite namespace ${NAMESPACE} ${POD_SECURITY_LABEL}=privileged`,

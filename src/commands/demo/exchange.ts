@@ -113,7 +113,8 @@ function readMessage<T extends Message['type']>(
 ): Promise<StreamMessage<T>> {
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
-    let [size, wanted] = [0, 1];
+    let size = 0;
+    let wanted = 1;
     const finish = (settle: () => void) => {
       clearTimeout(timer);
       socket.off('data', onData).off('end', onEnd).off('error', onError).off('close', onEnd);

@@ -156,7 +156,8 @@ function tellFirst(pods: readonly PodSpec[], narrator: Narrator): (fence: string
     told.add(key);
     const who = pods.find(({ endpoint }) => endpoint.address === peer.address)?.name ?? 'an unknown peer';
     const shown = label.length === 0 ? '' : ` "${escapeBytes(label)}"`;
-    const [what, way] = [kind === 'packet' ? 'packets' : 'connections', direction === 'inbound' ? 'from' : 'to'];
+    const what = kind === 'packet' ? 'packets' : 'connections';
+    const way = direction === 'inbound' ? 'from' : 'to';
     narrator.say('fence', `${fence} fence`, `rejects ${what} ${way} ${peer.address} (${who}): ${reason}${shown}`);
     narrator.say('dim', '', REASON_SENTENCES[reason]);
   };

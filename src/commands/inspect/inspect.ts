@@ -167,8 +167,13 @@ class Output {
   summary(report: Report): void {
     const { capture, labels, members, findings, problems } = report;
     const summary = {
-      ...{ type: 'summary', at: capture.lastAt, counts: capture.counts, labels: labels.map(({ label }) => label) },
-      ...{ members: members.length, findings: findings.length, problems: problems.length },
+      type: 'summary',
+      at: capture.lastAt,
+      counts: capture.counts,
+      labels: labels.map(({ label }) => label),
+      members: members.length,
+      findings: findings.length,
+      problems: problems.length,
     };
     this.#lines.push(this.#flags.json === true ? JSON.stringify(summary) : summaryText(report));
   }

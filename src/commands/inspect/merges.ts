@@ -149,9 +149,11 @@ function unite([largest = [], ...others]: readonly Member[][]): void {
  * may already have carried a few names across.
  */
 function separateGroups(asked: readonly Member[], answered: readonly Member[]): readonly Member[][] | undefined {
-  const [mine, theirs] = [without(asked, answered), without(answered, asked)];
+  const mine = without(asked, answered);
+  const theirs = without(answered, asked);
   const common = asked.length - mine.length;
-  const [one, other] = [groupsOf(mine).flat(), groupsOf(theirs).flat()];
+  const one = groupsOf(mine).flat();
+  const other = groupsOf(theirs).flat();
   const wereApart = without(one, other).length === one.length;
   return wereApart && isRing(one) && isRing(other) && common < Math.min(mine.length, theirs.length)
     ? [one, other]

@@ -107,7 +107,8 @@ export class AppNamings {
    * Returns an app's record. The GossipRings take precedence over this gateway's own records, so that all nodes agree.
    */
   get(id: string | undefined): AppRecord | undefined {
-    const [local, shared] = [this.#local.get(id ?? ''), this.#fromGossipRings.get(id ?? '')];
+    const local = this.#local.get(id ?? '');
+    const shared = this.#fromGossipRings.get(id ?? '');
     if (local === undefined || shared === undefined) return local ?? shared;
     if (local.naming !== shared.naming) return shared;
     const isBySelector = local.isBySelector === true && shared.isBySelector === true;

@@ -62,7 +62,8 @@ const NO_VALUES: SiblingValues = { names: [], releases: [] };
  * them at the limit.
  */
 function siblingValues(pods: readonly Pod[], watched = NO_VALUES): SiblingValues {
-  const [names, releases] = [new Set<string>(), new Set<string>()];
+  const names = new Set<string>();
+  const releases = new Set<string>();
   for (const pod of pods) {
     const { [APP_NAME_LABEL]: name, [RELEASE_LABEL]: release } = pod.labels;
     if (!release || !(hasMemberLabel(pod) || knownAppOf(pod))) continue;
@@ -123,7 +124,8 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
   };
   const open = (selectors: readonly string[]) =>
     createPodWatch({ ...options, selector: selectors, namespaces, onChange, onProblem });
-  const [labelled, known] = [open(MEMBER_SELECTORS), open(KNOWN_APP_SELECTORS)];
+  const labelled = open(MEMBER_SELECTORS);
+  const known = open(KNOWN_APP_SELECTORS);
   const all = () => [labelled, known, ...siblings];
   const setSiblingWatches = (kept: readonly PodWatch[]) => {
     for (const watch of siblings) if (!kept.includes(watch)) watch.stop();

@@ -295,7 +295,8 @@ export class PodReconciler {
   /** Performs the next operation that the pod needs. Returns false if there is nothing to do. */
   async #reconcileOnce(): Promise<boolean> {
     const { clock, namespaces, addresses } = this.#options;
-    const [desired, guard] = [this.#desired, this.#guard];
+    const desired = this.#desired;
+    const guard = this.#guard;
     const file = desired?.file;
     if (guard !== undefined && (desired === undefined || file !== guard.file)) {
       // The namespace outlives the guard if the pod was merely deselected, or if the namespace turned out to be another

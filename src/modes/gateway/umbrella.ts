@@ -31,7 +31,8 @@ export function appsNeedingOwnRing(
     const { namespace, labels } = pods[0] as Pod;
     const { [APP_NAME_LABEL]: name = '', [RELEASE_LABEL]: release } = labels;
     if (!release || !SEPARATE_APPS.includes(name)) return [];
-    const [naming, members] = [namingOf(id), pods.filter(hasMemberLabel)];
+    const naming = namingOf(id);
+    const members = pods.filter(hasMemberLabel);
     const isNamed = members.length > 0 && members.every(({ annotations }) => annotations['cluster'] !== undefined);
     if (isNamed || (naming === undefined ? members.length === 0 : naming !== 'release')) return [];
     // A sidecar uses the default ring name as its cluster label, so an app with sidecars keeps that name. Cortex and

@@ -101,7 +101,11 @@ export class Coordination implements GossipRingView {
     const onChange = () => this.#scheduleProcessing();
     this.#gossipRings = createRingWatch(settings().namespaces, { api, clock, onChange, onProblem: options.onSettings });
     this.#election = new Election({
-      ...{ api, clock, namespace: installation.namespace, name: installation.release, identity: installation.pod },
+      api,
+      clock,
+      namespace: installation.namespace,
+      name: installation.release,
+      identity: installation.pod,
       mayLead: () =>
         hasToken(token) &&
         this.#gossipRings.synced() &&
@@ -233,7 +237,8 @@ export class Coordination implements GossipRingView {
     // If someone deletes the GossipRing of a running ring, its fences keep their cluster labels, and the leader writes
     // them back.
     for (const { name, fences } of this.#options.rings()) {
-      const [key, newest] = [objectNameOf(name), fences.at(-1)];
+      const key = objectNameOf(name);
+      const newest = fences.at(-1);
       const labels = newest === undefined ? {} : ringLabelsOf(newest.config);
       if (!statuses.has(key) && !byName.has(key) && Object.keys(labels).length > 0) byName.set(key, labels);
     }
@@ -275,7 +280,9 @@ export class Coordination implements GossipRingView {
     log.info({}, 'this gateway is now the leader: it collects reports from all nodes, and updates the GossipRings');
     let wasSynced = false;
     const gateways = createPodWatch({
-      ...{ api, clock, namespaces: [installation.namespace] },
+      api,
+      clock,
+      namespaces: [installation.namespace],
       selector: [`app.kubernetes.io/name=ringfence,app.kubernetes.io/instance=${installation.release}`],
       onChange() {
         if (!wasSynced && gateways.synced()) leader.requestRound();
@@ -284,16 +291,14 @@ export class Coordination implements GossipRingView {
       onProblem() {},
     });
     const leader = new Leader({
-      ...{
-        api,
-        clock,
-        log,
-        settings,
-        queryGateway,
-        identity: installation.pod,
-        installation: uid,
-        release: installation.release,
-      },
+      api,
+      clock,
+      log,
+      settings,
+      queryGateway,
+      identity: installation.pod,
+      installation: uid,
+      release: installation.release,
       isLeader: () => this.#election.isLeader(),
       pods: members,
       objects: () => this.#gossipRings.objects(),

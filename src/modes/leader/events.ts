@@ -20,7 +20,8 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
     ['Isolated', 'False'],
     ['Stalled', 'True'],
   ] as const) {
-    const [previous, current] = [conditionOf(before, type), conditionOf(after, type)];
+    const previous = conditionOf(before, type);
+    const current = conditionOf(after, type);
     if (current === undefined || current.reason === previous?.reason) continue;
     if (current.status === badStatus)
       events.push({ type: 'Warning', reason: current.reason, message: current.message });

@@ -387,27 +387,23 @@ function reportOf(
     otherStages: STAGES.filter((stage) => others.includes(stage)),
     fences: report.fences
       .map(({ config, app, stage, starting, auto, isManuallyLowered, isIdle, step, needsFreshAnswers, settleMs }) => ({
-        ...{
-          name: config.name,
-          addresses: [...(addresses.get(config.name) ?? [])],
-          cluster: ring.id,
-          label: hexOf(config.label),
-          secondLabel: config.secondLabel && hexOf(config.secondLabel),
-          isLabelShared: config.isLabelShared,
-          member: app ?? null,
-        },
+        name: config.name,
+        addresses: [...(addresses.get(config.name) ?? [])],
+        cluster: ring.id,
+        label: hexOf(config.label),
+        secondLabel: config.secondLabel && hexOf(config.secondLabel),
+        isLabelShared: config.isLabelShared,
+        member: app ?? null,
         ...apps.get(config.name),
-        ...{
-          stage,
-          starting,
-          auto,
-          isHeld: isManuallyLowered,
-          floor: config.floor,
-          // The fence of a pod that does not gossip reports the step as not safe. Otherwise a leader of an earlier
-          // release would advance a ring in which no pod gossips.
-          isSafe: step?.readiness === 'safe' && !needsFreshAnswers && !isIdle,
-          settleMs,
-        },
+        stage,
+        starting,
+        auto,
+        isHeld: isManuallyLowered,
+        floor: config.floor,
+        // The fence of a pod that does not gossip reports the step as not safe. Otherwise a leader of an earlier
+        // release would advance a ring in which no pod gossips.
+        isSafe: step?.readiness === 'safe' && !needsFreshAnswers && !isIdle,
+        settleMs,
         ...(needsFreshAnswers && { needsFreshAnswers }),
       }))
       .sort((a, b) => (a.name < b.name ? -1 : 1)),

@@ -167,11 +167,13 @@ export class Leader {
 
   async #round(): Promise<void> {
     const { clock, log } = this.#options;
-    [this.#isRoundRunning, this.#isDue] = [true, false];
+    this.#isRoundRunning = true;
+    this.#isDue = false;
     await this.#runRound().catch((error: Error) =>
       log.warn({}, `the leader's reconciliation failed: ${escapeText(error.message, 500)}`),
     );
-    [this.#isRoundRunning, this.#endedMs] = [false, clock.now()];
+    this.#isRoundRunning = false;
+    this.#endedMs = clock.now();
     this.#scheduleRound();
   }
 
@@ -184,7 +186,8 @@ export class Leader {
     const nodes = new Map(
       [...groupBy(placed, ({ node }) => node)].map(([node, all]) => [node, all.map(({ ring }) => ring)]),
     );
-    const [rosters, before] = [this.#rosters, this.#nodeResults];
+    const rosters = this.#rosters;
+    const before = this.#nodeResults;
     this.#nodeResults = await collectReports({
       queryGateway,
       clock,
@@ -196,7 +199,8 @@ export class Leader {
     this.#rosters = rostersOf(this.#nodeResults);
 
     // Read the pods and specs again, because they may have changed while the nodes were queried.
-    const [members, all] = [pods(), objects()];
+    const members = pods();
+    const all = objects();
     if (members === undefined) return;
     const rings = listRings(members, all);
     const cluster = {
@@ -435,7 +439,9 @@ export class Leader {
         metadata: { generateName: `${name}.` },
         involvedObject: { ...RING_KIND, uid, namespace, name },
         source: { component: 'ringfence', host: identity },
-        ...{ count: 1, firstTimestamp: at, lastTimestamp: at },
+        count: 1,
+        firstTimestamp: at,
+        lastTimestamp: at,
       };
       await api
         .send('POST', `/api/v1/namespaces/${namespace}/events`, eventObject, signal)

@@ -205,6 +205,7 @@ export function signReport(token: string, nonce: string, body: string): string {
 }
 
 export function hasValidSignature(token: string, nonce: string, body: string, signature: string): boolean {
-  const [given, expected] = [Buffer.from(signature), Buffer.from(signReport(token, nonce, body))];
+  const given = Buffer.from(signature);
+  const expected = Buffer.from(signReport(token, nonce, body));
   return given.length === expected.length && timingSafeEqual(given, expected);
 }

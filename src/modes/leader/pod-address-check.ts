@@ -30,7 +30,8 @@ export function createPodAddressCheck({
   queryGateway,
   isPlacedHere,
 }: PodAddressCheckOptions): NonNullable<FenceEnv['podHasAddress']> {
-  const [queryOnce, listOnce] = [createSingleFlight<boolean>(), createSingleFlight<readonly Pod[]>()];
+  const queryOnce = createSingleFlight<boolean>();
+  const listOnce = createSingleFlight<readonly Pod[]>();
   return ({ namespace, name, node = localNode }, address) =>
     queryOnce(`${namespace}/${name} ${address}`, async () => {
       const pod = { namespace, name, address };

@@ -151,7 +151,8 @@ export function ringStatusOf(facts: RingFacts): {
     wentBack,
   };
   const legacyVerdictText = findings.code === undefined && withoutFigures(findings.text);
-  const [{ highestOther }, hasAlarms] = [decision, reports.some((report) => report.hasAlarms)];
+  const { highestOther } = decision;
+  const hasAlarms = reports.some((report) => report.hasAlarms);
   const messageDigest = digestOf([
     assessment.findings.map(keyOf),
     legacyVerdictText,

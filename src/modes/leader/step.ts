@@ -169,7 +169,8 @@ function closeGap(
   stages: readonly Stage[],
   limit: Stage | undefined,
 ): Step | undefined {
-  const [lowest, highest] = [stages[0], stages.at(-1)];
+  const lowest = stages[0];
+  const highest = stages.at(-1);
   const nearHighest = highest && stageBelow(highest);
   if (lowest === undefined || highest === undefined || nearHighest === undefined || !isBelow(lowest, nearHighest))
     return undefined;

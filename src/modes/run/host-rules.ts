@@ -94,7 +94,8 @@ export function maintainRules({
     if (hasRoutingChanged() || (hadKernelFallback && !hasKernelFallback)) needsRepair = true;
     hadKernelFallback = hasKernelFallback;
     if (!needsRepair || isRepairing || clock.now() < notBeforeMs) return;
-    [needsRepair, isRepairing] = [false, true];
+    needsRepair = false;
+    isRepairing = true;
     void repair();
   });
   every(clock, CONFLICT_CHECK_INTERVAL_MS, async () => {

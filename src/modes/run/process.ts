@@ -186,7 +186,9 @@ function startLogFields({ config, path, engineReason, context, adoption, labelMo
     engineReason,
     mode: kind,
     ...where,
-    ...{ sends, takes, wire },
+    sends,
+    takes,
+    wire,
     admissionRules: context.admission().hasRules,
   };
 }

@@ -105,7 +105,8 @@ function planRings(
   namespace: string,
 ): readonly FencedRing[] | Failure {
   const moved = { ...target, pod: { ...target.pod, namespace } };
-  const [real, templated] = [membershipsOf(target), membershipsOf(moved)];
+  const real = membershipsOf(target);
+  const templated = membershipsOf(moved);
   if ('why' in real) return real;
   if ('why' in templated) return templated;
   const rings: FencedRing[] = [];
@@ -156,7 +157,11 @@ function configFileOf(target: InjectionTarget, rings: readonly FencedRing[]): Fi
     const transparent = { port, proxyPort: proxyPorts[i], uid: uidOf(target), whenDown, dscpMarks, kernelPath };
     return {
       name: hasSeveral || isExtra ? `gossip-${port}` : 'gossip',
-      ...{ cluster, stage, wire, shield, quarantine },
+      cluster,
+      stage,
+      wire,
+      shield,
+      quarantine,
       ...(isListenMode(target) ? { listen: podEndpoint(port) } : { transparent }),
       app: Object.values(app).some(Boolean) ? app : undefined,
       admit,

@@ -94,7 +94,11 @@ function nextStatus(
   { peerText }: GatewayState,
 ) {
   return {
-    ...{ to, readiness, fences, safe, againstTotal },
+    to,
+    readiness,
+    fences,
+    safe,
+    againstTotal,
     against: [
       ...elsewhere.map(({ text, cuts }) => ({ text, cuts, fences: [] })),
       ...against

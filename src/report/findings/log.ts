@@ -38,7 +38,8 @@ export function logFindings(sources: FindingSources, log: Pick<Log, 'info' | 'wa
     for (const [ring, findings] of byRing) {
       for (const { code, level, text, fences } of oneOfEachCode(findings)) {
         if (level === 'note' || rowOf({ code }).isLoggedAtOnce) continue;
-        const [key, fields] = [JSON.stringify([ring, code]), { finding: code, ring }];
+        const key = JSON.stringify([ring, code]);
+        const fields = { finding: code, ring };
         const last = before.get(key);
         const isDue = last === undefined || (level === 'problem' && clock.now() - last.atMs >= FINDING_LOG_MS.repeat);
         if (isDue) log.warn({ fence: fences?.[0], ...fields }, text);

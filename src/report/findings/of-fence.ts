@@ -66,11 +66,9 @@ export function fencesFindings(
 export function problemsOf(fence: FenceState, { notReady, notForwarding = notReady }: FenceSurroundings): Finding[] {
   const { config, tls, inspection, adoption, labelModes } = fence;
   const whyNotReady = adoption.unusedPort.isIdle() ? notForwarding : notReady;
-  const [tlsProblem, keysProblem, failedJoins] = [
-    tls.problem(),
-    inspection.keys.problem(),
-    adoption.joinsWithoutKeys(),
-  ];
+  const tlsProblem = tls.problem();
+  const keysProblem = inspection.keys.problem();
+  const failedJoins = adoption.joinsWithoutKeys();
   // At `observe`, a label mismatch is reported as an objection to the next step instead.
   const checksLabel = adoption.machine.stage() !== 'observe' && labelModes.appLabel === undefined;
   const mismatch = checksLabel ? appLabelMismatch(inspection.gossip?.appLabel(), labelModes.sends) : undefined;
@@ -156,8 +154,11 @@ function firstPeers<Row>(rows: readonly Row[], find: (row: Row, more: number) =>
 
 function notesOf(fence: FenceState): Candidates {
   const { config, context, adoption, labelModes } = fence;
-  const [stage, kernelPath, whyFixed] = [adoption.machine.stage(), adoption.kernelPath.state(), whyLabelIsFixed(fence)];
-  const [isActive, { appLabel }] = [stage !== 'observe', labelModes];
+  const stage = adoption.machine.stage();
+  const kernelPath = adoption.kernelPath.state();
+  const whyFixed = whyLabelIsFixed(fence);
+  const isActive = stage !== 'observe';
+  const { appLabel } = labelModes;
   return [
     isActive && appLabel !== undefined && found('label_replaced', escapeBytes(appLabel, appLabel.length)),
     config.isLabelShared && found('admits_by_address'),
@@ -197,7 +198,8 @@ function inspectionNotes(fence: FenceState): Candidates {
 
 function encryptionNotes(fence: FenceState): Candidates {
   const { config, context, inspection } = fence;
-  const [keys, peers] = [inspection.keys.count(), inspection.seals?.peers(context.now()) ?? []];
+  const keys = inspection.keys.count();
+  const peers = inspection.seals?.peers(context.now()) ?? [];
   const [apart = 0, unknown = 0] = ['apart', 'unknown'].map((one) => peers.filter(({ state }) => state === one).length);
   const why = whyText({ keys, reseal: config.encryption.reseal });
   return [

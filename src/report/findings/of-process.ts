@@ -27,7 +27,8 @@ export function processFindings({ rings, gateway, fileProblems }: FindingSources
 }
 
 function gatewayFindings(gateway: GatewayState): (Finding | false)[] {
-  const [{ isKnown, problem }, cluster] = [gateway.apiServer(), gateway.cluster()];
+  const { isKnown, problem } = gateway.apiServer();
+  const cluster = gateway.cluster();
   return [
     !isKnown && found('pods_not_listed'),
     problem !== undefined && found('api_server_lost', problem, ''),

@@ -45,7 +45,8 @@ export function createMetrics(state: MeasuredProcess, lastReload?: () => LastRel
     findings = findingSeries(state, [...fences, ...rings]);
     // A report lists every member, so release its memory after the scrape.
     return page.render().finally(() => {
-      [fences, rings] = [[], []];
+      fences = [];
+      rings = [];
     });
   };
   // Concurrent scrapes share one result, so that they cannot pile up work or see counters decrease.

@@ -18,8 +18,13 @@ interface Answered {
 export function findingsAt(answer: Answered, wanted: Level): readonly ShownFinding[] {
   const { findings, problems = [], notes = [] } = answer;
   const released = (text: string, level = levelOfNote(text)): ShownFinding => ({
-    ...{ code: '', level, text, subject: withoutFigures(text) },
-    ...{ remedy: null, fences: [], isListed: true },
+    code: '',
+    level,
+    text,
+    subject: withoutFigures(text),
+    remedy: null,
+    fences: [],
+    isListed: true,
   });
   const all = findings ?? [
     ...problems.map((text) => released(text, 'problem')),

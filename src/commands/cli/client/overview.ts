@@ -55,9 +55,19 @@ export function chosenVerdict(overview: Overview | undefined, choice: Choice): V
 type AnyAnswer = Verdict | ForeignTraffic | Advice;
 
 const TONES: Readonly<Record<AnyAnswer['kind'], Tone>> = {
-  ...{ own: 'good', no_merge_seen: 'good', unsure: 'warn', split: 'bad', merged: 'bad', cut_off: 'bad' },
-  ...{ none: 'strong', rejected: 'warn', let_in: 'bad' },
-  ...{ safe: 'good', unsafe: 'bad', unknown: 'warn', top: 'strong' },
+  own: 'good',
+  no_merge_seen: 'good',
+  unsure: 'warn',
+  split: 'bad',
+  merged: 'bad',
+  cut_off: 'bad',
+  none: 'strong',
+  rejected: 'warn',
+  let_in: 'bad',
+  safe: 'good',
+  unsafe: 'bad',
+  unknown: 'warn',
+  top: 'strong',
 };
 
 export function headOf({ kind, head }: AnyAnswer): Text {

@@ -91,7 +91,8 @@ async function printRings({ ring, token, verbose }: StatusFlags, here: GatewayFe
     const ours = all
       .filter(({ fence }) => fence['cluster'] === name)
       .map(({ gateway, fence }) => ({
-        ...{ admin: gateway.admin, token: gateway === here ? token : undefined },
+        admin: gateway.admin,
+        token: gateway === here ? token : undefined,
         path: withRecheck(adoptionPath(String(fence['name']))),
       }));
     asked.push(await askRing(name, ours, overviews));
@@ -223,7 +224,8 @@ function ago(value: unknown, atMs: number): string | undefined {
 function pingText(probe: unknown, atMs: number): Text {
   if (probe === null || probe === undefined) return 'not probed';
   const { packet, stream } = fieldsOf(probe);
-  const [udp, tcp] = [leg(packet, atMs), leg(stream, atMs)];
+  const udp = leg(packet, atMs);
+  const tcp = leg(stream, atMs);
   const text = udp === tcp || udp === '-' ? tcp : `UDP ${udp}, TCP ${tcp}`;
   return toned(text.includes('NO REPLY') ? 'bad' : undefined, text);
 }

@@ -49,7 +49,8 @@ export function afterKey(key: string, place: Place, overview: Overview, { rows }
   if (turn !== undefined) {
     return { ...place, top: 0, ring: rings.at((rings.findIndex(({ id }) => id === ring) + turn) % rings.length)?.id };
   }
-  const [page, all] = [Math.max(1, rows - FIXED_ROWS_MAX), Number.MAX_SAFE_INTEGER];
+  const page = Math.max(1, rows - FIXED_ROWS_MAX);
+  const all = Number.MAX_SAFE_INTEGER;
   const step = { up: -1, k: -1, down: 1, j: 1, pageup: -page, pagedown: page, space: page, home: -all, end: all }[key];
   return { ...place, top: Math.max(0, place.top + (step ?? 0)) };
 }

@@ -55,7 +55,8 @@ function picture(ring: RingOverview): Block {
   return (columns) => {
     const left = DRAWING_WIDTH + 5;
     if (columns - left < BESIDE_MIN) return linesOf(words, columns);
-    const [drawing, beside] = [drawRing(ring), linesOf(words, columns - left)];
+    const drawing = drawRing(ring);
+    const beside = linesOf(words, columns - left);
     const length = Math.max(drawing.length, beside.length);
     return Array.from({ length }, (_, i) => [padded([' ', drawing[i] ?? ''], left), beside[i] ?? '']);
   };

@@ -43,7 +43,8 @@ export function blockText(value: unknown, style?: BlockStyle): string {
 }
 
 function linesAt(source: Source, column: number, value: unknown): string {
-  const [padding, lineEnd] = [' '.repeat(column), lineEndOf(source.text)];
+  const padding = ' '.repeat(column);
+  const lineEnd = lineEndOf(source.text);
   return blockText(value, styleOf(source)).replace(/([^\n]*)\n/g, (_, line: string) => padding + line + lineEnd);
 }
 

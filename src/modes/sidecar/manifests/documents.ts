@@ -134,7 +134,8 @@ function splitYaml(text: string): string[] {
 function splitJson(text: string): string[] | undefined {
   if (!/^\s*\{\s*"/.test(text)) return undefined;
   const starts: number[] = [];
-  let [depth, inString] = [0, false];
+  let depth = 0;
+  let inString = false;
   for (let at = 0; at < text.length && starts.length <= DOCUMENTS_MAX; at++) {
     if (text[at] === '\\') at++;
     else if (text[at] === '"') inString = !inString;

@@ -22,11 +22,13 @@ export function editManifest(manifest: Manifest, value: unknown): Manifest {
 
 /** Edits a large List in parts. Undefined unless the document is a large List and all changes are inside its items. */
 function editInParts(manifest: Manifest, value: List): Manifest | undefined {
-  const [list, before] = [splitList(manifest.text), manifest.value as List];
+  const list = splitList(manifest.text);
+  const before = manifest.value as List;
   const isInItem = ({ path }: Change) => path[0] === 'items' && path.length > 1;
   if (list === undefined || !findChanges(before, value).every(isInItem)) return undefined;
   const { head, tail, parts } = list;
-  let [text, from] = [head, 0];
+  let text = head;
+  let from = 0;
   try {
     for (const part of parts) {
       const partOf = (whole: List): List => ({ ...whole, items: whole.items.slice(from, from + part.items) });

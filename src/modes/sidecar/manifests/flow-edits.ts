@@ -43,7 +43,8 @@ export function removeFromFlow({ text }: Source, node: YAMLMap | YAMLSeq, indice
 /** Replaces a value. Any whitespace or comment between empty brackets is kept before the closing bracket. */
 export function replaceInFlow({ text }: Source, parent: unknown, old: unknown, value: unknown): Splice {
   const gap = gapOf(text, parent);
-  const [from, json] = [startOf(old), jsonText(text, gap, value)];
+  const from = startOf(old);
+  const json = jsonText(text, gap, value);
   if (isCollection(old) && old.items.length === 0) return insertion(from + 1, json.slice(1, -1));
   if (isCollection(old) && value !== null && isEmpty(value)) {
     const end = endOf(old.items.at(-1));

@@ -39,7 +39,8 @@ export function removal(from: number, to: number): Splice {
 
 /** Applies the splices. Insertions at the same position keep their order. */
 export function applySplices(text: string, splices: readonly Splice[]): string {
-  let [result, at] = ['', 0];
+  let result = '';
+  let at = 0;
   for (const splice of splices.toSorted((a, b) => a.from - b.from || a.to - b.to)) {
     result += text.slice(at, splice.from) + splice.text;
     at = Math.max(at, splice.to);

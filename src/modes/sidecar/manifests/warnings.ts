@@ -163,7 +163,8 @@ function stageJump({ original, target: { values } }: Workload): string | undefin
   const [fence] = configuredFences(original);
   const before = valueAt(fence, ['stage']);
   const indexOf = (stage: unknown) => (STAGES as readonly unknown[]).indexOf(stage);
-  const [from, to] = [indexOf(before), indexOf(values.stage)];
+  const from = indexOf(before);
+  const to = indexOf(values.stage);
   if (fence === undefined || to < 0 || values.wire === 'own') return undefined;
   if (from < 0) {
     return `changes to ${values.stage} without a safety check, which CUTS IT OFF from fences more than one stage away: check ringfence status --fleet first`;
@@ -191,7 +192,8 @@ function changedClusterLabel({ original }: Workload, pod: unknown): string | und
   );
   // Adding a ring does not change the existing cluster labels.
   if (current.length === 0 || previous.every((label, i) => label === current[i])) return undefined;
-  const [before, after] = [previous.join(', '), current.join(', ')];
+  const before = previous.join(', ');
+  const after = current.join(', ');
   return `CHANGES ITS CLUSTER LABEL from ${before} to ${after}, so old and new pods would reject each other: lower the ring to observe first`;
 }
 

@@ -102,7 +102,8 @@ export function aboutGateway(gateway: GatewayState, state: ProcessState): Gatewa
   const pods = podsStatus(gateway.pods(), state).sort((a, b) => isWell(a) - isWell(b) || compareText(a.name, b.name));
   const counts = { fenced: 0, waiting: 0, alone: 0 };
   for (const pod of pods) counts[pod.state]++;
-  const [own, ofCluster] = [aboutFindings(processFindings(state)), clusterProblems(gateway)];
+  const own = aboutFindings(processFindings(state));
+  const ofCluster = clusterProblems(gateway);
   return {
     node: gateway.node,
     counts,

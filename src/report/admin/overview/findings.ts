@@ -20,7 +20,8 @@ export function aboutFindings(
 ): Required<Pick<RingOverview, 'findings' | 'problems' | 'notes'>> {
   const findings = groups(all, ({ code }) => code)
     .flatMap((alike): readonly Finding[] => {
-      const [{ code, level }, more] = [alike[0], alike.length - ALIKE_MAX];
+      const { code, level } = alike[0];
+      const more = alike.length - ALIKE_MAX;
       return more > 0
         ? [...alike.slice(0, ALIKE_MAX), { code, level, subject: 'more', text: `And ${more} more of this kind` }]
         : alike;

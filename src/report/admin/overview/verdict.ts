@@ -70,7 +70,8 @@ function severalRings(rings: readonly JudgedRing[]): Verdict {
   const kind = worstRing(rings)?.verdict.kind ?? 'unsure';
   const worst = rings.filter(({ verdict }) => verdict.kind === kind);
   const names = nameList(worst.map(({ cluster }) => cluster));
-  const [part, isOne] = [`${worst.length} of ${rings.length} rings`, worst.length === 1];
+  const part = `${worst.length} of ${rings.length} rings`;
+  const isOne = worst.length === 1;
   const { head, text } = {
     cut_off: (isOne ? worst[0]?.verdict : undefined) ?? {
       head: `Members of ${part} are cut off`,

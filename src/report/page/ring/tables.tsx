@@ -103,7 +103,10 @@ export function UnknownPeers({ list }: { readonly list: Bounded<UnknownPeer> }):
       title="Unexpected senders"
       hint="Address, name or label"
       columns={OUTSIDER_COLUMNS}
-      {...{ list, keyOf, query, onQuery }}
+      list={list}
+      keyOf={keyOf}
+      query={query}
+      onQuery={onQuery}
     />
   );
 }
@@ -119,5 +122,15 @@ const PEER_COLUMNS: readonly Column<PeerRow>[] = [
 export function Peers({ list }: { readonly list: Bounded<PeerRow> }): VNode {
   const [query, onQuery] = useState('');
   const keyOf = ({ address }: PeerRow) => address;
-  return <Table title="Peers" hint="Address or name" columns={PEER_COLUMNS} {...{ list, keyOf, query, onQuery }} />;
+  return (
+    <Table
+      title="Peers"
+      hint="Address or name"
+      columns={PEER_COLUMNS}
+      list={list}
+      keyOf={keyOf}
+      query={query}
+      onQuery={onQuery}
+    />
+  );
 }
