@@ -95,7 +95,8 @@ export interface SealLabels {
 }
 
 export function sealLabelsOf(context: FenceContext, toApp: boolean): SealLabels {
-  const [ring, app] = [context.label, ownLabelOf(context, 'outbound')];
+  const ring = context.label;
+  const app = ownLabelOf(context, 'outbound');
   return toApp ? { label: ring, releaseLabel: app } : { label: app, releaseLabel: ring };
 }
 

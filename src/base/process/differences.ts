@@ -13,7 +13,9 @@ export class Differences<Row extends object> {
 
   /** Returns the rows that were added and removed since the previous call. */
   take(rows: Iterable<Row>): Changes<Row> {
-    const [added, removed, call]: [Row[], Row[], number] = [[], [], ++this.#calls];
+    const added: Row[] = [];
+    const removed: Row[] = [];
+    const call = ++this.#calls;
     for (const row of rows) {
       const { size } = this.#seen;
       if (this.#seen.set(row, call).size > size) added.push(row);
@@ -41,7 +43,8 @@ export class LiveGroups<Row extends object> {
 
   /** Applies the changes, and returns the keys of the groups that were changed, created or deleted. */
   apply({ added, removed }: Changes<Row>): ReadonlySet<string> {
-    const [come, gone] = [groupBy(added, this.#keysOf), new Set(removed)];
+    const come = groupBy(added, this.#keysOf);
+    const gone = new Set(removed);
     const keys = new Set([...come.keys(), ...removed.flatMap(this.#keysOf)]);
     for (const key of keys) {
       const rows = (this.#groups.get(key) ?? []).filter((row) => !gone.has(row)).concat(come.get(key) ?? []);

@@ -41,7 +41,8 @@ export class Screen {
     const { columns } = this.size();
     let row = 1;
     const placed = lines.map((line) => {
-      const [top, height] = [row, heightOf(line, columns)];
+      const top = row;
+      const height = heightOf(line, columns);
       row += height;
       // After a full row the cursor stays on the last character, so ERASE_REST would erase that character.
       return `\x1b[${top};1H${draw(line, this.#hasColour)}${widthOf(line) === height * columns ? '' : ERASE_REST}`;

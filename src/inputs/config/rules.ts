@@ -76,7 +76,8 @@ function checkMode({ transparent, listen, app, engine }: FenceFile, report: Repo
 
 /** Whether a fence that listens at `listen` would forward to itself. */
 function isOwnApp(listen: string, app: string): boolean {
-  const [fence, target] = [parseEndpoint(listen), parseEndpoint(app)];
+  const fence = parseEndpoint(listen);
+  const target = parseEndpoint(app);
   if (fence === undefined || target === undefined || fence.port !== target.port) return false;
   return fence.address === target.address || (isWildcard(fence.address) && /^(127\.|::1$)/.test(target.address));
 }

@@ -93,7 +93,8 @@ function detailLines(fence: FenceFile, implied: readonly string[]): string[] {
 
 /** Lists the settings at or below `path` that differ from their defaults, except those in SHOWN_ABOVE. */
 function changedSettings(fence: FenceFile, defaults: FenceFile, path: Path): string[] {
-  const [name, value] = [formatPath(path), valueAt(fence, path)];
+  const name = formatPath(path);
+  const value = valueAt(fence, path);
   if (value === undefined || SHOWN_ABOVE.test(name)) return [];
   const { properties, pattern } = fieldAt(['fences', 0, ...path]);
   if (properties !== undefined)

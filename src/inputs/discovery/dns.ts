@@ -107,7 +107,8 @@ async function firstAnswer(
     void early.at(-1)?.outcome.then(({ is }) => is === 'found' && resolve({ is: 'absent' }));
   });
   let failure: string | undefined;
-  let [isEmpty, isGone] = [false, false];
+  let isEmpty = false;
+  let isGone = false;
   for (const [i, next] of candidates.entries()) {
     const { candidate, hosts, isKnown, outcome } = early[i] ?? begin(next);
     const found = await Promise.race([outcome, overtaken]);

@@ -112,7 +112,8 @@ export function createPodLists(clock: Clock): PodLists {
     take(byRing, services) {
       const before = rings ?? new Map<string, RingPods>();
       const servicesOf = (ring: string): RingPods['services'] => {
-        const [old, now] = [podsOf(ring, before).services, services?.get(ring)];
+        const old = podsOf(ring, before).services;
+        const now = services?.get(ring);
         return isDeepStrictEqual(old, now) ? old : now;
       };
       const stillExpected = new Map<string | undefined, number>();

@@ -119,7 +119,8 @@ export class Election {
   #look(): void {
     const { clock, identity, mayLead } = this.#options;
     this.#cancel = clock.after(LOOK_MS, () => this.#look());
-    const [lease, nowMs] = [this.#lease, clock.now()];
+    const lease = this.#lease;
+    const nowMs = clock.now();
     if (!this.#watch.synced() || this.#writing !== undefined || nowMs < this.#notBeforeMs || !mayLead()) return;
     // Treat a missing Lease like an unresponsive holder, and wait LEASE_MS before creating it. Helm creates the Lease
     // after the pods, and may fail if it already exists.

@@ -64,7 +64,9 @@ export function readRingObject(object: unknown): RingObject | undefined {
   const { uid, namespace, name, resourceVersion, generation, creationTimestamp } = fieldsOf(metadata);
   if (typeof uid !== 'string' || typeof namespace !== 'string' || typeof name !== 'string') return undefined;
   return {
-    ...{ uid, namespace, name },
+    uid,
+    namespace,
+    name,
     version: textOf(resourceVersion),
     generation: Number(generation),
     created: textOf(creationTimestamp),

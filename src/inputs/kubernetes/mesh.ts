@@ -26,7 +26,8 @@ const MESHES: readonly Mesh[] = [
   {
     name: 'Istio',
     has(all) {
-      const [ofPod, ofNamespace] = [all['sidecar.istio.io/inject'], all['istio-injection']];
+      const ofPod = all['sidecar.istio.io/inject'];
+      const ofNamespace = all['istio-injection'];
       const isAsked = ofPod === 'true' || ofNamespace === 'enabled' || 'istio.io/rev' in all;
       return 'sidecar.istio.io/status' in all || (isAsked && ofPod !== 'false' && ofNamespace !== 'disabled');
     },

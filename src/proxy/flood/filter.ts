@@ -200,7 +200,8 @@ function addSearch(program: BpfProgram, keys: readonly Key[], found: Verdict): v
     addLeaf(program, keys, found);
     return;
   }
-  const [left, right] = [program.newLabel(), program.newLabel()];
+  const left = program.newLabel();
+  const right = program.newLabel();
   program.branch(BPF.jumpGreaterOrEqual, keys[half]?.last ?? 0, undefined, left);
   program.goto(right);
   program.place(left);

@@ -114,7 +114,10 @@ export function createInspection(options: InspectionOptions): Inspection {
   );
   const stop = scheduler.add({ queues: readers, bytesPerSecond });
   return {
-    ...{ room, packet, stream, stop },
+    room,
+    packet,
+    stream,
+    stop,
     skipped() {
       const skipped = { queue_full: 0, frame_too_large: 0, streams_limit: 0, stream_cut_short: 0 };
       for (const reason of INSPECTION_SKIP_REASONS)

@@ -98,7 +98,10 @@ export class Slots<C extends { progress(): Progress }> {
     for (let slot = this.#open.first; slot !== undefined && least > 0 && left-- > 0; slot = slot.after) {
       const progress = slot.connection.progress();
       const worth = progress * RANKS + rankOf(slot.holder);
-      if (worth < least && mayGo(slot.holder, progress)) [found, least] = [slot, worth];
+      if (worth < least && mayGo(slot.holder, progress)) {
+        found = slot;
+        least = worth;
+      }
     }
     return found;
   }

@@ -310,7 +310,16 @@ export function fenceStart(
   const needsNode = streams.tls !== undefined || streams.transport === 'alertmanager';
   return {
     ...memory,
-    ...{ label, queues, peersBuffer, peers, waits, floodPacketsPerSecond, proxyPort, port, tcpSource, families },
+    label,
+    queues,
+    peersBuffer,
+    peers,
+    waits,
+    floodPacketsPerSecond,
+    proxyPort,
+    port,
+    tcpSource,
+    families,
     hold,
     marks,
     name: context.name,

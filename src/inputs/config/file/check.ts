@@ -34,7 +34,8 @@ export function checkValues(values: unknown, written: unknown): ConfigFile | Pro
 function respellAll(values: unknown, written: unknown, issues: readonly z.core.$ZodIssue[]): boolean {
   let changed = false;
   for (const path of issues.map(pathOf)) {
-    const [key, value] = [path.at(-1), valueAt(values, path)];
+    const key = path.at(-1);
+    const value = valueAt(values, path);
     const respelled = respell(value, valueAt(written, path), path);
     if (key === undefined || respelled === undefined || respelled === value) continue;
     (valueAt(values, path.slice(0, -1)) as Record<string | number, unknown>)[key] = respelled;

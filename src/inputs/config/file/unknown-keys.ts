@@ -27,7 +27,8 @@ const OTHER_NAMES: ReadonlyMap<string, string> = new Map([
 
 /** Returns a suggestion for the unknown key, which is the last element of `path`. */
 export function unknownKeyAdvice(path: Path): string {
-  const [parent, key] = [path.slice(0, -1), String(path.at(-1)).slice(0, KEY_MAX_CHARACTERS)];
+  const parent = path.slice(0, -1);
+  const key = String(path.at(-1)).slice(0, KEY_MAX_CHARACTERS);
   if (key.includes('\ufffd')) return NOT_UTF8;
   if (/^\d+[a-z]{0,2}$/.test(key)) return 'a comma ends a value: remove commas from numbers, and put lists in [ ]';
   const glued = /^(\w+) ?[:=]/.exec(key)?.[1];

@@ -24,7 +24,8 @@ const MISLEADING: readonly (readonly [setting: RegExp, value: RegExp, warning: s
 /** Returns the notes for a file. `values` holds the effective values of `yaml`, after expansion and conversion. */
 export function findValueNotes(yaml: YamlFile, values: unknown, env: Env): Note[] {
   return scalarPaths(yaml.value, []).flatMap((path): Note[] => {
-    const [written, value] = [valueAt(yaml.value, path), valueAt(values, path)];
+    const written = valueAt(yaml.value, path);
+    const value = valueAt(values, path);
     if (isEndpoint(path)) {
       const isRespelled = expandVariables(written, env).value !== value;
       return isRespelled ? [{ level: 'info', path, message: endpointNote(String(value)) }] : [];

@@ -91,7 +91,8 @@ function findAliases(document: Document): {
   readonly used: ReadonlySet<string>;
   readonly dangling: number | undefined;
 } {
-  const [anchors, used] = [new Set<string>(), new Set<string>()];
+  const anchors = new Set<string>();
+  const used = new Set<string>();
   let dangling: number | undefined;
   visit(document, {
     Node(_, node) {

@@ -50,7 +50,8 @@ export function openHoldChannel(calls: Syscalls, port: number, families: readonl
     return {
       give,
       giveAbout(order, address) {
-        const [fd, bytes] = [aboutMembers.get(address.includes(':') ? 6 : 4), parseAddress(address)];
+        const fd = aboutMembers.get(address.includes(':') ? 6 : 4);
+        const bytes = parseAddress(address);
         if (fd === undefined || bytes === undefined) return false;
         return isTaken(fd, encodeOrder(port, order), sockaddr(bytes, DISCARD_PORT));
       },

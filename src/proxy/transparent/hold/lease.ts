@@ -145,7 +145,8 @@ function readAbsence(
 /** Returns how much a kernel counter has increased since this process or an earlier one last read it. */
 function takeCount(channel: HoldChannel, order: number, note: Note): number {
   channel.give(order);
-  const [before, count] = [channel.read(note), channel.read('count')];
+  const before = channel.read(note);
+  const count = channel.read('count');
   // The command that reads the counter also increments it.
   channel.give(writeOrder(note), count + 1);
   return (count - before) >>> 0;

@@ -29,7 +29,8 @@ export function parseCounters(json: string, port: number): BypassDropped | undef
   }
   const named = (name: string) => answer?.nftables?.find(({ counter }) => counter?.name === name)?.counter;
   const packets = (name: string) => (named(`${name}_${port}`) ?? named(name))?.packets;
-  const [inbound, outbound] = [packets('bypass_in'), packets('bypass_out')];
+  const inbound = packets('bypass_in');
+  const outbound = packets('bypass_out');
   return typeof inbound === 'number' && typeof outbound === 'number' ? { inbound, outbound } : undefined;
 }
 

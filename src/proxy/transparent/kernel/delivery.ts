@@ -86,7 +86,8 @@ export async function testDelivery(calls: Syscalls, member: string): Promise<str
     const bridged = findBridgeClash(`-${family}`, interfacesIn([cidr]));
     if (bridged !== undefined) return bridged;
 
-    const [receiver, sender] = [open(), open()];
+    const receiver = open();
+    const sender = open();
     calls.bind(receiver, sockaddr(own, 0));
     setTransparent(calls, sender, family);
     markSocket(calls, sender, calls.marks.fence);

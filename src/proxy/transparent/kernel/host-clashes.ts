@@ -114,12 +114,19 @@ const SAVES_EVERY_MARK = [
  * listings of nftables and of legacy iptables, without comments.
  */
 export function findMarkClash(rulesets: readonly string[]): string | undefined {
-  let [table, chain, isHooked] = ['', '', true];
+  let table = '';
+  let chain = '';
+  let isHooked = true;
   for (const line of rulesets.flatMap((text) => text.split('\n'))) {
     const rule = line.trim().replace(/\s+/g, ' ');
-    if (/^(table |\*)/.test(line)) [table, chain, isHooked] = [rule.replace(/^\*/, 'legacy table '), '', true];
-    else if (rule.startsWith('chain ')) [chain, isHooked] = [`, ${rule}`, false];
-    else if (/^type \w+ hook /.test(rule)) isHooked = true;
+    if (/^(table |\*)/.test(line)) {
+      table = rule.replace(/^\*/, 'legacy table ');
+      chain = '';
+      isHooked = true;
+    } else if (rule.startsWith('chain ')) {
+      chain = `, ${rule}`;
+      isHooked = false;
+    } else if (/^type \w+ hook /.test(rule)) isHooked = true;
     if (table === `table inet ${TABLE} {`) continue;
     const mark = OUR_MARK.exec(rule)?.[1];
     if (mark === undefined && !(isHooked && SAVES_EVERY_MARK.some((pattern) => pattern.test(rule)))) continue;

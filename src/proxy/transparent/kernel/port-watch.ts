@@ -88,7 +88,8 @@ export class PortWatch {
 
   close(): void {
     for (const fd of [this.#questions, this.#arrivals]) if (fd !== undefined) this.#calls.close(fd);
-    [this.#questions, this.#arrivals] = [undefined, undefined];
+    this.#questions = undefined;
+    this.#arrivals = undefined;
   }
 
   /**
