@@ -106,13 +106,13 @@ function hidesOurFence({ inspection: { gossip }, config, context }: FenceParts, 
 }
 
 async function queryFence(fence: FenceParts, adoption: FenceAdoption, address: string): Promise<ExaminationResult> {
-  const told = fence.ring.leader.fencesAt(address);
-  const answer = told ?? (fence.env.adminPort === 0 ? undefined : await adoption.probes.queryAdmin(address));
+  const fromLeader = fence.ring.leader.fencesAt(address);
+  const answer = fromLeader ?? (fence.env.adminPort === 0 ? undefined : await adoption.probes.queryAdmin(address));
   if (answer?.outcome !== 'fences') return { fence: answer?.outcome ?? 'unknown' };
   const ours = answer.fences.find((one) => isOfRing(one, fence.config));
   // A ring with the same name in another Kubernetes cluster is reported by a separate finding.
   const isNamesake =
-    told === undefined &&
+    fromLeader === undefined &&
     lacksListing(fence.context.admission(), address) &&
     ours?.installation !== fence.config.installation;
   if (ours === undefined || isNamesake) return { fence: 'foreign' };

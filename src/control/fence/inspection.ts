@@ -125,17 +125,17 @@ export function composeInspection(options: InspectionOptions): FenceInspection {
     keysMismatch: () => (keys.keyring() === undefined ? undefined : inspected?.fit.mismatch(clock.now())),
     peerWithFittingKey: () => inspected?.fit.fittingPeer(clock.now()),
     start(onChange, onFindings) {
-      quarantine.look();
+      quarantine.sync();
       keys.start(() => {
         inspected?.fit.keysChanged();
         onChange();
       });
       // Update the rules as soon as the pods change, because a new pod may have the name of one of the app's members,
       // and that member must not be stripped.
-      stopWatching ??= options.pods?.watch(() => quarantine.look() && onChange());
+      stopWatching ??= options.pods?.watch(() => quarantine.sync() && onChange());
       let syncs = 0;
       stopSyncing ??= every(clock, QUARANTINE_SYNC_MS, () => {
-        if (quarantine.look()) onChange();
+        if (quarantine.sync()) onChange();
         if (++syncs % SYNCS_PER_FINDINGS_CHECK === 0) onFindings();
       });
     },
@@ -246,7 +246,7 @@ function keepQuarantineCurrent(gossip: GossipView | undefined, options: Inspecti
     set = latest === undefined ? undefined : createQuarantine(latest, options.otherPods());
     return true;
   };
-  return { set: () => set, rules: () => rules, look: sync };
+  return { set: () => set, rules: () => rules, sync };
 }
 
 /**

@@ -151,23 +151,23 @@ export class CutOffWatch {
       const isReal = wouldRejectAt === undefined && (kind === 'stream' || direction === 'outbound');
       // The engine thread reports a rejection slightly after its timestamp, hence the margin.
       if (!isReal || UNRELATED_REASONS.has(reason) || lastMs < this.#tickedMs - CUT_OFF_MS.pause) continue;
-      const trouble = this.#note(peer.address, nowMs);
-      trouble.refusal = { reason, direction, firstMs: trouble.refusal?.firstMs ?? lastMs, lastMs };
+      const tracked = this.#note(peer.address, nowMs);
+      tracked.refusal = { reason, direction, firstMs: tracked.refusal?.firstMs ?? lastMs, lastMs };
     }
     this.#tickedMs = nowMs;
     if (this.all().length > 0) this.#lastCutOffMs = nowMs;
 
     const due: (readonly [TrackedAddress, Known])[] = [];
     let unlisted = 0;
-    for (const [address, trouble] of this.#tracked) {
-      const suspicion = snapshot.factsAbout(address, trouble.refusal);
-      if (suspicion?.hasAliveMember) trouble.refusal = undefined;
+    for (const [address, tracked] of this.#tracked) {
+      const suspicion = snapshot.factsAbout(address, tracked.refusal);
+      if (suspicion?.hasAliveMember) tracked.refusal = undefined;
       // Many apps join only once, so a single rejection may be the only symptom. Keep the problem active.
-      else if (trouble.diagnosedSinceMs !== undefined || (trouble.refusal && suspicion?.isListed))
-        trouble.lastMs = nowMs;
-      const isOver = suspicion === undefined || nowMs - trouble.lastMs > CUT_OFF_MS.clearAfter;
+      else if (tracked.diagnosedSinceMs !== undefined || (tracked.refusal && suspicion?.isListed))
+        tracked.lastMs = nowMs;
+      const isOver = suspicion === undefined || nowMs - tracked.lastMs > CUT_OFF_MS.clearAfter;
       if (isOver || (!suspicion.isListed && ++unlisted > UNLISTED_MAX)) this.#tracked.delete(address);
-      else if (trouble.dueMs <= nowMs) due.push([trouble, suspicion]);
+      else if (tracked.dueMs <= nowMs) due.push([tracked, suspicion]);
     }
     // Prioritise, so that unknown peers or the pods of a failed zone cannot delay the examination of a member that is
     // cut off.
@@ -179,55 +179,55 @@ export class CutOffWatch {
 
   #note(address: string, nowMs: number): TrackedAddress {
     const fresh = { lastMs: nowMs, dueMs: nowMs + CUT_OFF_MS.firstExamination, pauseMs: CUT_OFF_MS.pause };
-    const trouble = this.#tracked.get(address) ?? fresh;
-    trouble.lastMs = nowMs;
-    this.#tracked.set(address, trouble);
-    return trouble;
+    const tracked = this.#tracked.get(address) ?? fresh;
+    tracked.lastMs = nowMs;
+    this.#tracked.set(address, tracked);
+    return tracked;
   }
 
-  async #examine(trouble: TrackedAddress, known: Known): Promise<void> {
+  async #examine(tracked: TrackedAddress, known: Known): Promise<void> {
     const { clock, examine } = this.#options;
     const suspicion = () => ({
       ...known,
-      refusal: trouble.refusal,
-      hasLostJoin: known.isVetoed || trouble.cutOff !== undefined,
+      refusal: tracked.refusal,
+      hasLostJoin: known.isVetoed || tracked.cutOff !== undefined,
     });
     const startMs = clock.now();
-    trouble.dueMs = Number.POSITIVE_INFINITY;
-    const lastRead = startMs - (trouble.table?.atMs ?? 0) < CUT_OFF_MS.tableCache ? trouble.table?.bare : undefined;
+    tracked.dueMs = Number.POSITIVE_INFINITY;
+    const lastRead = startMs - (tracked.table?.atMs ?? 0) < CUT_OFF_MS.tableCache ? tracked.table?.bare : undefined;
     this.#running++;
     // The pod's network namespace may disappear meanwhile.
     const answers = await examine(suspicion(), lastRead).catch(() => undefined);
     this.#running--;
     if (answers?.unfencedTable !== undefined && answers.unfencedTable !== lastRead)
-      noteTable(trouble, answers.unfencedTable, startMs);
+      noteTable(tracked, answers.unfencedTable, startMs);
     const found = answers && diagnose(suspicion(), answers, startMs);
-    if (found !== undefined) this.#recordDiagnosis(trouble, found, known.address, startMs);
-    else if (trouble.wasCleared || known.hasAliveMember || trouble.cutOff === undefined) {
-      trouble.cutOff = undefined;
-      trouble.diagnosedSinceMs = undefined;
-      trouble.proof = undefined;
+    if (found !== undefined) this.#recordDiagnosis(tracked, found, known.address, startMs);
+    else if (tracked.wasCleared || known.hasAliveMember || tracked.cutOff === undefined) {
+      tracked.cutOff = undefined;
+      tracked.diagnosedSinceMs = undefined;
+      tracked.proof = undefined;
     }
-    trouble.wasCleared = found === undefined;
+    tracked.wasCleared = found === undefined;
     const longestMs = known.isAdmitted ? CUT_OFF_MS.listedPause : CUT_OFF_MS.unlistedPause;
-    trouble.pauseMs =
-      trouble.diagnosedSinceMs === undefined ? Math.min(longestMs, 2 * trouble.pauseMs) : CUT_OFF_MS.pause;
-    trouble.dueMs = startMs + trouble.pauseMs;
+    tracked.pauseMs =
+      tracked.diagnosedSinceMs === undefined ? Math.min(longestMs, 2 * tracked.pauseMs) : CUT_OFF_MS.pause;
+    tracked.dueMs = startMs + tracked.pauseMs;
   }
 
-  #recordDiagnosis(trouble: TrackedAddress, { ours, ...found }: Diagnosis, address: string, nowMs: number): void {
-    const { proof, diagnosedSinceMs = nowMs, cutOff } = trouble;
+  #recordDiagnosis(tracked: TrackedAddress, { ours, ...found }: Diagnosis, address: string, nowMs: number): void {
+    const { proof, diagnosedSinceMs = nowMs, cutOff } = tracked;
     const sinceMs = proof !== undefined && proof.name === found.name ? proof.sinceMs : nowMs;
     const hasLastingProof = ours === 'proven' && nowMs - sinceMs >= CUT_OFF_MS.confirmUnprovenAfter;
-    if (trouble.diagnosedSinceMs === undefined || (hasLastingProof && !cutOff?.hasLastingProof))
+    if (tracked.diagnosedSinceMs === undefined || (hasLastingProof && !cutOff?.hasLastingProof))
       this.#options.refresh();
-    trouble.diagnosedSinceMs = diagnosedSinceMs;
-    trouble.proof = ours === 'proven' ? { name: found.name, sinceMs } : undefined;
+    tracked.diagnosedSinceMs = diagnosedSinceMs;
+    tracked.proof = ours === 'proven' ? { name: found.name, sinceMs } : undefined;
     const hasLasted =
-      trouble.lastMs - diagnosedSinceMs >= CUT_OFF_MS[ours === 'likely' ? 'confirmUnprovenAfter' : 'confirmAfter'];
+      tracked.lastMs - diagnosedSinceMs >= CUT_OFF_MS[ours === 'likely' ? 'confirmUnprovenAfter' : 'confirmAfter'];
     // If the other member's fence reported the cause, that fence has already waited for confirmation.
     if (hasLasted || 'isTold' in found.cause || cutOff !== undefined)
-      trouble.cutOff = { ...found, address, hasLastingProof };
+      tracked.cutOff = { ...found, address, hasLastingProof };
   }
 }
 
@@ -235,10 +235,10 @@ export class CutOffWatch {
  * Caches the member table. If a different member sent it, the address was reassigned, and the previous member's cut-off
  * and rejections are discarded.
  */
-function noteTable(trouble: TrackedAddress, bare: Table, atMs: number): void {
-  const { table, refusal } = trouble;
-  trouble.table = { bare, atMs };
+function noteTable(tracked: TrackedAddress, bare: Table, atMs: number): void {
+  const { table, refusal } = tracked;
+  tracked.table = { bare, atMs };
   if (table === undefined || table.bare.writer === bare.writer) return;
-  trouble.cutOff = undefined;
-  if (refusal !== undefined && refusal.lastMs <= table.atMs) trouble.refusal = undefined;
+  tracked.cutOff = undefined;
+  if (refusal !== undefined && refusal.lastMs <= table.atMs) tracked.refusal = undefined;
 }

@@ -77,10 +77,10 @@ export interface JoinRetries {
 }
 
 /**
- * `unproven`: the peer has not proven that it belongs to this ring. `told`: each side was sent the other's row, and the
- * next attempt checks whether they accepted it.
+ * `unproven`: the peer has not proven that it belongs to this ring. `rows_sent`: each side was sent the other's row,
+ * and the next attempt checks whether they accepted it.
  */
-type Outcome = 'joined' | 'told' | 'unproven' | 'later' | 'encrypted' | Veto;
+type Outcome = 'joined' | 'rows_sent' | 'unproven' | 'later' | 'encrypted' | Veto;
 
 interface Attempt {
   isRunning: boolean;
@@ -106,7 +106,7 @@ export function createJoinRetries(options: JoinRetriesOptions): JoinRetries {
       async (...what) =>
         isStopped ? { outcome: 'failed' } : send(...what);
     const sides = { toApp: unlessStopped(options.toApp), toPeer: unlessStopped(options.toPeer) };
-    const tried = introduce({ ...options, ...sides }, join, attempt.outcome === 'told');
+    const tried = introduce({ ...options, ...sides }, join, attempt.outcome === 'rows_sent');
     // The pod's network namespace may disappear while its addresses are read.
     attempt.outcome = await tried.catch((): Outcome => 'later');
     running--;
@@ -173,7 +173,7 @@ async function introduce(options: JoinRetriesOptions, join: OpenJoin, wereRowsSe
   if (veto !== undefined) return veto;
   await options.toPeer(join, [app, ...accusations(ofApp.rows, peer)]);
   await options.toApp(join, [peer, ...accusations(ofPeer.rows, app)]);
-  return 'told';
+  return 'rows_sent';
 }
 
 function vetoAgainst(options: JoinRetriesOptions, join: OpenJoin, ofApp: Table, ofPeer: Table): Veto | undefined {

@@ -169,7 +169,7 @@ export class Instances {
   /** Records which instances are at the addresses of alive members. `listed` is the value of IdentityRules.dns. */
   match(members: readonly Member[], listed: readonly string[] | undefined, nowMs: number): void {
     if (this.#instances.size === 0) return;
-    const living = new Set(members.filter(isAliveOrSuspect).map(({ address }) => address));
+    const aliveAddresses = new Set(members.filter(isAliveOrSuspect).map(({ address }) => address));
     const certain = new Set(listed);
     const seen = new Set<string>();
     for (const { address } of members) {
@@ -178,7 +178,7 @@ export class Instances {
       seen.add(address);
     }
     for (const instance of this.#instances.values()) {
-      if (instance.ip === undefined || !living.has(instance.ip)) continue;
+      if (instance.ip === undefined || !aliveAddresses.has(instance.ip)) continue;
       instance.memberMs = nowMs;
       instance.wasListed ||= certain.has(instance.ip);
     }

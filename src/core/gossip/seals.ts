@@ -133,8 +133,8 @@ function newEvidence(address: string): Evidence {
 
 function viewOf(evidence: Evidence, nowMs: number, windowMs: number): SealedPeer {
   const within = (atMs: number) => nowMs - atMs <= windowMs;
-  const verdictOf = (told: Answer | undefined): SealVerdict =>
-    told !== undefined && within(told.atMs) ? told.verdict : 'unknown';
+  const verdictOf = (report: Answer | undefined): SealVerdict =>
+    report !== undefined && within(report.atMs) ? report.verdict : 'unknown';
   const { address, labelledMs, unlabelledMs, lastMs } = evidence;
   const byApp = verdictOf(evidence.byApp);
   const byPeer = verdictOf(evidence.byPeer);

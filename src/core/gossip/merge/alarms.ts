@@ -75,8 +75,8 @@ type Alarm = { -readonly [K in keyof MergeAlarm]: MergeAlarm[K] };
  * as ours. This keeps a restarted fence from raising false alarms.
  *
  * Proof: the member responds to a ping for its name at an address that sends a foreign label, or its fence reports that
- * it belongs to another cluster (Foreigners). A proof is valid until the address sends our label, or the member's fence
- * reports that it belongs to our ring.
+ * it belongs to another cluster (foreign-members.ts). A proof is valid until the address sends our label, or the
+ * member's fence reports that it belongs to our ring.
  */
 export class MergeWatch {
   readonly #options: MergeOptions;
