@@ -128,9 +128,9 @@ function nodeTimers(): Timers {
     if (nextMs >= dueMs) return;
     clearTimeout(waiting);
     dueMs = nextMs;
-    waiting = setTimeout(look, Math.max(1, nextMs - performance.now())).unref();
+    waiting = setTimeout(check, Math.max(1, nextMs - performance.now())).unref();
   };
-  const look = (): void => {
+  const check = (): void => {
     dueMs = Number.POSITIVE_INFINITY;
     try {
       queue.run(performance.now());

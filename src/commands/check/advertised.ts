@@ -5,13 +5,13 @@ import { isHostLocal } from '../../core/gossip/wrong-addresses.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { memberText, type Reader } from './cluster.ts';
 import { mayPeerBeAt } from './endpoints.ts';
-import { type Finding, findingOf } from './finding.ts';
+import { type CheckFinding, findingOf } from './finding.ts';
 import { JOIN_SETTINGS } from './joining.ts';
 import type { ListedMember } from './pages.ts';
 import { someOf } from './some-of.ts';
 
 export interface AdvertisedVerdict {
-  readonly findings: readonly Finding[];
+  readonly findings: readonly CheckFinding[];
   /** The pods that advertise a wrong address. */
   readonly unreachable: ReadonlySet<Reader>;
   /** The members whose address is already covered by these findings, keyed by `memberText`. */
@@ -57,7 +57,7 @@ export function judgeAdvertised(
   };
 }
 
-function wrongFindings(wrong: readonly Advertiser[]): readonly Finding[] {
+function wrongFindings(wrong: readonly Advertiser[]): readonly CheckFinding[] {
   if (wrong[0] === undefined) return [];
   const who = someOf([...new Set(wrong.map(({ reader, self }) => `${reader.pod.name} advertises ${self.address}`))]);
   const fix = `Set ${JOIN_SETTINGS[wrong[0].reader.app].advertise} to the pod's own address (status.podIP).`;
@@ -69,7 +69,7 @@ function wrongFindings(wrong: readonly Advertiser[]): readonly Finding[] {
   ];
 }
 
-function unverifiedFindings(unverified: readonly Advertiser[]): readonly Finding[] {
+function unverifiedFindings(unverified: readonly Advertiser[]): readonly CheckFinding[] {
   if (unverified.length === 0) return [];
   const who = someOf(unverified.map(({ reader, self }) => `${reader.pod.name} advertises ${formatEndpoint(self)}`));
   const text = `${who}. That is neither the pod's address nor one of its host ports, so the check cannot verify that it reaches the pod.`;

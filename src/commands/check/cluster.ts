@@ -6,7 +6,7 @@ import { formatEndpoint } from '../../core/protocol/address.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { RingStatus } from '../../modes/leader/status.ts';
 import { PeerIndex } from './endpoints.ts';
-import type { Finding } from './finding.ts';
+import type { CheckFinding } from './finding.ts';
 import type { HashRings } from './instances.ts';
 import { labelsOf } from './labels.ts';
 import type { LabelSettings, ListedMember } from './pages.ts';
@@ -22,7 +22,7 @@ export interface Facts {
   /** The lowest stage of each ring whose pods are all fenced by gateways, keyed by ring name. */
   readonly stages: ReadonlyMap<string, Stage>;
   /** The findings of gone-gateways.ts, keyed by ring name. */
-  readonly gone: ReadonlyMap<string, Finding>;
+  readonly gone: ReadonlyMap<string, CheckFinding>;
   /** The statuses of the GossipRings, unless they are known to be stale because no gateway is ready. */
   readonly statuses?: readonly RingStatus[];
   /** Keyed by ring name. */

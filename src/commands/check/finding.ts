@@ -20,7 +20,7 @@ export const VERDICTS = [
 ] as const;
 export type Verdict = (typeof VERDICTS)[number];
 
-export interface Finding {
+export interface CheckFinding {
   /** A FindingCode, unless it comes from a GossipRing that a newer release has written. */
   readonly code: string;
   readonly kind: Exclude<Verdict, 'no_gossip' | 'well'>;
@@ -29,7 +29,7 @@ export interface Finding {
   readonly commands?: readonly string[];
 }
 
-export function findingOf(code: FindingCode, text: string): Finding {
+export function findingOf(code: FindingCode, text: string): CheckFinding {
   return { kind: kindOf(code), text, code };
 }
 
@@ -37,7 +37,7 @@ export function findingOf(code: FindingCode, text: string): Finding {
  * Returns the verdict for a finding code: the verdict with the same name, or the one that a fence gives for the code.
  * Any other code results in `unknown`.
  */
-export function kindOf(code: string): Finding['kind'] {
+export function kindOf(code: string): CheckFinding['kind'] {
   const kinds = VERDICTS.filter((kind) => kind !== 'no_gossip' && kind !== 'well');
   return kinds.find((kind) => kind === code || kind === rowOf({ code }).verdict) ?? 'unknown';
 }

@@ -8,7 +8,7 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
 import type { RingSurvey } from '../../modes/gateway/survey.ts';
 import type { RingStatus } from '../../modes/leader/status.ts';
-import { type Finding, findingOf } from './finding.ts';
+import { type CheckFinding, findingOf } from './finding.ts';
 import { someOf } from './some-of.ts';
 
 export interface GatewayFacts {
@@ -20,7 +20,7 @@ export interface GatewayFacts {
   readonly hasBinding: boolean;
 }
 
-const WITHOUT_OBJECT: Finding = findingOf(
+const WITHOUT_OBJECT: CheckFinding = findingOf(
   'protection_unknown',
   'No gateway is running, but the chart was not uninstalled. If gateways protected this ring, their nftables rules are still in place, and may block new members.',
 );
@@ -34,8 +34,8 @@ export function findGoneGateways({
   statuses,
   gateways,
   hasBinding,
-}: GatewayFacts): ReadonlyMap<string, Finding> {
-  const findings = new Map<string, Finding>();
+}: GatewayFacts): ReadonlyMap<string, CheckFinding> {
+  const findings = new Map<string, CheckFinding>();
   if (hasBinding && gateways?.length === 0) for (const { cluster } of rings) findings.set(cluster, WITHOUT_OBJECT);
   for (const status of statuses) {
     if (status.ring === undefined || status.stage === undefined) continue;
@@ -50,7 +50,7 @@ function judgeRing(
   status: RingStatus,
   ring: RingSurvey | undefined,
   gateways: GatewayFacts['gateways'],
-): Finding | undefined {
+): CheckFinding | undefined {
   const highest = status.stages?.at(-1) ?? status.stage;
   const isOpen = highest === 'observe';
   if (gateways === undefined) {

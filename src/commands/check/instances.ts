@@ -19,7 +19,7 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { DEAD_INSTANCE_ADVICE, FINDINGS } from '../../report/findings/table.ts';
 import { sentences } from '../../report/findings/words.ts';
 import type { PeerIndex } from './endpoints.ts';
-import { type Finding, findingOf } from './finding.ts';
+import { type CheckFinding, findingOf } from './finding.ts';
 import { forgetCommand, type RingPage } from './forget-command.ts';
 import { type AddressFacts, wronglyAddressed } from './instance-addresses.ts';
 import type { Instance, ListedMember, StoreIndex } from './pages.ts';
@@ -67,7 +67,7 @@ const COMMANDS_MAX = 20;
 type Placed = Instance & { readonly ring: HashRing };
 
 export interface InstanceVerdict {
-  readonly findings: readonly Finding[];
+  readonly findings: readonly CheckFinding[];
   /** Messages that do not affect the verdict. */
   readonly notes: readonly string[];
   /** The other rings and pods that instances belong to. */
@@ -177,7 +177,7 @@ function expiringNotes(expiring: readonly Placed[]): readonly string[] {
   ];
 }
 
-function foreignFinding(foreign: readonly Placed[], owners: string, facts: InstanceFacts): Finding {
+function foreignFinding(foreign: readonly Placed[], owners: string, facts: InstanceFacts): CheckFinding {
   const what = `Its hash rings have ${countIds(foreign, 'instance')} from ${owners}, which may receive this ring's data: ${listOf(foreign)}.`;
   if (facts.areMembersWrong) return findingOf('foreign_instances', what);
   const cost =
@@ -185,7 +185,7 @@ function foreignFinding(foreign: readonly Placed[], owners: string, facts: Insta
   return withForgetting(findingOf('foreign_instances', `${what} ${cost}`), foreign, facts);
 }
 
-function wrongAddressFinding(misaddressed: readonly Placed[]): Finding {
+function wrongAddressFinding(misaddressed: readonly Placed[]): CheckFinding {
   const who = listOf(misaddressed, (instance) => escapeText(formatEndpoint(instance)));
   return findingOf(
     'wrong_instance_address',
@@ -196,13 +196,13 @@ function wrongAddressFinding(misaddressed: readonly Placed[]): Finding {
   );
 }
 
-function deadFinding(dead: readonly Placed[], facts: InstanceFacts): Finding {
+function deadFinding(dead: readonly Placed[], facts: InstanceFacts): CheckFinding {
   const what = `Its hash rings have ${countIds(dead, 'dead instance')}, with neither a member nor a pod: ${listOf(dead)}.`;
   return withForgetting(findingOf('dead_instance', `${what} ${DEAD_INSTANCE_ADVICE}`), dead, facts);
 }
 
 /** Adds the commands that make the app forget the instances. */
-function withForgetting(finding: Finding, instances: readonly Placed[], { kubectl }: InstanceFacts): Finding {
+function withForgetting(finding: CheckFinding, instances: readonly Placed[], { kubectl }: InstanceFacts): CheckFinding {
   // Group the entries by instance, so that COMMANDS_MAX does not leave every instance only partly forgotten.
   const entries = groups(instances, ({ id }) => id).flat();
   const all = entries.flatMap(({ id, ring: { page } }) => (page === undefined ? [] : forgetCommand(page, id, kubectl)));

@@ -3,7 +3,7 @@
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { hasSidecar } from '../../modes/gateway/plan.ts';
 import type { FindingCode } from '../../report/findings/table.ts';
-import { type Finding, findingOf } from './finding.ts';
+import { type CheckFinding, findingOf } from './finding.ts';
 import type { LabelSettings } from './pages.ts';
 import type { CheckedRing } from './rings.ts';
 import { someOf } from './some-of.ts';
@@ -20,7 +20,7 @@ export function labelFindings(
   ring: CheckedRing,
   readers: readonly Labelled[],
   ringsWithLabel: ReadonlyMap<string, readonly CheckedRing[]>,
-): readonly Finding[] {
+): readonly CheckFinding[] {
   const who = (fits: (settings: LabelSettings | undefined) => boolean): string | undefined => {
     const names = readers.filter(({ settings }) => fits(settings)).map(({ pod }) => pod.name);
     if (names.length === 0) return undefined;
@@ -33,7 +33,7 @@ export function labelFindings(
     const others = (ringsWithLabel.get(label) ?? []).filter((other) => other !== ring && label !== '');
     return others.length === 0 ? [] : { label, others: someOf(others.map((other) => other.cluster)) };
   });
-  const findings: Finding[] = sharing.map(({ label, others }) =>
+  const findings: CheckFinding[] = sharing.map(({ label, others }) =>
     findingOf(
       'shared_label',
       `Its cluster label '${label}' is also used by ${others}, so the label does not keep these rings apart.`,

@@ -8,7 +8,7 @@ import { checkPartitions, type UnownedPartition } from '../../control/ring/parti
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { UNOWNED_PARTITION_ADVICE } from '../../report/findings/table.ts';
 import { sentences } from '../../report/findings/words.ts';
-import { type Finding, findingOf } from './finding.ts';
+import { type CheckFinding, findingOf } from './finding.ts';
 import type { InstanceFacts } from './instances.ts';
 import type { ListedMember } from './pages.ts';
 import { someOf } from './some-of.ts';
@@ -19,7 +19,7 @@ const SEE_MANUAL = 'See docs/oncall/partition-rings.md.';
 export function partitionVerdict(
   facts: InstanceFacts,
   foreignMembers: ReadonlySet<ListedMember>,
-): { readonly findings: readonly Finding[]; readonly notes: readonly string[] } {
+): { readonly findings: readonly CheckFinding[]; readonly notes: readonly string[] } {
   const { partitionRings, whyPartitionsUnread, otherKeys, areMembersWrong } = facts;
   const instances =
     partitionRings.length === 0 ? [] : facts.rings.flatMap((ring) => (ring.isUnused ? [] : ring.instances));
@@ -73,7 +73,7 @@ function unownedText(partitions: Unowned): string {
 }
 
 /** This finding has no command, because no request to the app fixes the queries. */
-function unownedFinding(partitions: Unowned): Finding {
+function unownedFinding(partitions: Unowned): CheckFinding {
   const pods = partitions.flatMap(({ pod }) => pod ?? []);
   const podless = partitions.filter(({ pod }) => pod === undefined);
   const deadOwners = podless.flatMap((one) => one.deadOwners.map((id) => escapeText(id)));

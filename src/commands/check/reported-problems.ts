@@ -6,11 +6,11 @@
 import type { RingStatus } from '../../modes/leader/status.ts';
 import { oneOfEachCode, rowOf } from '../../report/findings/finding.ts';
 import { isBroken } from '../../report/findings/row.ts';
-import { type Finding, kindOf } from './finding.ts';
+import { type CheckFinding, kindOf } from './finding.ts';
 
 type Reported = NonNullable<RingStatus['allFindings']>[number];
 
-export function reportedProblems(status: RingStatus): readonly Finding[] {
+export function reportedProblems(status: RingStatus): readonly CheckFinding[] {
   const problems = [...headlineOf(status), ...(status.allFindings ?? [])].filter(isRingProblem);
   return oneOfEachCode(problems).map(({ code, text }) => ({
     kind: kindOf(code),

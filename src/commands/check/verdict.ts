@@ -12,7 +12,7 @@ import type { FindingCode } from '../../report/findings/table.ts';
 import { judgeAdvertised } from './advertised.ts';
 import { type Cluster, type Facts, indexCluster, memberText } from './cluster.ts';
 import { peerIndexOf } from './endpoints.ts';
-import { type Finding, findingOf, rankOf, type Verdict } from './finding.ts';
+import { type CheckFinding, findingOf, rankOf, type Verdict } from './finding.ts';
 import { type InstanceFacts, type InstanceVerdict, judgeInstances } from './instances.ts';
 import { allAloneText } from './joining.ts';
 import { labelFindings, labelsOf } from './labels.ts';
@@ -44,7 +44,7 @@ export interface RingCheck {
   readonly mergedWith: readonly string[];
   /** The pods of each part of a split ring, the largest part first. */
   readonly parts: readonly (readonly string[])[];
-  readonly findings: readonly Finding[];
+  readonly findings: readonly CheckFinding[];
   /** Messages that do not affect the verdict. */
   readonly notes: readonly string[];
 }
@@ -80,7 +80,7 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
     .map(memberText)
     .filter((text) => !advertised.explained.has(text));
 
-  const findings: Finding[] = [cluster.gone.get(ring.cluster) ?? [], advertised.findings].flat();
+  const findings: CheckFinding[] = [cluster.gone.get(ring.cluster) ?? [], advertised.findings].flat();
   const find = (code: FindingCode, text: string) => findings.push(findingOf(code, text));
   if (foreign.length > 0) {
     const example = someOf(foreign.map(({ member }) => memberText(member)));
@@ -156,7 +156,7 @@ const WRONG_MEMBERS: readonly string[] = [
  * Whether `reported` duplicates one of the check's own findings. Findings of the same kind are duplicates, except for
  * `unknown`, which covers unrelated problems.
  */
-function isCovered(reported: Finding, found: readonly Finding[]): boolean {
+function isCovered(reported: CheckFinding, found: readonly CheckFinding[]): boolean {
   return found.some(({ code, kind }) => code === reported.code || (kind === reported.kind && kind !== 'unknown'));
 }
 
@@ -165,7 +165,7 @@ function judgeStore(
   ring: CheckedRing,
   cluster: Cluster,
   members: readonly ListedMember[],
-  known: readonly Finding[],
+  known: readonly CheckFinding[],
 ): InstanceVerdict {
   const hashRings = cluster.hashRings.get(ring.cluster);
   if (hashRings === undefined) return { findings: [], notes: [], owners: [] };

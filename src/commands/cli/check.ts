@@ -16,7 +16,7 @@ import { parseConfig } from '../../inputs/config/load.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
 import { type CheckReport, checkCluster } from '../check/check.ts';
-import type { Finding, Verdict } from '../check/finding.ts';
+import type { CheckFinding, Verdict } from '../check/finding.ts';
 import type { GatewayFit } from '../check/gateway-fit.ts';
 import { connect, PROXY_URL } from '../check/kubectl.ts';
 import { kubectlForwarder } from '../check/port-forward.ts';
@@ -149,7 +149,7 @@ const UNCHECKED_HINT = `To exclude an app that you do not want to fence, annotat
 
 const STRAYS_HEAD = 'These pods declare a gossip port that belongs to no checked ring. They do not affect the result:';
 
-function findingLines({ text, commands = [] }: Finding): Block[] {
+function findingLines({ text, commands = [] }: CheckFinding): Block[] {
   return [item(text), ...commands.map((line) => ['    ', toned('command', line)])];
 }
 

@@ -16,7 +16,7 @@ import { Findings } from './findings.ts';
 import { createSender, NOBODY, Rings, type Sender } from './gossip.ts';
 import { Merges } from './merges.ts';
 import { isSurelyGossip, joinTexts, mayBeGossip, type PacketContent, packetText, readPacket } from './packet.ts';
-import { type Finding, type FrameLine, type MessageCounts, timeText } from './report.ts';
+import { type CaptureFinding, type FrameLine, type MessageCounts, timeText } from './report.ts';
 import { CollectBudget, Exchange, isGossip } from './stream.ts';
 import { Traffic } from './traffic.ts';
 
@@ -33,7 +33,7 @@ interface AnalysisOptions {
   readonly ports: PortFilter;
   readonly keyring: Keyring | undefined;
   /** Called with each finding as soon as it is proven. */
-  onFinding(finding: Finding): void;
+  onFinding(finding: CaptureFinding): void;
   /** Called for each packet and each finished exchange. Undefined if the caller does not need them. */
   readonly onFrame: ((line: FrameLine) => void) | undefined;
 }

@@ -4,7 +4,7 @@ import type { Tuple } from '../../core/gossip/gossip.ts';
 import { tupleKey } from '../../core/gossip/gossip.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
-import type { Evidence, Finding, LabelText, Observation } from './report.ts';
+import type { CaptureFinding, Evidence, LabelText, Observation } from './report.ts';
 
 /** The maximum number of tracked senders, and of labels per sender. */
 const SENDERS_MAX = 50_000;
@@ -31,9 +31,9 @@ interface Place {
 export class Findings {
   /** The number of findings, tuples and senders that were dropped because of the limits. */
   leftOut = 0;
-  readonly #onFinding: (finding: Finding) => void;
+  readonly #onFinding: (finding: CaptureFinding) => void;
   /** Keyed by the finding's sentence. */
-  readonly #found = new Map<string, Finding>();
+  readonly #found = new Map<string, CaptureFinding>();
   /** Keyed by subject. */
   readonly #observed = new Map<string, Observation>();
   /** The labels that a member sends with, by `address:port`. */
@@ -49,11 +49,11 @@ export class Findings {
   readonly #places = new Map<string, Place>();
 
   /** `onFinding` gets each finding once, as soon as it is proven. */
-  constructor(onFinding: (finding: Finding) => void) {
+  constructor(onFinding: (finding: CaptureFinding) => void) {
     this.#onFinding = onFinding;
   }
 
-  list(): readonly Finding[] {
+  list(): readonly CaptureFinding[] {
     return [...this.#found.values()];
   }
 
@@ -171,7 +171,7 @@ export class Findings {
     if (before === undefined && place.seen.size < SENDER_LABELS_MAX) place.seen.set(where, evidence);
   }
 
-  add(kind: Finding['kind'], sentence: string, evidence: readonly Evidence[]): void {
+  add(kind: CaptureFinding['kind'], sentence: string, evidence: readonly Evidence[]): void {
     if (this.#found.has(sentence)) return;
     if (this.#found.size === FINDINGS_MAX) {
       this.leftOut++;

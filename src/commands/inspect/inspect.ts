@@ -11,7 +11,7 @@ import { CAPTURE_SENTENCES, type CaptureFailure, placeText } from './capture/for
 import { createCaptureReader } from './capture/reader.ts';
 import { labelText } from './gossip.ts';
 import { readInput } from './input.ts';
-import type { Finding, FrameLine, LabelText, Report } from './report.ts';
+import type { CaptureFinding, FrameLine, LabelText, Report } from './report.ts';
 import { Progress } from './terminal/progress.ts';
 import { findingText, frameText, reportText, summaryText } from './terminal/text.ts';
 
@@ -147,7 +147,7 @@ class Output {
     this.#label = label;
   }
 
-  finding(finding: Finding): void {
+  finding(finding: CaptureFinding): void {
     const { json, follow } = this.#flags;
     if (follow !== true) return;
     if (json === true) this.#lines.push(JSON.stringify({ type: 'finding', ...finding }));

@@ -17,7 +17,7 @@ export interface Report {
   readonly members: readonly MemberRow[];
   readonly keys: readonly KeyRow[];
   readonly instances: readonly InstanceRow[];
-  readonly findings: readonly Finding[];
+  readonly findings: readonly CaptureFinding[];
   readonly observations: readonly Observation[];
   readonly problems: readonly Problem[];
 }
@@ -101,7 +101,7 @@ export interface InstanceRow {
 }
 
 /** A statement about contact between rings, with the frames that prove it. */
-export interface Finding {
+export interface CaptureFinding {
   readonly kind:
     | 'rings_merged'
     | 'address_recycled'
@@ -116,7 +116,7 @@ export interface Finding {
 }
 
 /** An event that accompanies a merge, but can also have harmless causes. */
-export interface Observation extends Omit<Finding, 'kind'> {
+export interface Observation extends Omit<CaptureFinding, 'kind'> {
   readonly kind: 'groups_met' | 'address_changed_name';
 }
 

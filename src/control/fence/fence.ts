@@ -347,7 +347,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       // count as unhealthy too. Passing a negative grace period includes them.
       isHealthy: () =>
         isRingHealthy(this.adoption.evidence.situation()) &&
-        gossip?.warnings(now(), -1).length === 0 &&
+        gossip?.warnings(now(), { includePending: true }).length === 0 &&
         gossip.foreignMembers.suspects(now()).length === 0,
     });
   }

@@ -40,5 +40,5 @@ export function mergeWarningsOf(fence: FenceState, nowMs: number): readonly Merg
     // as ours, and keeps its address beyond the grace period, the address is that member's.
     return fromOtherRing !== true && addresses.isVerifiedMemberId(name);
   };
-  return gossip.warnings(nowMs, undefined, isExplained);
+  return gossip.warnings(nowMs, { skips: isExplained });
 }

@@ -509,11 +509,15 @@ export class GossipView {
   }
 
   /**
-   * Returns the suspected merges. Warnings for which `skips` returns true are omitted, and do not count towards the
-   * limit.
+   * Returns the suspected merges. With `includePending`, it also returns those that are still in their grace period.
+   * Warnings for which `skips` returns true are omitted, and do not count towards the limit.
    */
-  warnings(nowMs: number, graceMs = this.#options.graceMs, skips?: (warning: MergeWarning) => boolean): MergeWarning[] {
+  warnings(
+    nowMs: number,
+    { includePending, skips }: { includePending?: boolean; skips?: (warning: MergeWarning) => boolean } = {},
+  ): MergeWarning[] {
     this.#prune(nowMs);
+    const graceMs = includePending ? -1 : this.#options.graceMs;
     const removed = this.quarantineSet(nowMs)?.instances;
     const wallMs = this.#wallTime(nowMs);
     const options = { identity: this.#identity, graceMs, limit: this.#limits.warnings, removed, wallMs, skips };

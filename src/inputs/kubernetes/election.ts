@@ -18,7 +18,7 @@ const RENEWED_WITHIN_MS = 10_000;
 /**
  * How often the Lease is checked. Each process starts at a random offset, so that few compete for a free Lease at once.
  */
-const LOOK_MS = 1_000;
+const POLL_INTERVAL_MS = 1_000;
 /** The backoff after the API server rejects a write with 403. */
 const FORBIDDEN_PAUSE_MS = 30_000;
 /** The annotation through which the holder reports its problem to the other processes. */
@@ -98,7 +98,7 @@ export class Election {
   start(): void {
     this.#changedMs = this.#options.clock.now();
     this.#watch.start();
-    this.#cancel = this.#options.clock.after(Math.random() * LOOK_MS, () => this.#look());
+    this.#cancel = this.#options.clock.after(Math.random() * POLL_INTERVAL_MS, () => this.#poll());
   }
 
   /** Releases the Lease, so that another process can take over immediately. Never rejects. */
@@ -116,9 +116,9 @@ export class Election {
     this.#lease = lease;
   }
 
-  #look(): void {
+  #poll(): void {
     const { clock, identity, mayLead } = this.#options;
-    this.#cancel = clock.after(LOOK_MS, () => this.#look());
+    this.#cancel = clock.after(POLL_INTERVAL_MS, () => this.#poll());
     const lease = this.#lease;
     const nowMs = clock.now();
     if (!this.#watch.synced() || this.#writing !== undefined || nowMs < this.#notBeforeMs || !mayLead()) return;
@@ -154,7 +154,7 @@ export class Election {
       this.#refusal = isForbidden ? error.message : undefined;
       // After a lost race, the watch reports the winner. The random delay keeps all candidates from retrying at once
       // while the API server is down.
-      this.#notBeforeMs = clock.now() + (isForbidden ? FORBIDDEN_PAUSE_MS : Math.random() * 2 * LOOK_MS);
+      this.#notBeforeMs = clock.now() + (isForbidden ? FORBIDDEN_PAUSE_MS : Math.random() * 2 * POLL_INTERVAL_MS);
     }
   }
 

@@ -57,8 +57,6 @@ export const ROSTER_TTL_MS = 20_000;
  * `--fleet` command that it may have missed. It repeats the query every `askEvery` milliseconds.
  */
 const LEADERLESS_MS = { after: 10_000, askEvery: 3_000 } as const;
-/** A negative grace period makes `GossipView.warnings` also return the warnings that are still pending. */
-const GRACE_INCLUDING_PENDING_MS = -1;
 
 const WAITING_MAX_BYTES = 500;
 
@@ -320,7 +318,7 @@ function stepBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfe
  */
 function hasSignsOfMerge(gossip: GossipView, nowMs: number): boolean {
   if (gossip.alarms(nowMs).length > 0) return true;
-  const all = gossip.warnings(nowMs, GRACE_INCLUDING_PENDING_MS);
+  const all = gossip.warnings(nowMs, { includePending: true });
   return all.length > 0 && (all.some(({ outside }) => outside !== undefined) || gossip.warnings(nowMs).length > 0);
 }
 

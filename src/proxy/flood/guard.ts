@@ -17,7 +17,7 @@ import { udpOverflows } from './kernel-drops.ts';
 import { FloodMeter, FloodSources } from './meter.ts';
 
 /** The interval between rate checks while packets are being rejected. */
-export const LOOK_MS = 100;
+export const TICK_MS = 100;
 /**
  * A burst is the number of rejections that the rate limit allows in BURST_MS, and at least BURST_MIN. The guard reacts
  * to a burst immediately, because a flood would fill the receive buffer before the next regular check. Until V8 has
@@ -30,7 +30,7 @@ export const BURST_MIN = 100;
  * The interval between rate checks while nothing is being rejected. While no filter is attached, it is also the
  * interval between reads of the kernel's drop counts, which cost one system call per socket.
  */
-const CALM_LOOK_MS = 1_000;
+const CALM_TICK_MS = 1_000;
 /** The minimum interval between updates of the blocked addresses, unless a burst gets past the filter. */
 const REFRESH_MS = 1_000;
 /**
@@ -178,7 +178,7 @@ export class FloodGuard {
 
   #wait(calm: boolean): void {
     this.#calm = calm;
-    this.#timer = this.#options.timers.set(calm ? CALM_LOOK_MS : LOOK_MS, () => this.#look());
+    this.#timer = this.#options.timers.set(calm ? CALM_TICK_MS : TICK_MS, () => this.#tick());
   }
 
   #watchBurst(atMs: number): void {
@@ -210,10 +210,10 @@ export class FloodGuard {
     if (this.#sources.refresh(nowMs)) this.#renew(NEW_FILTER_REFUSED);
   }
 
-  #look(): void {
+  #tick(): void {
     const nowMs = this.#options.now();
-    if (this.#attached || nowMs - this.#countedAtMs >= CALM_LOOK_MS) this.#countDrops();
-    const changed = this.#meter.look(nowMs, this.#foreignPackets());
+    if (this.#attached || nowMs - this.#countedAtMs >= CALM_TICK_MS) this.#countDrops();
+    const changed = this.#meter.sample(nowMs, this.#foreignPackets());
     if (changed && this.#meter.active)
       this.#begin(`${Math.round(this.#meter.perSecond)} packets per second were rejected`);
     else if (changed) this.#end();

@@ -4,7 +4,7 @@
  */
 
 /** The shortest interval over which a rate is meaningful. */
-const LOOK_MIN_MS = 50;
+const SAMPLE_MIN_MS = 50;
 /**
  * The quiet period: how long the rate must stay low before a flood is over. These are its initial and maximum values.
  */
@@ -21,7 +21,7 @@ export class FloodMeter {
   readonly #onPerSecond: number;
   #active = false;
   #perSecond = 0;
-  #lookedAtMs: number;
+  #sampledAtMs: number;
   #total: number;
   #quietMs = QUIET_MS;
   /** When the rate was last above half of the limit. */
@@ -34,7 +34,7 @@ export class FloodMeter {
    */
   constructor(onPerSecond: number, nowMs: number, total: number) {
     this.#onPerSecond = onPerSecond;
-    this.#lookedAtMs = nowMs;
+    this.#sampledAtMs = nowMs;
     this.#total = total;
   }
 
@@ -54,8 +54,8 @@ export class FloodMeter {
   }
 
   /** Checks the rate, given the `total` of foreign packets so far. Returns true when a flood has begun or ended. */
-  look(nowMs: number, total: number): boolean {
-    if (nowMs - this.#lookedAtMs < LOOK_MIN_MS || this.#onPerSecond <= 0) return false;
+  sample(nowMs: number, total: number): boolean {
+    if (nowMs - this.#sampledAtMs < SAMPLE_MIN_MS || this.#onPerSecond <= 0) return false;
     this.#measure(nowMs, total);
     if (!this.#active) return this.#perSecond >= this.#onPerSecond && this.#begin(nowMs);
     if (this.#perSecond >= this.#onPerSecond / 2) this.#highAtMs = nowMs;
@@ -67,7 +67,7 @@ export class FloodMeter {
 
   /** Records that no foreign packet arrived until `nowMs`, so that the next rate is measured from that time. */
   rested(nowMs: number): void {
-    this.#lookedAtMs = nowMs;
+    this.#sampledAtMs = nowMs;
   }
 
   /** Ends the flood immediately. Returns false if there was none. */
@@ -78,9 +78,9 @@ export class FloodMeter {
   }
 
   #measure(nowMs: number, total: number): void {
-    this.#perSecond = ((total - this.#total) / Math.max(1, nowMs - this.#lookedAtMs)) * 1_000;
+    this.#perSecond = ((total - this.#total) / Math.max(1, nowMs - this.#sampledAtMs)) * 1_000;
     this.#total = total;
-    this.#lookedAtMs = nowMs;
+    this.#sampledAtMs = nowMs;
   }
 
   #begin(nowMs: number): boolean {

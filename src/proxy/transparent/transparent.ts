@@ -273,9 +273,9 @@ export function createTransparentPath(
 
 /** Probes the port periodically, and returns a function that stops the probes. */
 function watchPort(watch: PortWatch, onResult: (isTaken: boolean) => void): () => void {
-  const look = () => onResult(watch.isTaken() === true);
-  const stop = every(SYSTEM_CLOCK, PROBE_EVERY_MS, look);
-  look();
+  const report = () => onResult(watch.isTaken() === true);
+  const stop = every(SYSTEM_CLOCK, PROBE_EVERY_MS, report);
+  report();
   return () => {
     stop();
     watch.close();

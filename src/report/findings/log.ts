@@ -9,7 +9,7 @@ import { type FindingSources, processFindings, ringFindings } from './of-process
 import { sum } from './words.ts';
 
 /** How often the findings are checked, and how often a lasting problem is logged again. */
-export const FINDING_LOG_MS = { look: 30_000, repeat: 600_000 } as const;
+export const FINDING_LOG_MS = { poll: 30_000, repeat: 600_000 } as const;
 
 /** How often the number of cut-off members is checked. A change triggers an early check of the findings. */
 const URGENT_MS = 5_000;
@@ -25,10 +25,10 @@ export function logFindings(sources: FindingSources, log: Pick<Log, 'info' | 'wa
   let logged = new Map<string, Logged>();
   let isLooking = false;
 
-  async function look(): Promise<void> {
+  async function poll(): Promise<void> {
     const byRing = new Map<string | undefined, readonly Finding[]>();
     // Skip the process findings just after startup, while the pods are being listed and the leader is being elected.
-    if (clock.now() - startedMs >= FINDING_LOG_MS.look) byRing.set(undefined, processFindings(sources));
+    if (clock.now() - startedMs >= FINDING_LOG_MS.poll) byRing.set(undefined, processFindings(sources));
     for (const ring of sources.rings.list()) {
       const report = await ring.report();
       if (report !== undefined) byRing.set(ring.id, ringFindings(ring, report, sources));
@@ -51,15 +51,15 @@ export function logFindings(sources: FindingSources, log: Pick<Log, 'info' | 'wa
         log.info({ ended: fields.finding, ring: fields.ring }, `finding ${fields.finding} has cleared`);
   }
 
-  let last = { period: Math.floor(startedMs / FINDING_LOG_MS.look), cutOffs: 0 };
+  let last = { period: Math.floor(startedMs / FINDING_LOG_MS.poll), cutOffs: 0 };
   return every(clock, URGENT_MS, () => {
     const fences = sources.rings.list().flatMap((ring) => ring.fences);
     const cutOffs = sum(fences, ({ adoption }) => adoption.cutOffs().length);
-    const period = Math.floor(clock.now() / FINDING_LOG_MS.look);
+    const period = Math.floor(clock.now() / FINDING_LOG_MS.poll);
     if (isLooking || (period === last.period && cutOffs === last.cutOffs)) return;
     last = { period, cutOffs };
     isLooking = true;
-    look()
+    poll()
       .catch((error: Error) => log.warn({}, `cannot read the findings: ${escapeText(error.message, 500)}`))
       .finally(() => {
         isLooking = false;

@@ -33,10 +33,10 @@ function ThemeButton(): VNode {
   const [chosen, choose] = useState<'light' | 'dark'>();
   useLayoutEffect(() => {
     const system = matchMedia('(prefers-color-scheme: dark)');
-    const look = () => setSystemDark(system.matches);
-    look();
-    system.addEventListener('change', look);
-    return () => system.removeEventListener('change', look);
+    const sync = () => setSystemDark(system.matches);
+    sync();
+    system.addEventListener('change', sync);
+    return () => system.removeEventListener('change', sync);
   }, []);
   useLayoutEffect(() => {
     document.documentElement.className = chosen ?? '';

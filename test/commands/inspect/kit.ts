@@ -4,7 +4,7 @@ import { Analysis } from '../../../src/commands/inspect/analysis.ts';
 import { buildReport } from '../../../src/commands/inspect/build-report.ts';
 import { createCaptureReader } from '../../../src/commands/inspect/capture/reader.ts';
 import { parsePorts } from '../../../src/commands/inspect/inspect.ts';
-import type { Finding, FrameLine, Report } from '../../../src/commands/inspect/report.ts';
+import type { CaptureFinding, FrameLine, Report } from '../../../src/commands/inspect/report.ts';
 import type { Keyring } from '../../../src/core/protocol/encryption.ts';
 import { encodeLabelHeader } from '../../../src/core/protocol/label.ts';
 import { encodeMessage, encodePushPull } from '../../../src/core/protocol/messages.ts';
@@ -104,14 +104,14 @@ export interface InspectedOptions {
 export interface Inspected {
   readonly report: Report;
   /** In the order in which they were told. */
-  readonly findings: readonly Finding[];
+  readonly findings: readonly CaptureFinding[];
   readonly lines: readonly FrameLine[];
 }
 
 /** What `ringfence inspect` makes of a capture. */
 export function inspected(file: Uint8Array, { ports: list = [], keyring, label }: InspectedOptions = {}): Inspected {
   const ports = parsePorts(list);
-  const findings: Finding[] = [];
+  const findings: CaptureFinding[] = [];
   const lines: FrameLine[] = [];
   const analysis = new Analysis({
     ports,

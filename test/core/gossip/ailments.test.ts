@@ -165,7 +165,7 @@ t.test('skipped merge warnings do not count towards the limit', async (t) => {
   });
   for (const [i, name] of ['explained', 'unknown'].entries())
     gossip.message(frame({ atMs: START_MS + i }), alive(name));
-  const warnings = gossip.warnings(START_MS + 10, undefined, ({ name }) => name === 'explained');
+  const warnings = gossip.warnings(START_MS + 10, { skips: ({ name }) => name === 'explained' });
   t.strictSame(
     warnings.map(({ name }) => name),
     ['unknown'],

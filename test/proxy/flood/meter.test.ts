@@ -31,7 +31,7 @@ function harness(limit = LIMIT) {
       for (const endMs = nowMs + ms; nowMs < endMs; ) {
         nowMs += LOOK_MS;
         total += (perSecond * LOOK_MS) / 1_000;
-        if (meter.look(nowMs, total)) changes.push(`${meter.active ? 'on' : 'off'} ${nowMs - startMs}`);
+        if (meter.sample(nowMs, total)) changes.push(`${meter.active ? 'on' : 'off'} ${nowMs - startMs}`);
       }
     },
   };
@@ -74,8 +74,8 @@ t.test('waves do not make it flap', async (t) => {
 
 t.test('looks that come at once say nothing; a limit of 0 is none', async (t) => {
   const meter = new FloodMeter(LIMIT, 0, 0);
-  t.notOk(meter.look(1, 100), '100 in a ms');
-  t.notOk(meter.look(1_000, 100), 'are 100 in a second');
+  t.notOk(meter.sample(1, 100), '100 in a ms');
+  t.notOk(meter.sample(1_000, 100), 'are 100 in a second');
   t.equal(meter.perSecond, 100);
   const { run, changes } = harness(0);
   run(1_000, 1_000_000);

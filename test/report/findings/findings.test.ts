@@ -99,7 +99,7 @@ t.test('the log tells a problem when it appears, again after ten minutes, and wh
     clock,
   );
   const linesWithin = async (ms: number) => {
-    for (let left = ms; left > 0; left -= FINDING_LOG_MS.look) await clock.pass(FINDING_LOG_MS.look).then(nextTurn);
+    for (let left = ms; left > 0; left -= FINDING_LOG_MS.poll) await clock.pass(FINDING_LOG_MS.poll).then(nextTurn);
     return lines.splice(0);
   };
   const line = { fence: 'prod-0', finding: 'join_needs_keys', ring: RING };

@@ -58,7 +58,7 @@ async function loggedBy(state: ProcessState): Promise<string[]> {
     { info() {}, warn: ({ finding }: { finding: string }) => codes.push(finding) },
     clock,
   );
-  await clock.pass(FINDING_LOG_MS.look);
+  await clock.pass(FINDING_LOG_MS.poll);
   await nextTurn();
   stop();
   return codes;

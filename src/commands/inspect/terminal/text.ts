@@ -6,7 +6,7 @@ import { styleOf, type Terminal, widthOr80 } from '../../../base/terminal/style.
 import { table } from '../../../base/terminal/table.ts';
 import { type Text, toned } from '../../../base/terminal/text.ts';
 import { labelName } from '../findings.ts';
-import type { Evidence, Finding, FlowRow, FrameLine, LabelText, Observation, Report } from '../report.ts';
+import type { CaptureFinding, Evidence, FlowRow, FrameLine, LabelText, Observation, Report } from '../report.ts';
 
 const OBSERVATIONS_SHOWN = 5;
 /** The maximum number of rows in a table or list. `--json` includes all rows. */
@@ -17,7 +17,7 @@ export function reportText(report: Report, out: Terminal): string {
   return withReminder(text, [headline(report), ' (see the top)'], out);
 }
 
-export function findingText(finding: Finding, out: Terminal): string {
+export function findingText(finding: CaptureFinding, out: Terminal): string {
   return laidOut(findingLines(finding, '! '), out);
 }
 
@@ -168,7 +168,7 @@ function tableLines({ capture, labels, flows, members, keys, instances, problems
 }
 
 /** Formats a finding as `mark` and its sentence, followed by its evidence. */
-function findingLines({ sentence, evidence }: Finding | Observation, mark: string): Block[] {
+function findingLines({ sentence, evidence }: CaptureFinding | Observation, mark: string): Block[] {
   const indent = ' '.repeat(mark.length + 2);
   return [
     paragraph(toned(mark.includes('!') ? 'bad' : 'warn', mark), toned('strong', sentence)),
