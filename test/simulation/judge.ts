@@ -17,7 +17,7 @@ export function judgeStages(ring: SimulatedRing, wasOpen: boolean): readonly str
 
 /**
  * Whether the ring rightly leaves a member cut off: it has no fence and has joined another ring, so to let it in would merge the two
- * (docs/design/diagnosis.md#auto-goes-back). The ring must say that it is cut off.
+ * (docs/design/diagnosis.md#automatic-return-to-accept). The ring must say that it is cut off.
  */
 export function keepsOutMergedMember(ring: SimulatedRing, { fenced, status }: Sight): boolean {
   const guarded = new Set(ring.fences().map(({ pod }) => pod.spec.name));
