@@ -1,4 +1,4 @@
-# Two rings of two Alertmanagers for docs/tutorial.md. Their pods have the labels and port names of Alertmanager's Helm chart.
+# Two rings of two Alertmanagers for docs/start/tutorial.md. Their pods have the labels and port names of Alertmanager's Helm chart.
 apiVersion: v1
 kind: Namespace
 metadata: { name: tutorial }

@@ -32,7 +32,7 @@ const GUIDES: Readonly<Record<string, readonly FindingCode[]>> = {
   'health.md': ['wrong_address', 'never_met', 'dead_instance', 'udp_blocked', 'not_gossip'],
   'partition-rings.md': ['partition_without_owner', 'foreign_partition_owners', 'partition_ring_unread'],
   'runbook.md#a-gateway-is-down': ['node_silent'],
-  'runbook.md#open-the-ring': ['held_down'],
+  'runbook.md#turn-off-filtering': ['held_down'],
   '../design/shield-and-floods.md#large-state': ['state_near_limit'],
   '../operate/admission.md': [
     'outside_rules',

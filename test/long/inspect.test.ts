@@ -2,7 +2,7 @@
 
 import type { Test } from 'tap';
 import t from 'tap';
-import type { Finding, Report } from '../../src/commands/inspect/report.ts';
+import type { CaptureFinding, Report } from '../../src/commands/inspect/report.ts';
 import { ALERTMANAGER_PORT, startAlertmanager, eventually as until } from '../interop/alertmanagers.ts';
 import { buildKv } from '../interop/build.ts';
 import { hexOf, inspectReport, liveCommand, runInspect, startCapture } from '../interop/captures.ts';
@@ -178,7 +178,7 @@ t.test('dskit: two labelled rings that merge', { skip: requireTools([...TOOLS, '
 
 function assertMerge(t: Test, report: Report, hosts: readonly Host[], beforeMs: number) {
   const { address, endpoint } = { address: hosts[2]?.ipv4, endpoint: `${hosts[2]?.ipv4}:${GOSSIP_PORT}` };
-  const of = (kind: Finding['kind']) => report.findings.filter((finding) => finding.kind === kind);
+  const of = (kind: CaptureFinding['kind']) => report.findings.filter((finding) => finding.kind === kind);
   const merged = of('merged_tuple').find(({ sentence }) => sentence.startsWith(`green-1 at ${endpoint} `));
   matches(t, merged?.sentence, /label "tempo\.blue"/, 'the merged tuple is named with its labels');
   matches(t, merged?.sentence, /label "tempo\.green"/);

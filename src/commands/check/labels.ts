@@ -41,7 +41,10 @@ export function labelFindings(
   );
   const find = (code: FindingCode, text: string) => findings.push(findingOf(code, text));
   if (unlabelled)
-    find('no_label', `No cluster label is set on ${unlabelled}, so any other unlabelled ring can merge with this one.`);
+    find(
+      'no_label',
+      `The cluster label is missing on ${unlabelled}, so any other unlabelled ring can merge with this one.`,
+    );
   if (unverified)
     find(
       'verification_off',

@@ -111,7 +111,7 @@ t.test('labels that protect nothing', async (t) => {
     pod.pages['3200/status/config'] = configOf('cluster_label: b', 'cluster_label_verification_disabled: true');
   e[0].pages['3200/status/config'] = '<html>';
   t.strictSame(await findings(t, { pods: [...a, ...b, ...c, ...d, ...e] }), [
-    'no_label: No cluster label is set on a-1, so any other unlabelled ring can merge with this one.',
+    'no_label: The cluster label is missing on a-1, so any other unlabelled ring can merge with this one.',
     'verification_off: Cluster label verification is off on all of its members, so gossip from other rings is not rejected.',
     "shared_label: Its cluster label 'copied' is also used by d.default, so the label does not keep these rings apart.",
     "shared_label: Its cluster label 'copied' is also used by c.default, so the label does not keep these rings apart.",
