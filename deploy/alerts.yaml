@@ -426,7 +426,7 @@ groups:
           severity: warning
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A node's gateway is not responding to the leader, so the ring cannot advance."
-          description: Run `ringfence status` for the details. Check the node and its gateway's log, and that gateways can reach each other's admin port.
+          description: Run `ringfence status` for the details. Check the node and its gateway's log. Also check that gateways can reach each other's admin port.
           runbook_url: docs/oncall/findings.md#ringfencenodesilent
       - alert: RingfencePortNotFenced
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"gossip_past_fence|port_not_fenced"})
@@ -471,7 +471,7 @@ groups:
           severity: critical
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A partition in a partition ring has no live owner, so queries for recent data fail."
-          description: Run `ringfence status` for the details. Start its owner again, for example by scaling the StatefulSet back up.
+          description: Run `ringfence status` for the details. Start the ingester or live-store that owns the partition, for example by scaling the StatefulSet back up.
           runbook_url: docs/oncall/findings.md#ringfencepartitionwithoutowner
       - alert: RingfenceDeadInstance
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"dead_instance"})
@@ -516,7 +516,7 @@ groups:
           severity: warning
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The app uses another protocol on the fenced port, such as Alloy's gossip over HTTP/2."
-          description: Run `ringfence status` for the details. Fence the app's memberlist port instead. If it has none, remove the fence, because accept and higher stages reject this traffic.
+          description: Run `ringfence status` for the details. Fence the app's memberlist port instead. If the app does not use memberlist, remove the fence, because accept and higher stages reject this traffic.
           runbook_url: docs/oncall/findings.md#ringfencenotgossip
       - alert: RingfenceMembersUnknown
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"members_unknown"})
@@ -543,7 +543,7 @@ groups:
           severity: info
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Members advertise a NAT or host port address that is not on the allowlist."
-          description: Run `ringfence status` for the details. To reach accept, add the addresses that the members advertise and send from to admit.cidrs. All pods on a node share its address, so if members advertise that address, the allowlist cannot keep other pods out. Stages above accept cannot be confirmed as safe. For full protection, configure each member to advertise the address that DNS or Kubernetes lists for it.
+          description: Run `ringfence status` for the details. To reach accept, add the addresses that the members advertise and send from to admit.cidrs. If members advertise their node's address, the allowlist cannot tell them from other pods on that node. Stages above accept cannot be confirmed as safe. For full protection, configure each member to advertise the address that DNS or Kubernetes lists for it.
           runbook_url: docs/oncall/findings.md#ringfencemembersbehindnat
       - alert: RingfenceIsolationUnproven
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_identity_rules|still_looking|members_unproven|members_missing|instances_without_member|pods_unreported"})
@@ -552,7 +552,7 @@ groups:
           severity: info
         annotations:
           summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "no_identity_rules" }}The ring has no allowlist, and some members have neither the cluster label nor a fence.{{ end }}{{ if eq $labels.code "still_looking" }}The fences have not discovered the members yet.{{ end }}{{ if eq $labels.code "members_unproven" }}Some members have neither the cluster label nor a fence.{{ end }}{{ if eq $labels.code "members_missing" }}Expected members are missing from the ring. This is normal during a rollout.{{ end }}{{ if eq $labels.code "instances_without_member" }}Some hash ring instances have no live member. This is normal during a rollout.{{ end }}{{ if eq $labels.code "pods_unreported" }}Some pods have no fence, or their fence has not reported yet.{{ end }}'
-          description: "Run `ringfence status` for the details. {{ if eq $labels.code \"no_identity_rules\" }}Configure an allowlist: admit.dns, admit.pods, admit.cidrs or admit.names.{{ end }}{{ if eq $labels.code \"still_looking\" }}If this persists, check that the app has joined another member.{{ end }}{{ if eq $labels.code \"members_unproven\" }}Give every member a fence.{{ end }}{{ if eq $labels.code \"members_missing\" }}If it persists, check that their apps are running.{{ end }}{{ if eq $labels.code \"instances_without_member\" }}If they are permanently gone, forget them on the app's ring page.{{ end }}{{ if eq $labels.code \"pods_unreported\" }}Run `ringfence status` in the gateway on the pod's node to see why.{{ end }}"
+          description: "Run `ringfence status` for the details. {{ if eq $labels.code \"no_identity_rules\" }}Configure an allowlist: admit.dns, admit.pods, admit.cidrs or admit.names.{{ end }}{{ if eq $labels.code \"still_looking\" }}If this persists, check that the app has joined another member.{{ end }}{{ if eq $labels.code \"members_unproven\" }}Give every member a fence.{{ end }}{{ if eq $labels.code \"members_missing\" }}If members stay missing, check that their apps are running.{{ end }}{{ if eq $labels.code \"instances_without_member\" }}If they are permanently gone, forget them on the app's ring page.{{ end }}{{ if eq $labels.code \"pods_unreported\" }}Run `ringfence status` in the gateway on the pod's node to see why.{{ end }}"
           runbook_url: docs/oncall/findings.md#ringfenceisolationunproven
       - alert: RingfenceRingWithoutFence
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_fence"})
@@ -578,7 +578,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"spec_refused\" }}The GossipRing's spec is invalid.{{ end }}{{ if eq $labels.code \"kernel_unsupported\" }}A node's kernel lacks a module that the nftables rules need. Pods there have no fence, so the ring cannot advance.{{ end }}{{ if eq $labels.code \"held_down\" }}Someone manually lowered the ring below its configured stage.{{ end }}"
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"spec_refused\" }}The GossipRing's spec is invalid.{{ end }}{{ if eq $labels.code \"kernel_unsupported\" }}A node's kernel lacks a module that the nftables rules need. Pods on that node have no fence, so the ring cannot advance.{{ end }}{{ if eq $labels.code \"held_down\" }}Someone manually lowered the ring below its configured stage.{{ end }}"
           description: Run `ringfence status` for the details. {{ if eq $labels.code "spec_refused" }}Correct the spec.{{ end }}{{ if eq $labels.code "kernel_unsupported" }}Load the module listed in the finding, or move the pods to nodes with another image.{{ end }}{{ if eq $labels.code "held_down" }}Advance it with `ringfence stage --fleet`, or configure the lower stage.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfenceringstalled
       - alert: RingfenceStagesApart
@@ -588,7 +588,7 @@ groups:
           severity: critical
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The ring's fences are more than one stage apart, so they drop each other's gossip."
-          description: Run `ringfence status` for the details. Remove the stage annotations from its pods, or turn off filtering with `ringfence stage observe --fleet --force`.
+          description: Run `ringfence status` for the details. Remove the stage annotations from the ring's pods, or turn off filtering with `ringfence stage observe --fleet --force`.
           runbook_url: docs/oncall/findings.md#ringfencestagesapart
       - alert: RingfenceProtectionReduced
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"protection_reduced"})
@@ -633,7 +633,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The webhook's certificate expires within a week. The API server cannot call the webhook after that."
-          description: Renew it. The replicas load the new files without a restart.
+          description: Renew the certificate. The webhook replicas load the new files without a restart.
           runbook_url: docs/oncall/findings.md#ringfencewebhookcertificateexpires
       - alert: RingfenceKeysUnreadable
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"keys_unreadable"})
@@ -677,8 +677,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member exchanged gossip with another ring. If that ring has no fences, it may keep your instances and send them its data."
-          description: Run `ringfence status` for the details. Run `ringfence check`, or open the other app's ring page, and forget your instances there. `webhook.awaitGateway` prevents a recurrence.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member exchanged gossip with another ring. If that ring has no fences, it may keep sending its data to your instances."
+          description: Run `ringfence status` for the details. Run `ringfence check`, or open the other app's ring page, and forget your instances in the other ring. `webhook.awaitGateway` prevents a recurrence.
           runbook_url: docs/oncall/findings.md#ringfencemetotherring
       - alert: RingfenceStateNearLimit
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"state_near_limit"})
@@ -695,6 +695,6 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A partition ring has owners from another cluster. Queries can go to them while the rings are merged."
-          description: Run `ringfence status` for the details. Separate the rings. The owners stay registered, so check that each partition also has an owner of yours.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Ingesters of another cluster own partitions in a partition ring. Queries can go to those ingesters while the rings are merged."
+          description: Run `ringfence status` for the details. Separate the rings. The foreign ingesters stay registered, so check that one of your ingesters also owns each partition.
           runbook_url: docs/oncall/findings.md#ringfenceforeignpartitionowners

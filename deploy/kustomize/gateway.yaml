@@ -99,7 +99,7 @@ spec:
                     - auto
                 quarantine:
                   type: boolean
-                  description: At accept or higher, remove foreign members from gossip, to undo a merge. Needs inspection. If unset, a gateway removes only pods of other rings, and `false` turns that off too.
+                  description: At accept or higher, remove foreign members from gossip, to undo a merge. Needs inspection. If unset, a gateway removes only pods of other rings, and `false` removes nothing.
                 shield:
                   type: boolean
                   description: At accept or higher, reject messages that crash or overload memberlist.
@@ -111,11 +111,11 @@ spec:
                     - own
                 app:
                   type: object
-                  description: The label modes and the transport of the apps.
+                  description: The apps' transport, and whether they send and accept the cluster label.
                   properties:
                     sends:
                       type: string
-                      description: Whether the app sends the cluster label itself (`own`). If unset, a transparent fence learns it, and also `takes` and `wire` if those are unset. Otherwise all three default to `none`.
+                      description: Whether the app sends the cluster label itself (`own`). If unset, a transparent fence detects this setting, and also `takes` and `wire` if unset. Without detection, all three default to `none`.
                       enum:
                         - none
                         - own
@@ -148,17 +148,17 @@ spec:
                         - hold
                     dscpMarks:
                       type: boolean
-                      description: Mark gossip at `accept` or higher, so that the kernel fallback can detect reused addresses.
+                      description: Set DSCP marks on gossip at `accept` or higher, so that the kernel fallback can detect reused addresses.
                     kernelPath:
                       type: boolean
-                      description: Let most connections between fenced Loki, Tempo or Mimir members bypass the fence while the ring is stable. This saves CPU, but the shield sees only a sample.
+                      description: Let most connections between fenced Loki, Tempo or Mimir members bypass the fence while the ring is stable. This saves CPU, but `shield` checks only a sample of connections.
                 tls:
                   type: object
                   description: TLS termination. The files are reloaded when they change.
                   properties:
                     unterminated:
                       type: string
-                      description: What happens at accept or higher to TLS connections that the fence does not terminate, whose label it cannot read. With pass, the allowlist still applies.
+                      description: How to handle TLS connections that the fence does not terminate, at accept or higher. Their cluster label is unreadable. With pass, the allowlist still applies.
                       enum:
                         - reject
                         - pass
@@ -181,7 +181,7 @@ spec:
                         maxLength: 253
                     names:
                       type: array
-                      description: Member name patterns (* and ?). If no known member at an address matches, its unlabelled gossip is rejected. Such members raise a merge warning and can be quarantined.
+                      description: Member name patterns (* and ?). If no known member at an address matches, its unlabelled gossip is rejected. Members that match no pattern raise a merge warning and can be quarantined.
                       maxItems: 64
                       items:
                         type: string
@@ -250,13 +250,13 @@ spec:
                   description: "While the cluster label changes: the next or previous label, which the fences also accept."
                 isLabelShared:
                   type: boolean
-                  description: Another ring has the same cluster label, so the label alone does not allow a peer.
+                  description: Another ring has the same cluster label, so sending the label is not enough for a peer to be allowed.
                 needsListing:
                   type: boolean
                   description: Labelled gossip is allowed only from the ring's pods and the addresses in admit, as long as the gateways' pod list is current.
                 outsideMembers:
                   type: array
-                  description: Addresses of members that are not on the allowlist. Because of them, any sender with the cluster label is allowed.
+                  description: Addresses of members that are not on the allowlist. While this list is not empty, any sender with the cluster label is allowed.
                   items:
                     type: string
                 appLabels:
@@ -275,7 +275,7 @@ spec:
                   description: The Helm release of the gateways that use `namings`.
                 namings:
                   type: object
-                  description: "For each app in the ring, how the ring's name was derived: release, app, table or selector. An app keeps this as long as it has pods."
+                  description: "For each app in the ring, how the ring's name was derived: release, app, table or selector. The method stays the same as long as the app has pods."
                   x-kubernetes-preserve-unknown-fields: true
                 members:
                   type: integer
@@ -401,7 +401,7 @@ spec:
                       type: string
                 silentNodes:
                   type: array
-                  description: Nodes that run pods of this ring and whose gateways do not respond.
+                  description: Nodes with an unresponsive gateway. Only nodes that run pods of this ring are listed.
                   items:
                     type: string
                 gatewayProblems:
@@ -505,7 +505,7 @@ spec:
                       description: When the command was run, in milliseconds since the epoch.
                 fleetStep:
                   type: object
-                  description: A copy of manualStep if that lowered the stage, for gateways of earlier releases.
+                  description: A copy of manualStep for gateways of earlier releases. Set only if the command lowered the stage.
                   required:
                     - stage
                     - atMs
@@ -529,7 +529,7 @@ spec:
                     - enforce
                 wentBack:
                   type: object
-                  description: The members without a fence for which auto lowered the ring to accept. It is cleared at enforce.
+                  description: The unfenced members that caused auto to lower the ring to accept. Cleared when the ring reaches enforce.
                   required:
                     - members
                   properties:

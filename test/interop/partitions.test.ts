@@ -82,7 +82,11 @@ t.test(
     await expect('/query', /^partition 1: too many unhealthy/);
     const unowned = await finding(gateway, 'partition_without_owner');
     t.comment(`NOTE: ${unowned}`);
-    matches(t, unowned, /Partition 1 in collectors\/livestore-partitions has no live owner.*Start its owner again/);
+    matches(
+      t,
+      unowned,
+      /Partition 1 in collectors\/livestore-partitions has no live owner.*Start the ingester or live-store/,
+    );
     await gateway.setPods([querier, kept, removed].map(pod));
     start(removed);
     await expect('/query', /^\["store-0","store-1"\]/);

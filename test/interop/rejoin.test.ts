@@ -81,7 +81,11 @@ for (const [name, start] of Object.entries({ serf, dskit })) {
     const formedMs = Date.now();
     await until('the split is named', async () => (await verdict()).short === 'Split: 2 + 2');
     t.comment(`named after ${Date.now() - formedMs} ms`);
-    matches(t, (await verdict()).text, /^One half has m1 and m2\. Running, but not in that half: \S*m3 .* and \S*m4 /);
+    matches(
+      t,
+      (await verdict()).text,
+      /^One half has m1 and m2\. These members are running, but are not in that half: \S*m3 .* and \S*m4 /,
+    );
     const askedMs = Date.now();
     matches(t, await rejoin(), {
       ok: false,

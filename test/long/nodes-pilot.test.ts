@@ -77,7 +77,7 @@ t.test('the pilot on real nodes', { skip }, async (t) => {
       const ready = conditions.find(({ type }) => type === 'Ready');
       t.strictSame(silentNodes, ['node2']);
       t.equal(ready?.status, 'False');
-      matches(t, ready?.message, containing('No response from node2 (no gateway is running there)'));
+      matches(t, ready?.message, containing('No response from node2 (no gateway is running on that node)'));
     }
   });
 

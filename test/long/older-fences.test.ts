@@ -68,8 +68,12 @@ t.test('one older fence among new ones', { skip }, async (t) => {
   for (const member of members) t.strictSame(member.events('suspect'), [], `${member.name} suspected nobody`);
   const [older, ...others] = guarded as [Guarded, ...Guarded[]];
   const out = await others[0]?.fence.run('stage', 'observe', '--fleet', '--force', '--token', TOKEN);
-  matches(t, out, { ok: false, output: /a3 .*: enforce -> observe[\s\S]*FAILED {2}a1 .*\nrun this on each/ });
+  matches(t, out, { ok: false, output: /a3 .*: enforce -> observe[\s\S]*FAILED {2}a1 .*\nrun this command on each/ });
   for (const { fence } of others) t.equal(await fence.metric('stage', { stage: 'observe' }), 1);
   older.fence.setStage('observe', '--force');
-  t.equal(await older.fence.metric('stage', { stage: 'observe' }), 1, 'what is to be run this on each opens it');
+  t.equal(
+    await older.fence.metric('stage', { stage: 'observe' }),
+    1,
+    'what is to be run this command on each opens it',
+  );
 });

@@ -16,7 +16,7 @@ t.test('while DNS is dead the last good answer stays, said once', { skip }, asyn
   matches(t, await ours.gets(/^udp/, () => friend.udp(us, 100)), containing(plain(friend.host, 'ipv4')));
   const mark = fence.process().mark();
   dns.answer(false);
-  await fence.process().waitFor(/DNS name ring\.test\.: .*timed out; still using its last good answer/);
+  await fence.process().waitFor(/DNS name ring\.test\.: .*timed out; still using the last good answer/);
   await sleep(3_000);
   matches(
     t,

@@ -50,7 +50,7 @@ t.test('the label would push datagrams over the MTU', { skip }, async (t) => {
 
   await send(ROOM - 9);
   const sizes =
-    'the 10-byte cluster label would fragment 1363-byte UDP packets sent to it, because MTU 1400 allows only 1372 bytes';
+    'the 10-byte cluster label would fragment 1363-byte UDP packets sent to this member, because MTU 1400 allows only 1372 bytes';
   matches(t, await trafficAgainstLabel(), [{ name: 'two', cuts: false, text: containing(sizes) }], 'seen at observe');
   fence.setStage('accept');
 
@@ -58,9 +58,12 @@ t.test('the label would push datagrams over the MTU', { skip }, async (t) => {
   await until('the pings are over', async () => (await step('label'))?.readiness !== 'unknown');
   matches(t, await step('label'), {
     readiness: 'unsafe',
-    against: [{ name: 'two', text: /1372-byte .* Fragments do not reach it: shorten the cluster label/ }],
+    against: [{ name: 'two', text: /1372-byte .* Fragments do not reach this member: shorten the cluster label/ }],
   });
-  matches(t, await fence.run('stage', 'label'), { ok: false, output: containing('Fragments do not reach it') });
+  matches(t, await fence.run('stage', 'label'), {
+    ok: false,
+    output: containing('Fragments do not reach this member'),
+  });
 
   theirs.exec('nft', ['delete table ip network']);
   await reaches('label', 'safe');

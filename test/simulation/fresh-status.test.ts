@@ -70,7 +70,7 @@ t.test('right after a --fleet command, the status shows the new stage of all fen
   t.notOk(verdicts.has('unsafe'), 'the GossipRing never calls the next step unsafe');
   matches(t, said.advanced, /label is not known to be safe yet \(wait about 20 s\)/);
   matches(t, [...messages].join('\n'), /No action is needed: wait until about \d\d:\d\d UTC\./);
-  matches(t, [...messages].join('\n'), /advances once this has held for 10 s\./);
+  matches(t, [...messages].join('\n'), /advances once that stage has stayed safe for 10 s\./);
 });
 
 t.test('after auto has stepped back, the GossipRing drops its advice once that is no longer needed', async (t) => {

@@ -72,6 +72,6 @@ function wrongFindings(wrong: readonly Advertiser[]): readonly CheckFinding[] {
 function unverifiedFindings(unverified: readonly Advertiser[]): readonly CheckFinding[] {
   if (unverified.length === 0) return [];
   const who = someOf(unverified.map(({ reader, self }) => `${reader.pod.name} advertises ${formatEndpoint(self)}`));
-  const text = `${who}. That is neither the pod's address nor one of its host ports, so the check cannot verify that it reaches the pod.`;
+  const text = `${who}. The advertised address is neither the pod's IP nor one of its host ports, so the check cannot verify that peers can reach the pod.`;
   return [findingOf('members_unknown', text)];
 }

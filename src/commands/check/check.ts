@@ -49,7 +49,7 @@ const HASH_RINGS = { moreMs: 10_000, lanes: 8 } as const;
 /** The time limit for searching all pods. The search runs concurrently with the other steps. */
 const SEARCH_MAX_MS = 15_000;
 
-const SEARCH_FAILED = 'Any pods that no selector matches, because the search for them failed.';
+const SEARCH_FAILED = 'The search for members that no selector matches failed, so some may have been missed.';
 
 /**
  * A pod that has just started briefly lists only itself. A ring that looks split is therefore read again after this

@@ -56,7 +56,7 @@ const CONFIDENCE: Readonly<Record<Evidence, string>> = {
 };
 
 const HOW_TO_FIND_OUT =
-  'To find out whether gateways work, install them at observe and run kubectl get gossiprings -A -o wide. If a kernel lacks a module, the message names the node and the module, and gossip is not affected.';
+  'To find out whether gateways work, install them at observe and run kubectl get gossiprings -A -o wide. If a kernel lacks a module, the output shows the node and the module, and gossip is not affected.';
 
 /** Reads an object of `/api/v1/nodes`. */
 export function readNode(object: unknown): Node | undefined {
@@ -136,7 +136,7 @@ function aboutNodes(nodes: readonly Node[], say: (node: Node) => string | undefi
 export function whyUnfit(node: Node): string | undefined {
   const { operatingSystem, architecture = '' } = node.info;
   if (operatingSystem !== 'linux') return 'a gateway needs Linux';
-  if (!['amd64', 'arm64'].includes(architecture)) return `a gateway needs amd64 or arm64, and this is ${architecture}`;
+  if (!['amd64', 'arm64'].includes(architecture)) return `a gateway needs amd64 or arm64, not ${architecture}`;
   const platform = platformOf(node);
   return platform.works === 'no' ? `${platform.name} is not supported, because ${platform.because}` : undefined;
 }
@@ -146,7 +146,7 @@ function platformNote(node: Node): string {
   if (platform.works === 'yes') return `${platform.name} ${CONFIDENCE[platform.evidence]}`;
   const { osImage = '', kernelVersion = '' } = node.info;
   return platform.works === 'as its host'
-    ? `Linux ${kernelVersion} is not known to work. This is ${platform.name}, and ${platform.because}`
+    ? `Linux ${kernelVersion} is not known to work. The platform is ${platform.name}, and ${platform.because}`
     : `${osImage} with Linux ${kernelVersion} is not known to work, because ${platform.because}`;
 }
 

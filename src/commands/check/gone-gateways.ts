@@ -63,7 +63,7 @@ function judgeRing(
     const wayOn =
       gateways.length === 0
         ? ''
-        : ` Removing them would also remove the rules of another installation that is still running. Reinstall the release ${status.release} instead.`;
+        : ` Removing these rules would also remove the rules of another installation that is still running. Reinstall the release ${status.release} instead.`;
     const text = `Its gateways are gone, and its GossipRing is out of date. The pods still have the nftables rules for stage ${highest}, which ${effect}.${wayOn}`;
     return findingOf('gateways_gone', text);
   }
@@ -74,6 +74,6 @@ function judgeRing(
   return findingOf(
     // The node may never have had a gateway, which is harmless at `observe`.
     isOpen ? 'protection_unknown' : 'gateways_gone',
-    `It has members on ${someOf(left)}, where no gateway is running. Leftover nftables rules there may block new members, and removing the rules from only those nodes can split the ring. Run a gateway there (see the chart's nodeSelector, affinity and tolerations), or move the pods to other nodes.`,
+    `It has members on ${someOf(left)}, where no gateway is running. Leftover nftables rules may block new members, but removing the rules from only some nodes can split the ring. Run a gateway on every node that has a member (see the chart's nodeSelector, affinity and tolerations), or move the pods to other nodes.`,
   );
 }

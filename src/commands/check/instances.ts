@@ -165,7 +165,7 @@ function unusedNotes(rings: readonly HashRing[]): readonly string[] {
   const keys = rings.filter(({ isUnused }) => isUnused).map(({ key }) => escapeText(key));
   if (keys.length === 0) return [];
   return [
-    `No component seems to use ${someOf(keys)} any more: no instance there has a recent heartbeat, and no known ring page shows it. Unused hash rings are harmless.`,
+    `No component seems to use ${someOf(keys)} any more: no instance has a recent heartbeat or appears on a known ring page. Unused hash rings are harmless.`,
   ];
 }
 
@@ -178,10 +178,10 @@ function expiringNotes(expiring: readonly Placed[]): readonly string[] {
 }
 
 function foreignFinding(foreign: readonly Placed[], owners: string, facts: InstanceFacts): CheckFinding {
-  const what = `Its hash rings have ${countIds(foreign, 'instance')} from ${owners}, which may receive this ring's data: ${listOf(foreign)}.`;
+  const what = `Its hash rings have ${countIds(foreign, 'instance')} from ${owners}: ${listOf(foreign)}. Foreign instances may receive this ring's data.`;
   if (facts.areMembersWrong) return findingOf('foreign_instances', what);
   const cost =
-    'Data that was already sent is not moved back, and these instances reappear as long as the rings can reach each other.';
+    'Data that was already sent is not moved back. Forgotten instances reappear as long as the rings can reach each other.';
   return withForgetting(findingOf('foreign_instances', `${what} ${cost}`), foreign, facts);
 }
 
@@ -214,7 +214,7 @@ function withForgetting(finding: CheckFinding, instances: readonly Placed[], { k
     pageless.length > 0 &&
       `No ring page was found for ${someOf(pageless)}: use the Forget button in the app's own web UI.`,
     commands.length > 0 &&
-      (isComplete ? 'To forget the instances, run:' : `To forget ${commands.length} of them, run:`),
+      (isComplete ? 'To forget the instances, run:' : `To forget ${commands.length} of the hash ring entries, run:`),
   );
   return { ...finding, text, ...(commands.length > 0 && { commands }) };
 }

@@ -45,7 +45,7 @@ export function partitionVerdict(
     foreign.length > 0 &&
       findingOf(
         'foreign_partition_owners',
-        `Its partition rings have owners from another cluster: ${someOf(foreign)}. Forgetting their instances does not remove them, so check that each partition also has an owner of yours. ${SEE_MANUAL}`,
+        `Its partition rings have owners from another cluster: ${someOf(foreign)}. Forgetting an instance does not remove it as a partition owner. Check that one of your own instances also owns each partition. ${SEE_MANUAL}`,
       ),
     whyPartitionsUnread !== undefined &&
       findingOf('partition_ring_unread', `Some of its partition rings could not be read: ${whyPartitionsUnread}.`),
@@ -53,10 +53,10 @@ export function partitionVerdict(
   const notes = [
     ...groups(inactive, ({ key }) => key).map(
       (same) =>
-        `${unownedText(same)}. That is normal for an inactive partition after a scale-down, but queries fail until it has been inactive for the app's lookback period.`,
+        `${unownedText(same)}. That is normal for an inactive partition after a scale-down. However, queries fail until the partition has been inactive for the app's lookback period.`,
     ),
     others.length > 0 &&
-      `Keys that hold neither a hash ring nor a partition ring were not read, such as ${someOf(others)}.`,
+      `The check skipped KV keys that hold neither a hash ring nor a partition ring: ${someOf(others)}.`,
   ];
   return { findings: findings.filter((one) => one !== false), notes: notes.filter((one) => one !== false) };
 }

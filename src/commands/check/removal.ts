@@ -122,12 +122,12 @@ echo "The rules are removed, and the rings gossip without fences."
 END`;
   const notes = [
     image === undefined &&
-      `The gateways' image is not known. Export it, with its tag, as RINGFENCE_IMAGE. The nodes may still list it: ${kubectl} get nodes -o yaml | grep ringfence`,
+      `The gateways' image is not known. Export it, with its tag, as RINGFENCE_IMAGE. To look for it in the nodes' image lists, run: ${kubectl} get nodes -o yaml | grep ringfence`,
     netnsDir === undefined && "If you set the chart's netnsDir, export its value as RINGFENCE_NETNS_DIR.",
     pullSecrets.length > 0 &&
-      `The pods need the pull secret ${someOf(pullSecrets)}. On Kubernetes 1.35 or later, they need it even on nodes that still have the image. If the namespace ${namespace} is gone, recreate it and the secret first.`,
+      `The pods that remove the rules need the pull secret ${someOf(pullSecrets)}. Kubernetes 1.35 or later requires it even on nodes that still have the image. If the namespace ${namespace} is gone, first recreate the namespace and the secret.`,
     down.length > 0 &&
-      `Nodes that are not ready are skipped: ${someOf(down)}. Members that still run there are cut off until their pods are replaced.`,
+      `Nodes that are not ready are skipped: ${someOf(down)}. Members that still run on those nodes are cut off until their pods are replaced.`,
   ];
   return { notes: notes.filter((note) => note !== false), command };
 }

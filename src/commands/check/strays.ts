@@ -85,7 +85,12 @@ export function findStrays({ survey, watched, searched }: StrayFacts): readonly 
   for (const known of searched.filter(({ pod }) => !pod.leaving)) {
     const { pod } = known;
     const isExempt = knownAppOf(pod)?.mayNotGossip === true || (hasOptedOut(known) && !hasSidecar(pod));
-    add(pod, 'unselected', 'is not selected: add it to gateway.selector and gateway.ports', isExempt);
+    add(
+      pod,
+      'unselected',
+      'is not selected: add its labels to gateway.selector, and its gossip port to gateway.ports',
+      isExempt,
+    );
   }
   return groups(strays, (one) => `${ringNameOf(one)} ${one.isExempt} ${one.why}`).map((peers) => {
     const [{ kind, why, isExempt }] = peers;

@@ -117,7 +117,7 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
   if (podsOf(ring).length === 0)
     find(
       'members_unknown',
-      'None of its pods was found. If the gateways used a selector, pass their configuration with -c FILE.',
+      "None of its pods was found. If gateway.selector was set, pass the gateways' configuration with -c FILE.",
     );
   else if (peersOf(ring).every((peer) => !cluster.readings.has(peerKey(peer))))
     find('members_unknown', 'None of its pods is running.');

@@ -147,7 +147,8 @@ const UNCHECKED_HEAD = 'These pods look like members, and could not be checked:'
 
 const UNCHECKED_HINT = `To exclude an app that you do not want to fence, annotate its pods with ${ANNOTATION_PREFIX}fence=off, or use --namespace.`;
 
-const STRAYS_HEAD = 'These pods declare a gossip port that belongs to no checked ring. They do not affect the result:';
+const STRAYS_HEAD =
+  'These pods declare a gossip port that is not part of any checked ring. They do not affect the result:';
 
 function findingLines({ text, commands = [] }: CheckFinding): Block[] {
   return [item(text), ...commands.map((line) => ['    ', toned('command', line)])];
@@ -185,7 +186,7 @@ function scopeLines(rings: readonly RingCheck[]): Block[] {
   if (passed.length === 0) return [];
   // A ring has a stage only if its GossipRing was read and gateways fence all of its members.
   const unguarded = passed.filter(({ stage, members }) => stage === null && members > 1).map(({ ring }) => ring);
-  const ports = `Blocked gossip ports cannot be ruled out in ${someOf(unguarded)}, because the check found no GossipRing that covers all members.`;
+  const ports = `Blocked gossip ports cannot be ruled out in ${someOf(unguarded)}. Detecting them needs a GossipRing that covers all members, and the check found none.`;
   return ['', 'Only gossip and hash rings were checked, not the apps.', ...(unguarded.length > 0 ? [ports] : [])];
 }
 
@@ -209,7 +210,7 @@ function gatewayLines({ gateway, pendingGateways }: CheckReport): Block[] {
     ...(gateway.install === null
       ? []
       : [
-          'To install them at stage observe, which only monitors gossip, push the image as $IMAGE and run:',
+          'To install the gateways at stage observe, which only monitors gossip, push the image as $IMAGE and run:',
           paragraph('  ', toned('command', gateway.install)),
         ]),
   ];

@@ -90,6 +90,6 @@ function report({ done, unchecked, limit, clash }: InterceptResult): void {
     if (warning !== undefined) process.stdout.write(`WARNING: ${oneLine(warning)}\n`);
   if (unchecked !== undefined) {
     const what = 'WARNING: could not read the legacy iptables rules, so conflicts with them cannot be detected';
-    process.stdout.write(`${what}: ${oneLine(unchecked)}. Fix that and run this again\n`);
+    process.stdout.write(`${what}: ${oneLine(unchecked)}. Fix the error, and run this command again\n`);
   }
 }

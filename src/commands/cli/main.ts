@@ -104,8 +104,8 @@ function createProgram(finish: Finish): Command {
     .command('intercept')
     .description('install the nftables rules of a transparent fence (run once; needs NET_ADMIN)')
     .requiredOption('-c, --config <file>', 'configuration file')
-    .option('--print', 'print what would be installed')
-    .option('--remove', 'remove what was installed')
+    .option('--print', 'print the rules instead of installing them')
+    .option('--remove', 'remove the installed rules')
     .option('--fail-open', 'allow all gossip while the fence is down')
     .action(async ({ config, ...flags }: InterceptFlags & { config: string }) =>
       finish((await import('./intercept.ts')).intercept(config, flags)),
@@ -199,7 +199,7 @@ function addOffline(program: Command, finish: Finish): void {
     .option('--json', 'print JSON; with --follow, one line for each event')
     .option('--follow', 'print findings as they occur, and keep reading as the file grows')
     .option('-v, --frames', 'also print every decoded packet and TCP exchange')
-    .option('--label <text>', 'show only frames with this label ("" for none)')
+    .option('--label <text>', 'show only frames with this cluster label ("" for none)')
     .option('--key-file <file>', 'gossip keys, for encrypted gossip (may be repeated)', more)
     .option('--port <port>', 'a gossip port, a list of ports, or any (default 7946)', more)
     .action(async (file: string, flags: InspectFlags) =>
@@ -211,7 +211,7 @@ function addOffline(program: Command, finish: Finish): void {
     .option('--set <name=value>', 'set an annotation on pods that lack it, such as stage=auto (may be repeated)', more)
     .option('--all', 'treat every pod as a ring member')
     .option('--pod-security <level>', "the namespace's Pod Security level: privileged, baseline or restricted")
-    .option('--uninject', 'remove what inject added')
+    .option('--uninject', 'remove the sidecar and everything else that inject added')
     .action(async (files: string[], flags: InjectFlags, command: Command) =>
       finish(
         (await import('./sidecar/inject.ts')).inject(files, flags, command.getOptionValueSource('image') === 'default'),
@@ -251,7 +251,7 @@ function addOnline(program: Command, finish: Finish): void {
     .command('await')
     .description('wait until the fences forward traffic, so that the app can start')
     .option('--admin <url>', 'admin API of the fence', DEFAULT_ADMIN)
-    .option('--timeout <duration>', 'fail after this long', '2m')
+    .option('--timeout <duration>', 'time out after this duration', '2m')
     .action(async (flags: AwaitFlags) => finish((await import('./await.ts')).awaitFences(flags)));
   online('stage')
     .description('change the stage of a running fence: observe, accept, label or enforce')
@@ -264,7 +264,7 @@ function addOnline(program: Command, finish: Finish): void {
     .addOption(
       new Option(
         '--wait [duration]',
-        'go through the stages one by one, as soon as each is safe; fail after this long',
+        'go through the stages one by one, as soon as each is safe; time out after this duration',
       ).preset(DEFAULT_WAIT),
     )
     .option('--dry-run', 'only check whether the stage change would be allowed')
@@ -273,7 +273,7 @@ function addOnline(program: Command, finish: Finish): void {
     );
   program
     .command('rejoin')
-    .description('join the halves of a split ring, unless either has a foreign member')
+    .description('join the halves of a split ring, unless either half has a foreign member')
     .option('--ring <name>', 'the name of the ring, if the process has several')
     .option('--admin <url>', 'admin API of the fence', DEFAULT_ADMIN)
     .option('--token <token>', 'write token (or RINGFENCE_TOKEN)')

@@ -135,12 +135,13 @@ async function isRunningOnHost({ mode }: FenceConfig): Promise<boolean> {
 /** Returns advice to append to the error message when an address cannot be bound. */
 function wayOut(error: StartError | AdminStartError): string {
   const { code, address = '', port } = (error.cause ?? {}) as { code?: string; address?: string; port?: number };
-  if (error instanceof StartError && error.code === 'port_in_use') return '. Stop it, or change transparent.proxyPort';
+  if (error instanceof StartError && error.code === 'port_in_use')
+    return '. Stop that process, or change transparent.proxyPort';
   const setting = error instanceof AdminStartError ? 'admin.address' : 'listen';
   if (code === 'EADDRINUSE')
     return `. Stop the process that \`lsof -i :${port}\` shows, or change the setting ${setting}`;
   if (code !== 'EADDRNOTAVAIL' || !address.startsWith('127.')) return '';
-  return `. On macOS, add it: sudo ifconfig lo0 alias ${address}/32`;
+  return `. On macOS, add the address: sudo ifconfig lo0 alias ${address}/32`;
 }
 
 /** On the first signal, drains and then stops. On a second signal, stops immediately. */

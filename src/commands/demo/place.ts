@@ -56,7 +56,7 @@ async function bindError(endpoints: readonly Endpoint[]): Promise<StartError | u
 function addAliases(place: Place): string {
   const hosts = [...new Set(members(place).map(({ address }) => address.split('.')[3]))].sort().join(' ');
   const command = `for n in ${hosts}; do sudo ifconfig lo0 alias ${place.net}.$n/32; done`;
-  return `Each member needs its own loopback address. On macOS, this adds them until the next reboot: ${command}`;
+  return `Each member needs its own loopback address. On macOS, this command adds the addresses until the next reboot: ${command}`;
 }
 
 async function runElsewhere(place: Place): Promise<string> {

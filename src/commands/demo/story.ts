@@ -108,7 +108,7 @@ async function rejoin({ pods, narrator, chapters, signal }: Play, turn: number):
     tell('green', `${dialler.spec.name} was rejected: ${error instanceof Error ? error.message : String(error)}`);
     if (turn === 0)
       chapters.add(
-        `${dialler.spec.name} still has that address, and tries to join it. The fence of blue-2 rejects the connection.`,
+        `${dialler.spec.name} still has green-2's old address in its peer list, and tries to join it. The fence of blue-2 rejects the connection.`,
       );
   }
   if (turn === DIALS_TOLD_MAX - 1)

@@ -161,7 +161,11 @@ export class Analysis {
     if (header?.malformed !== undefined) this.#addProblem(origin, header.malformed, REASON_SENTENCES[header.malformed]);
     if (packet !== undefined) this.#takePacket(origin, packet);
     if (whole?.digestFits === false) {
-      this.#addProblem(origin, 'digest', "The dskit packet's MD5 digest is wrong; dskit warns, Cortex drops it.");
+      this.#addProblem(
+        origin,
+        'digest',
+        "The dskit packet's MD5 digest is wrong. Loki, Tempo and Mimir log a warning; Cortex drops the packet.",
+      );
     }
     this.#takeSide(origin, request, missing);
     this.#takeSide({ ...origin, source: destination, destination: source }, answer, missing);

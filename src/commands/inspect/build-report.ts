@@ -77,7 +77,9 @@ function notesOf(reader: CaptureReader, { ports, dissector, traffic, rings, find
     counts.encryptedTunnel > 0 &&
       `${counts.encryptedTunnel} frames are WireGuard or IPsec, which may hide gossip: capture in a pod, or on the tunnel's interface`,
     tls > 0 && `${tls} connections are TLS, so their content cannot be read`,
-    flows.length === 0 && counts.frames > 0 && `no gossip on ${ports.text}${elsewhere} (--port)`,
+    flows.length === 0 &&
+      counts.frames > 0 &&
+      `no gossip on ${ports.text}${elsewhere}. Use --port to select the gossip port`,
 
     evicted > 0 && `${evicted} TCP connections were abandoned to limit memory use`,
     analysis.budget.refused > 0 &&
@@ -87,7 +89,8 @@ function notesOf(reader: CaptureReader, { ports, dissector, traffic, rings, find
     traffic.leftOut.problems > 0 && `${traffic.leftOut.problems} problems are not listed`,
     rings.leftOut > 0 &&
       `${rings.leftOut} messages have labels that did not fit the label table; their members are not listed`,
-    evictedEntries > 0 && `${evictedEntries} members, keys or instances were evicted from full tables`,
+    evictedEntries > 0 &&
+      `${evictedEntries} members, keys or instances are not listed, because the report's tables are full`,
     findings.leftOut > 0 && `${findings.leftOut} senders, members or findings were left out to limit memory use`,
   ];
   return notes.filter((note) => note !== false);
@@ -98,5 +101,5 @@ function sealedNote(frames: number, hasKeys: boolean, flows: readonly FlowRow[])
   if (!hasKeys) return `${start} no key decrypts them: pass the gossip keys with --key-file`;
   return flows.some(({ encrypted }) => encrypted === 'opened')
     ? `${start} the given keys decrypt only other frames: add the keys of the flows marked "sealed"`
-    : `${start} the given keys decrypt nothing: check that they are this ring's, from the time of the capture`;
+    : `${start} the given keys decrypt nothing: check that the ring used these keys at the time of the capture`;
 }

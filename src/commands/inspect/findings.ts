@@ -102,7 +102,7 @@ export class Findings {
     if (own === undefined) remember(this.#answered, from, evidence);
     const [first] = own?.values() ?? [];
     if (first === undefined || own?.has(evidence.label) === true) return;
-    const sentence = `${from}, which sends with ${labelName(first.label)}, answered a push/pull with ${labelName(evidence.label)}, so the other ring now knows its members`;
+    const sentence = `${from}, which sends with ${labelName(first.label)}, answered a push/pull that had ${labelName(evidence.label)}, so the other ring now knows its members`;
     this.add('answered_across_labels', sentence, [evidence, first]);
   }
 

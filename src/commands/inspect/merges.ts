@@ -103,7 +103,7 @@ export class Merges {
     const both = `${namesText(one)} and ${namesText(other)}`;
     const handover = handoverBetween(one, other) ?? tables.map(handoverAtSender).find(Boolean);
     if (handover === undefined) {
-      const sentence = `two groups that did not know each other became one ring: ${both}. If they are two clusters, this is a merge. However, a healed network partition or members that start together look the same`;
+      const sentence = `two groups that did not know each other became one ring: ${both}. If they are two clusters, this is a merge. However, the capture looks the same when a network partition heals, or when members start together`;
       this.#findings.observe(both, { kind: 'groups_met', sentence, evidence });
       return;
     }

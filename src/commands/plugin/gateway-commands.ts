@@ -19,7 +19,7 @@ export type PluginFlags = Target & GatewayFilter & Choice;
 const RESTORE_TERMINAL = '\x1b[?25h\x1b[?1049l';
 
 const RUN_AGAIN = 'Run the command again to use another gateway';
-const OUTCOME_UNKNOWN = 'The change may have been applied. Check the status before you repeat it';
+const OUTCOME_UNKNOWN = 'The change may have been applied. Check the status before you repeat the command';
 
 /** `args` are the arguments that the plugin does not interpret. */
 export async function status(flags: PluginFlags, args: readonly string[]): Promise<number> {

@@ -27,8 +27,8 @@ Example:
 
 const STAGE_HELP = `
 Other flags go to \`ringfence stage --fleet\` in a gateway:
-  --wait[=TIME]   wait until each step is safe, and take it
-  --dry-run       check the step, and change nothing
+  --wait[=TIME]   change one stage at a time, as soon as each is safe
+  --dry-run       only check whether the stage change would be allowed
   --force         skip the safety checks
 
 Examples:

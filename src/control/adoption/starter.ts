@@ -173,7 +173,7 @@ export function startFrom(
     .filter(({ count }) => count > 0)
     .map(({ name, count }) => `${count} at ${name}`)
     .join(', ');
-  const loud = areFarApart(stages) ? '; THEY ARE MORE THAN ONE STAGE APART, which cuts members off' : '';
+  const loud = areFarApart(stages) ? '; THOSE FENCES ARE MORE THAN ONE STAGE APART, which cuts members off' : '';
   const bound = stage === wanted ? '' : `; this fence cannot be at ${wanted}`;
   return { stage, origin: 'peers', by: `based on the peers' fences: ${counts}${loud}${bound}` };
 }

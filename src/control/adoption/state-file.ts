@@ -198,12 +198,17 @@ async function load(file: string): Promise<Loaded> {
   } catch (error) {
     const { cause, message } = error as Error;
     if ((cause as NodeJS.ErrnoException | undefined)?.code === 'ENOENT') return { entries, isUnreadable: false };
-    return { entries, why: `${message}; no stage is restored from it`, isUnreadable: true };
+    return { entries, why: `${message}; no stage is restored from the file`, isUnreadable: true };
   }
   const state = parseState(bytes);
-  if (typeof state === 'string') return { entries, why: `${state}; no stage is restored from it`, isUnreadable: true };
+  if (typeof state === 'string')
+    return { entries, why: `${state}; no stage is restored from the file`, isUnreadable: true };
   if (state.fault === undefined) return { entries: state.entries, isUnreadable: false };
-  return { entries: state.entries, why: `${state.fault}; only the stages are restored from it`, isUnreadable: false };
+  return {
+    entries: state.entries,
+    why: `${state.fault}; only the stages are restored from the file`,
+    isUnreadable: false,
+  };
 }
 
 async function renameUnreadable(file: string): Promise<void> {

@@ -92,7 +92,7 @@ async function chooseListen(fence: FenceConfig, { listen, app }: ListenMode): Pr
   const { ListenPath } = await import('../../proxy/listen/listen.ts');
   const why = 'listen mode runs on Node.js sockets';
   return {
-    why: fence.engine === 'linux' ? `${why}; engine: linux has no effect there` : why,
+    why: fence.engine === 'linux' ? `${why}; engine: linux has no effect in this mode` : why,
     createPath({ context, streams, worker, counterBuffer }) {
       const flood = { packetsPerSecond: fence.floodPacketsPerSecond, rules: worker.rules, counterBuffer };
       return new ListenPath(context, { listen, app, streams, flood });

@@ -100,7 +100,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
       const who = `${escapeText(name)} ${address}`;
       fence.log(
         'info',
-        `retried a join with ${who} that had failed before both members had fences (by a push/pull with each member)`,
+        `retried a join with ${who} by push/pull; the first attempt failed before both members had fences`,
         {
           peer: address,
         },
@@ -195,7 +195,7 @@ function rejoinFactsOf(
       const far = ours.find((one) => Math.abs(STAGE_INDEX[one.stage] - STAGE_INDEX[stage()]) > 1);
       return (
         far &&
-        `its fence is at ${far.stage} and this one at ${stage()}, so they would cut each other off; bring them within one stage of each other first`
+        `its fence is at ${far.stage} and this one at ${stage()}, so they would cut each other off; bring both fences within one stage of each other first`
       );
     },
     async hasOwnershipProofSince({ name, address }, sinceMs) {

@@ -181,7 +181,9 @@ async function join(
       };
     }
     if (tries === TRIES || clock.now() >= endMs) {
-      return failed('the join was started, but the halves have not accepted all members yet; run the command again');
+      return failed(
+        "the join was started, but the halves of the ring do not list all of each other's members yet; run the command again",
+      );
     }
     // Send each accusation only to the accused member. If its whole half received it, they could declare the member
     // dead before it refutes the accusation.

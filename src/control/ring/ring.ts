@@ -34,7 +34,7 @@ export const UNREPORTED_STEP_KEPT_MS = 600_000;
 
 const TOGETHER_WHY = 'the fences of a ring change stage together, and another fence refused';
 const OVERTAKEN_WHY =
-  "another --fleet command has just lowered the ring's stage: run this command again to override it";
+  "another --fleet command has just lowered the ring's stage: run your command again to override that change";
 
 interface FenceAnswer {
   readonly fence: FenceState;

@@ -15,12 +15,12 @@ export const MISSES_MIN = 3;
 export const MISS_VALID_MS = 600_000;
 
 export const KEYS_MISMATCH_TEXT =
-  "no key in encryption.keyFiles decrypts this ring's gossip. It is forwarded without inspection, so the malformed-message filter (shield), the member list, merge detection and encryption.reseal do not work. Add the app's key to those files";
+  "no key in encryption.keyFiles decrypts this ring's gossip. The gossip is forwarded without inspection, so the malformed-message filter, the member list, merge detection and encryption.reseal do not work. Add the app's key to encryption.keyFiles";
 
 /** Returns the message for a key mismatch. `peer` is the result of KeyFit.fittingPeer. */
 export function mismatchText(peer: string | undefined): string {
   if (peer === undefined) return KEYS_MISMATCH_TEXT;
-  return `the app has the wrong key: encryption.keyFiles decrypts gossip from other members (${peer}), but not from the app. Give the app the ring's current key. If you are rotating the key, add the new key to those files`;
+  return `the app has the wrong key: encryption.keyFiles decrypts gossip from other members (${peer}), but not from the app. Give the app the ring's current key. If you are rotating the key, add the new key to encryption.keyFiles`;
 }
 
 export interface KeyFit {

@@ -60,7 +60,7 @@ export function otherPortsText(members: readonly Tuple[], peerPorts: readonly nu
   const ports = [...new Set([...peerPorts, ...members.map(({ port }) => port)])].sort((a, b) => a - b);
   const advice =
     ports.length > PEER_PORTS_MAX
-      ? `The ring has ${ports.length} other ports, and transparent.peerPorts allows at most ${PEER_PORTS_MAX}: publish the members on fewer ports`
+      ? `The members use ${ports.length} ports besides the fenced port, and transparent.peerPorts allows at most ${PEER_PORTS_MAX}: configure the members to advertise fewer different ports`
       : `Set transparent.peerPorts: [${ports.join(', ')}], reinstall the nftables rules and restart the fence`;
-  return `the app's connections to ${named.join(', ')}${more} bypass the fence, so they get no cluster label, and rings can merge through them. ${advice}.`;
+  return `the app's connections to ${named.join(', ')}${more} bypass the fence. These connections get no cluster label, so rings can merge. ${advice}.`;
 }

@@ -178,7 +178,7 @@ const FRAMES_TEXT = {
 /** The possible causes, and what to do. */
 export function whyText({ keys, reseal }: SealingHere): string {
   if (keys === 0) {
-    return 'either the peer has a different key, or only one side uses the cluster label as associated data for encryption (memberlist versions without label support do not); this fence needs the keys (encryption.keyFiles) to find the cause, or to re-encrypt for both sides';
+    return 'either the peer has a different key, or only one side uses the cluster label as associated data for encryption (memberlist versions without label support never use it). This fence needs the keys (encryption.keyFiles) to find the cause, or to re-encrypt for both sides';
   }
   return reseal
     ? "the peer's key differs from the key of this fence and its app"

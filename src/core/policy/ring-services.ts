@@ -58,6 +58,6 @@ export function unfencedServicesNote(
   if (first === undefined) return [];
   const more = unfenced.length > 1 ? ` and ${unfenced.length - 1} more` : '';
   return [
-    `a join through the Service ${escapeText(first.name)} ${formatEndpoint(first)}${more} bypasses the fence, so it gets no cluster label, and rings can merge through it. Change the Service's port to ${port}, or add ${first.port} to transparent.peerPorts if the app uses that port for nothing else.`,
+    `a join through the Service ${escapeText(first.name)} ${formatEndpoint(first)}${more} bypasses the fence. Such a join gets no cluster label, so rings can merge. Change the Service's port to ${port}, or add ${first.port} to transparent.peerPorts if the app uses that port for nothing else.`,
   ];
 }

@@ -78,7 +78,9 @@ const tls = z
     certFile: z
       .string()
       .default('')
-      .describe('PEM certificate chain, presented to peers and the app. It needs the names that members verify.'),
+      .describe(
+        'PEM certificate chain, presented to peers and the app. It must include the names that members verify.',
+      ),
     keyFile: z.string().default('').describe('PEM private key, without a passphrase.'),
     caFile: z.string().default('').describe('PEM CA certificates for verifying members.'),
     clientAuth: z
@@ -103,7 +105,7 @@ const tls = z
       .enum(['reject', 'pass'])
       .default('reject')
       .describe(
-        'What happens at accept or higher to TLS connections that the fence does not terminate, whose label it cannot read. With pass, the allowlist still applies.',
+        'How to handle TLS connections that the fence does not terminate, at accept or higher. Their cluster label is unreadable. With pass, the allowlist still applies.',
       ),
   })
   .prefault({})
@@ -140,7 +142,7 @@ const limits = z
       '10s',
       100,
       HOUR_MS,
-      "How long a connection is buffered for a check. The default is memberlist's TCPTimeout",
+      "How long a connection may be buffered while it is checked. The default is memberlist's TCPTimeout",
     ),
     holdBytes: count(
       32 * 1024 * 1024,
@@ -150,7 +152,7 @@ const limits = z
     holdBytesTotal: count(
       128 * 1024 * 1024,
       2 ** 32,
-      'Total bytes buffered per direction before reading pauses. One peer can use a quarter of it. Beyond that, its connections are read one at a time.',
+      "Total bytes buffered per direction before reading pauses. A peer can use a quarter of this limit. Beyond that, the peer's connections are read one at a time.",
     ),
     pushPullNodes: count(
       65_536,
@@ -160,7 +162,7 @@ const limits = z
     userStateBytes: count(
       USER_STATE_MAX_BYTES,
       2 ** 30,
-      "Maximum size of the app's state in one push/pull to it, or of one TCP user message. The default is memberlist v0.6.0's limit. Tempo, Loki, Mimir and apps with an older memberlist, such as Alertmanager 0.35, have no limit of their own.",
+      "Maximum size of the app's state in one inbound push/pull, or of one TCP user message. The default is memberlist v0.6.0's limit. Tempo, Loki, Mimir and apps with an older memberlist, such as Alertmanager 0.35, have no limit of their own.",
     ),
     decompressedBytes: count(
       DECOMPRESSED_MAX_BYTES,
@@ -170,7 +172,7 @@ const limits = z
     announcedBytes: count(
       512 * 1024 * 1024,
       2 ** 34,
-      'Memory that open connections may make the app allocate, per direction. Further connections wait, then are rejected. One peer can use a quarter of it.',
+      'Memory that open connections may make the app allocate, per direction. Further connections wait, then are rejected. A peer can use a quarter of this limit.',
     ),
     drainGrace: duration('25s', 0, HOUR_MS, 'How long a stopping fence waits for the app to stop'),
     foreignEvidence: duration(
@@ -210,14 +212,16 @@ const limits = z
       .min(0)
       .max(2 ** 30)
       .default(INSPECT_BYTES_PER_SECOND)
-      .describe('Rate limit for inspecting forwarded gossip. The excess is only counted. With 0, members are unknown.'),
+      .describe(
+        'Rate limit for inspecting forwarded gossip. Gossip above the limit is only counted. With 0, the fence cannot list members or detect merges.',
+      ),
     floodPacketsPerSecond: z
       .int()
       .min(0)
       .max(10_000_000)
       .default(5_000)
       .describe(
-        'Above this rate of rejected packets, the kernel drops them until the rate falls below half of it. Needs Linux and the package koffi. 0 disables this.',
+        'When rejected packets exceed this rate, the kernel drops them until they fall below half this rate. Needs Linux and the package koffi. 0 disables this.',
       ),
   })
   .prefault({})
@@ -235,8 +239,10 @@ const transparent = z
       .array(port('A gossip port.'))
       .max(PEER_PORTS_MAX)
       .default([])
-      .describe('Other gossip ports of peers. Outbound traffic to them is fenced too.'),
-    proxyPort: port('A free port that gossip is redirected to. Each additional fence uses the next.').default(17946),
+      .describe('Gossip ports that peers use besides `port`. Outbound traffic to these ports is fenced too.'),
+    proxyPort: port('A free port that gossip is redirected to. Each additional fence uses the next port.').default(
+      17946,
+    ),
     uid: z
       .int()
       .min(1)
@@ -273,12 +279,14 @@ const transparent = z
     dscpMarks: z
       .boolean()
       .default(true)
-      .describe('Mark gossip at `accept` or higher, so that the kernel fallback can detect reused addresses.'),
+      .describe(
+        'Set DSCP marks on gossip at `accept` or higher, so that the kernel fallback can detect reused addresses.',
+      ),
     kernelPath: z
       .boolean()
       .default(false)
       .describe(
-        'Let most connections between fenced Loki, Tempo or Mimir members bypass the fence while the ring is stable. This saves CPU, but the shield sees only a sample.',
+        'Let most connections between fenced Loki, Tempo or Mimir members bypass the fence while the ring is stable. This saves CPU, but `shield` checks only a sample of connections.',
       ),
   })
   .describe('Intercept gossip in both directions with nftables (Linux). Set this or `listen`.');
@@ -295,7 +303,7 @@ const app = z
       .enum(LABEL_MODES)
       .optional()
       .describe(
-        'Whether the app sends the cluster label itself (`own`). If unset, a transparent fence learns it, and also `takes` and `wire` if those are unset. Otherwise all three default to `none`.',
+        'Whether the app sends the cluster label itself (`own`). If unset, a transparent fence detects this setting, and also `takes` and `wire` if unset. Without detection, all three default to `none`.',
       ),
     takes: z
       .enum(TAKES)
@@ -327,13 +335,13 @@ const admit = z
       .max(64)
       .default([])
       .describe(
-        'Member name patterns (* and ?). If no known member at an address matches, its unlabelled gossip is rejected. Such members raise a merge warning and can be quarantined.',
+        'Member name patterns (* and ?). If no known member at an address matches, its unlabelled gossip is rejected. Members that match no pattern raise a merge warning and can be quarantined.',
       ),
     grace: duration(
       '60s',
       0,
       24 * HOUR_MS,
-      'How long an address stays allowed after leaving DNS. It also delays merge warnings about members that are not on the allowlist, and about hash ring instances without a member',
+      'How long an address stays allowed after leaving DNS. This period also delays merge warnings about members that are not on the allowlist, and about hash ring instances without a member',
     ),
   })
   .prefault({})
@@ -353,7 +361,7 @@ export const fenceSchema = z
       .enum([...STAGES, 'auto'])
       .optional()
       .describe(
-        "`auto` advances whenever the next stage is safe. If unset, the stage comes from the state file, then the peers' fences. The default is observe, or accept if the app and `wire` differ in label mode.",
+        "`auto` advances whenever the next stage is safe. If unset, the stage comes from the state file, then the peers' fences. The default is observe, or accept if the fence must add or strip the cluster label.",
       ),
     wire: z.enum(LABEL_MODES).optional().describe('Whether members without a fence send the cluster label.'),
     transparent: transparent.optional(),
@@ -386,7 +394,7 @@ export const fenceSchema = z
       .boolean()
       .optional()
       .describe(
-        'At accept or higher, remove foreign members from gossip, to undo a merge. Needs inspection. If unset, a gateway removes only pods of other rings, and `false` turns that off too.',
+        'At accept or higher, remove foreign members from gossip, to undo a merge. Needs inspection. If unset, a gateway removes only pods of other rings, and `false` removes nothing.',
       ),
     encryption: z
       .strictObject({

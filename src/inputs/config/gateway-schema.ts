@@ -76,7 +76,11 @@ function manyPods(fence: FenceShape) {
       .unwrap()
       .omit({ port: true, proxyPort: true, host: true })
       .describe('How the kernel intercepts gossip.'),
-    app: app.unwrap().omit({ address: true }).prefault({}).describe('The label modes and the transport of the apps.'),
+    app: app
+      .unwrap()
+      .omit({ address: true })
+      .prefault({})
+      .describe("The apps' transport, and whether they send and accept the cluster label."),
   };
 }
 
@@ -103,7 +107,7 @@ export function gatewaySchema(fence: FenceShape) {
         .max(16)
         .prefault(GOSSIP_PORTS)
         .describe(
-          'The gossip ports, as container port names (* and ?) or numbers. Each match is a separate ring. If none matches, the listed numbers are used. Known apps have their own defaults.',
+          'The gossip ports, as container port names (* and ?) or numbers. Each match is a separate ring. If no container port matches, the listed numbers are used. Known apps have their own defaults.',
         ),
       cluster: clusterTemplate
         .default(DEFAULT_CLUSTER)
@@ -120,7 +124,9 @@ export function gatewaySchema(fence: FenceShape) {
               .min(1)
               .max(NAME_PATTERN_MAX_CHARS)
               .describe('The name from `gateway.cluster`, or a pattern (* and ?).'),
-            cluster: clusterTemplate.optional().describe('A cluster label that replaces that name.'),
+            cluster: clusterTemplate
+              .optional()
+              .describe('A cluster label that replaces the name from `gateway.cluster`.'),
             ...ringSettings(fence),
           }),
         )
@@ -129,7 +135,7 @@ export function gatewaySchema(fence: FenceShape) {
         .describe('Per-ring settings. Later entries override earlier ones.'),
     })
     .describe(
-      'Settings of `ringfence gateway`. It also takes the fence settings above, except `name`, `listen`, `app.address` and the ports.',
+      'Settings of `ringfence gateway`. This section also takes the fence settings above, except `name`, `listen`, `app.address` and the ports.',
     );
 }
 

@@ -52,7 +52,12 @@ export function findNotes(file: ConfigFile, raw: unknown, fences: readonly Fence
   }
   const { writeToken } = file.admin;
   if (writeToken !== '' && writeToken.length < TOKEN_MIN_CHARACTERS) {
-    say('warn', `is shorter than ${TOKEN_MIN_CHARACTERS} characters`, 'admin', 'writeToken');
+    say(
+      'warn',
+      `is shorter than ${TOKEN_MIN_CHARACTERS} characters, so it may be easy to guess: use a longer token`,
+      'admin',
+      'writeToken',
+    );
   }
   return notes;
 }
@@ -96,7 +101,10 @@ function noteWideNetworks({ admit }: FenceFile, note: Say): void {
 /** Explains at which stage a fence starts if none is configured. */
 function noteStart({ stage }: FenceFile, stateFile: string, floor: string, note: Say): void {
   const first = `${stateFile === '' ? '' : 'the state file, then '}the peers' fences`;
-  const last = floor === 'accept' ? 'accept, because the app and wire have different label modes' : 'observe';
+  const last =
+    floor === 'accept'
+      ? 'accept, because the fence must add or strip the cluster label (see app.sends, app.takes and wire)'
+      : 'observe';
   const what = stage === 'auto' ? 'auto' : 'no stage is set';
   note('info', `${what}: the initial stage comes from ${first}, and defaults to ${last}`);
 }
@@ -161,7 +169,10 @@ function noteReseal({ listen }: FenceFile, stage: string, note: Say): void {
   );
   if (stage === 'observe') say('warn', 'has no effect at observe, which does not modify gossip');
   if (listen !== undefined) {
-    say('warn', "in listen mode the app's outbound connections bypass the fence, so only its replies are re-encrypted");
+    say(
+      'warn',
+      "in listen mode the app's outbound connections bypass the fence, so only the app's replies are re-encrypted",
+    );
   }
 }
 
@@ -188,7 +199,7 @@ function noteAdmission({ admit, stage: written }: FenceFile, stage: string, note
   if (pods !== undefined && cidrs.length + dns.length > 0) {
     note(
       'info',
-      'one match is enough: an address in cidrs or dns is allowed even if it is not one of these pods',
+      'one match is enough: an address in cidrs or dns is allowed even if it does not belong to a selected pod',
       'admit',
       'pods',
     );

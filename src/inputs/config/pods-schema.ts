@@ -56,4 +56,6 @@ export const admitPods = z
     api,
   })
   .optional()
-  .describe('Allow these pods, as listed by the API server. Gateways do this automatically.');
+  .describe(
+    "Allow the selected pods, as listed by the API server. A gateway allows its rings' pods without this setting.",
+  );

@@ -59,7 +59,11 @@ function checkMode({ transparent, listen, app, engine }: FenceFile, report: Repo
       report('a transparent fence has no portable engine: remove this setting, or use listen', 'engine');
     }
     if ([transparent.port, ...transparent.peerPorts].includes(transparent.proxyPort)) {
-      report('must differ from the gossip ports that are redirected to it', 'transparent', 'proxyPort');
+      report(
+        'must differ from the gossip ports, because gossip is redirected to this port',
+        'transparent',
+        'proxyPort',
+      );
     }
     if (transparent.uid === ISTIO_UID) {
       const why = `${ISTIO_UID} is the uid of Istio's proxy, whose traffic is not intercepted: give the fence its own uid`;
@@ -88,7 +92,7 @@ function isWildcard(address: string): boolean {
 
 /** Why a listen fence cannot go beyond accept for an app that sends no label. */
 export const LISTEN_CEILING_WHY =
-  'listen mode cannot label outbound gossip, so an app that sends no cluster label (app.sends: none) would be cut off above accept; use transparent mode to go further';
+  'listen mode cannot label outbound gossip, so an app that sends no cluster label (app.sends: none) would be cut off above accept; use transparent mode for higher stages';
 
 function checkStage(fence: FenceFile, report: Report): void {
   const { stage, listen } = fence;

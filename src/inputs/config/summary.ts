@@ -29,7 +29,7 @@ export function summarizeConfig({ file: { fences }, gateway, admin, stateFile }:
   return [
     `ok, ${kind}${warnings === 0 ? '' : `, ${counted(warnings, 'warning').toUpperCase()}`}`,
     ...(gateway === undefined ? fences.flatMap(fenceLines) : gatewayLines(gateway)),
-    `  admin API on ${formatEndpoint(admin.address)}, changes ${writers}; ${stateFile === undefined ? 'no state file' : `state file ${shown(stateFile)}`}`,
+    `  admin API on ${formatEndpoint(admin.address)}, accepts changes ${writers}; ${stateFile === undefined ? 'no state file' : `state file ${shown(stateFile)}`}`,
   ];
 }
 
@@ -55,7 +55,7 @@ function gatewayLines(gateway: GatewayFile): string[] {
   const general = sampleFence(gateway, []);
   return [
     `  pods ${selector?.map(shown).join(' or ') ?? 'app.kubernetes.io/part-of=memberlist'} in ${where}: cluster ${shown(cluster)}, ${stageText(general)}`,
-    ...(selector === undefined ? ['    also the pods of known apps, and members without that label'] : []),
+    ...(selector === undefined ? ['    also the pods of known apps, and members without that pod label'] : []),
     `    gossip ports ${listed(ports)}`,
     ...details(general),
     ...rings.flatMap((entry) => {
@@ -122,5 +122,5 @@ function labelModesText(fence: FenceFile): string {
   const [sends, takes, wire] = (['sends', 'takes', 'wire'] as const).map((mode) =>
     learned.includes(mode) ? '(learned)' : labelModesOf(fence)[mode],
   );
-  return `the app sends ${sends}, takes ${takes}; wire ${wire}`;
+  return `cluster label: app.sends ${sends}, app.takes ${takes}, wire ${wire}`;
 }

@@ -370,6 +370,6 @@ function dnsFault(name: string, why: string | undefined, sources: readonly Sourc
     };
   }
   const until =
-    lastSuccessMs > 0 ? 'still using its last good answer' : 'it adds no addresses to the allowlist until it resolves';
+    lastSuccessMs > 0 ? 'still using the last good answer' : 'it adds no addresses to the allowlist until it resolves';
   return { code: 'dns_failing', about, message: `${message} ${until}` };
 }

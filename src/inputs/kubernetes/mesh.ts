@@ -94,7 +94,7 @@ export function whyMeshTakes(
   const taken = ports.filter((port) => !exclusions?.every((key) => lists((isInherited ? all : ofPod)[key], port)));
   if (taken.length === 0) return undefined;
   const remedy = exclusions
-    ? `exclude the port from the mesh, by adding ${taken.join(',')} and the admin port 9746 to the pod's annotations ${exclusions.join(' and ')}`
+    ? `exclude the port from the mesh, by adding ${taken.join(',')} and the admin port 9746 to these pod annotations: ${exclusions.join(' and ')}`
     : 'this mesh cannot exclude a port, so label the pod istio.io/dataplane-mode: none';
   return `is in a service mesh (${name}) that intercepts its gossip port ${taken.join(' and ')}: ${remedy}`;
 }

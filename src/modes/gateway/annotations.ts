@@ -42,17 +42,17 @@ export const SIDECAR_ANNOTATIONS = {
     .enum(['enabled', 'disabled', 'on', 'off', 'true', 'false'])
     .transform((word) => ['enabled', 'on', 'true'].includes(word))
     .describe('Whether the pod gets a sidecar.'),
-  'admit-dns': list.describe('`admit.dns`, comma-separated. Braces work as in `cluster`.'),
+  'admit-dns': list.describe('`admit.dns`, comma-separated. Takes the same placeholders as `gateway.cluster`.'),
   'admit-cidrs': list.describe('`admit.cidrs`, comma-separated.'),
   'admit-pods': z
     .string()
     .refine((text) => selectors.safeParse(text).success, { error: 'must be on, off or a label selector' })
     .transform((text) => onOrOff.safeParse(text).data ?? text)
     .describe(
-      "`admit.pods.selector`. `on` selects by the labels in the ring's name. `off` never queries the API server.",
+      "`admit.pods.selector`. `on` selects by the pod labels used in the ring's name. `off` never queries the API server.",
     ),
   'app-port': ports.describe('Enables listen mode: the port that the app binds for each advertised `port`.'),
-  'admin-port': wholeNumber(65_535).describe('Default: 9746. Must match across the ring.'),
+  'admin-port': wholeNumber(65_535).describe('The admin API port, identical across the ring. Default: 9746.'),
   uid: wholeNumber(2 ** 31 - 1).describe("The fence's user ID. Default: 7946."),
   'config-map': objectName.describe('A ConfigMap whose `ringfence.yaml` replaces the generated configuration.'),
   secret: objectName.describe(

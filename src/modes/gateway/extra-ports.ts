@@ -86,8 +86,8 @@ export function uncoveredPortAdvice(
 ): string {
   const step = instructionFor(`${ANNOTATION_PREFIX}extra-ports`, [...new Set([...(annotated ?? []), port])].join());
   return isWan
-    ? `That is Consul's WAN gossip, whose members may be in other clusters. If, and only if, all of them have fences in this cluster, ${step}`
-    : `Until it has a fence, another cluster can join on that port. To fence it as a separate ring, ${step}`;
+    ? `That port carries Consul's WAN gossip, which may span clusters. Fence it only if every WAN member has a fence in this cluster. To do so, ${step}`
+    : `Until that port has a fence, another cluster can join through it. To fence the port as a separate ring, ${step}`;
 }
 
 /**

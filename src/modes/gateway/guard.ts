@@ -271,7 +271,7 @@ async function startPeerApi(
     );
   } catch (error) {
     const fence = fences[0]?.config.name;
-    log.warn({ fence }, `other fences cannot query this fence: port ${port}: ${oneLine((error as Error).message)}`);
+    log.warn({ fence }, `other fences cannot query this fence on port ${port}: ${oneLine((error as Error).message)}`);
     return undefined;
   }
 }

@@ -50,7 +50,7 @@ export function findMemberships(
   }
   if (ports.length === 0) {
     return {
-      why: `declares no port that matches gateway.ports: add its gossip port there, or set ${ANNOTATION_PREFIX}port`,
+      why: `declares no port that matches gateway.ports: add its gossip port to that setting, or set ${ANNOTATION_PREFIX}port`,
     };
   }
   const found = new Map<string, Membership>();

@@ -235,7 +235,7 @@ export class PodReconciler {
         pendingSettings !== undefined && differsOnlyInStage(this.#guard.fences, configsOf(plan));
       return { pod, plan, why: undefined, pendingSettings, ...(isOnlyStagePending && { isOnlyStagePending }) };
     }
-    const noFile = file === undefined ? 'has no network namespace here yet' : 'is getting its fence';
+    const noFile = file === undefined ? 'has no network namespace on this node yet' : 'is getting its fence';
     const why = plan.skipped?.why ?? this.#problem ?? noFile;
     const hasNoListener = plan.fences.length === 0 && this.#ports?.whyUnused(plan) !== undefined;
     const kernelProblem = this.#kernelProblem;

@@ -226,7 +226,7 @@ function whySkippedForOtherGateways(app: App, others: OtherGateways): string | u
   if (older !== undefined)
     return `belongs to a known app that gets no fences while the gateway ${older} of an earlier release is running`;
   if (app.record?.isAdvanced || ofOtherInstallation === undefined) return undefined;
-  return `may be fenced by the gateway ${ofOtherInstallation} of another installation: if it is not, add it to gateway.selector`;
+  return `may be fenced by the gateway ${ofOtherInstallation} of another installation: if not, add the pod to gateway.selector`;
 }
 
 /**
@@ -246,7 +246,7 @@ function whyMayBeInOtherRing(app: App, allowlists: readonly ExtraAllowlist[]): s
   });
   return (
     fence &&
-    `may be a member of the ring ${fence.cluster}, whose admit.cidrs or admit.dns includes it: set the pod's ring with ${ANNOTATION_PREFIX}cluster`
+    `may be a member of the ring ${fence.cluster}, because that ring's admit.cidrs or admit.dns may include the pod: set the pod's ring with ${ANNOTATION_PREFIX}cluster`
   );
 }
 

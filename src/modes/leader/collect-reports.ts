@@ -158,8 +158,8 @@ async function queryNode(node: string, round: Round): Promise<NodeResult> {
   if (last !== undefined) return { last, isFresh: true, whyUnresponsive: undefined, sinceMs: nowMs };
   const sinceMs = before?.sinceMs ?? nowMs;
   if (before?.last !== undefined && nowMs - sinceMs < UNRESPONSIVE_AFTER_MS) return { ...before, isFresh: false };
-  const why = all[0]?.report ?? 'no gateway is running there';
-  const whyUnresponsive = typeof why === 'string' ? why : "another node's gateway responds at its gateway's address";
+  const why = all[0]?.report ?? 'no gateway is running on that node';
+  const whyUnresponsive = typeof why === 'string' ? why : 'a gateway from a different node responded instead';
   return { last: undefined, isFresh: false, whyUnresponsive, sinceMs };
 }
 

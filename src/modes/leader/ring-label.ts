@@ -164,7 +164,7 @@ function sharedLabelProblem(
   const others = othersWith(shared);
   const who = `${nameList(others)} also ${others.length === 1 ? 'has' : 'have'} the cluster label "${escapeText(shared)}"`;
   const remedy = 'Give each ring its own cluster label, or none.';
-  if (shared !== label) return `${who}, which this ring's apps set. ${remedy}`;
+  if (shared !== label) return `${who}, and this ring's apps set the same label. ${remedy}`;
   if (status.isLabelShared)
     return `${who}. At accept or higher, the fences can tell the rings apart only by their pod addresses. ${remedy}`;
   if (allowedOnlyByLabel.length === 0) return `${who}, so the rings can merge. ${remedy}`;

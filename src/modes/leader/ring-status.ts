@@ -228,7 +228,7 @@ function unconfirmedSeparation({ spec, doubt }: RingFacts, reports: readonly Rep
   if (doubt !== undefined && to === 'accept' && !isDecided) return [`${doubt}, or set stage: enforce in this spec`];
   if (!wouldSeparateReleases(to, reports.flatMap(foreignMembersOf), isDecided)) return [];
   return [
-    'It gossips with another release, perhaps on purpose. To keep them as one ring, give the pods of both the same ringfence.dev/cluster annotation. To separate them, set stage: enforce in both specs',
+    'The ring gossips with another release, perhaps on purpose. To keep both releases in one ring, give the pods of both the same ringfence.dev/cluster annotation. To separate them, set stage: enforce in both specs',
   ];
 }
 
@@ -393,13 +393,14 @@ function whyReconciling(
     highestOther !== undefined &&
     STAGE_INDEX[highestOther] - STAGE_INDEX[target.atMost] > 1
   ) {
-    const message = `Sidecars, gateways of an earlier release or pods with a stage annotation are at ${highestOther}, and the ring must stay within one stage of them. Lower their stage too.`;
+    const message = `Some fences are still at ${highestOther} (sidecars, gateways of an earlier release or pods with a stage annotation), and the ring must stay within one stage of them. Lower those fences too.`;
     return { reason: 'Waiting', message };
   }
   if (target === undefined || lowestMovableStage === undefined || !isBelow(lowestMovableStage, target.atLeast))
     return undefined;
   if (next?.readiness === 'safe') {
-    const when = settleMs > 0 ? `this has held for ${spanText(settleMs)}` : 'all members have passed a final check';
+    const when =
+      settleMs > 0 ? `that stage has stayed safe for ${spanText(settleMs)}` : 'all members have passed a final check';
     return { reason: 'Settling', message: `Advancing to ${next.stage} is safe. The ring advances once ${when}.` };
   }
   const how = next?.readiness === 'unsafe' ? 'not safe' : 'not known to be safe';

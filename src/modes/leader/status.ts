@@ -76,7 +76,7 @@ export const statusSchema = z.object({
   isLabelShared: z
     .boolean()
     .optional()
-    .describe('Another ring has the same cluster label, so the label alone does not allow a peer.'),
+    .describe('Another ring has the same cluster label, so sending the label is not enough for a peer to be allowed.'),
   needsListing: z
     .boolean()
     .optional()
@@ -87,7 +87,7 @@ export const statusSchema = z.object({
     .array(z.string())
     .optional()
     .describe(
-      'Addresses of members that are not on the allowlist. Because of them, any sender with the cluster label is allowed.',
+      'Addresses of members that are not on the allowlist. While this list is not empty, any sender with the cluster label is allowed.',
     ),
   appLabels: z.array(z.string()).optional().describe("The cluster labels that the ring's apps set."),
   labelProblem: z
@@ -100,7 +100,7 @@ export const statusSchema = z.object({
     .record(z.string(), z.string())
     .optional()
     .describe(
-      "For each app in the ring, how the ring's name was derived: release, app, table or selector. An app keeps this as long as it has pods.",
+      "For each app in the ring, how the ring's name was derived: release, app, table or selector. The method stays the same as long as the app has pods.",
     ),
   members: count.optional().describe('The number of pods in the ring.'),
   fenced: count.optional().describe('The number of pods that have a fence on a reachable gateway.'),
@@ -139,7 +139,7 @@ export const statusSchema = z.object({
   silentNodes: z
     .array(z.string())
     .optional()
-    .describe('Nodes that run pods of this ring and whose gateways do not respond.'),
+    .describe('Nodes with an unresponsive gateway. Only nodes that run pods of this ring are listed.'),
   gatewayProblems: z
     .array(z.string())
     .optional()
@@ -170,14 +170,16 @@ export const statusSchema = z.object({
     .describe('The last ringfence stage --fleet command. Gateways that missed it read it here.'),
   fleetStep: fleetStepSchema
     .optional()
-    .describe('A copy of manualStep if that lowered the stage, for gateways of earlier releases.'),
+    .describe('A copy of manualStep for gateways of earlier releases. Set only if the command lowered the stage.'),
   raisedTo: stage
     .optional()
     .describe('The stage that all fences were manually advanced to, if it is above the configured stage.'),
   wentBack: z
     .object({ members: z.string(), isUnderWay: z.boolean().optional() })
     .optional()
-    .describe('The members without a fence for which auto lowered the ring to accept. It is cleared at enforce.'),
+    .describe(
+      'The unfenced members that caused auto to lower the ring to accept. Cleared when the ring reaches enforce.',
+    ),
   heldAt: stage
     .optional()
     .describe('The stage that the ring was manually lowered to. The ring must be advanced manually.'),

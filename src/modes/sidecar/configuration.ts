@@ -137,7 +137,7 @@ function allowlistOf(target: InjectionTarget, ring: Membership, options: Sidecar
   }
   if (byPods && pods === undefined) {
     return {
-      why: `has no pod label in its ring's name to select pods by: set a selector in ${ANNOTATION_PREFIX}admit-pods`,
+      why: `has a ring name that uses no pod label, so the ring's pods cannot be selected: set a selector in ${ANNOTATION_PREFIX}admit-pods`,
     };
   }
   const dns = names?.map((name) => expandTemplate(name, pod, ring.port));
@@ -215,10 +215,10 @@ function findMisconfiguration({ values }: InjectionTarget, rings: readonly Fence
   const { transport, secret, 'app-port': appPorts } = values;
   const ports = rings.map(({ port }) => port);
   if (JSON.stringify(rings).includes('${')) {
-    return `has \${ in its ring's name or allowlist, which the fence would treat as a variable: replace it with its value`;
+    return `has \${ in its ring's name or allowlist, which the fence would treat as a variable: replace the variable with its value`;
   }
   if (appPorts !== undefined && (appPorts.length !== ports.length || appPorts.some((port) => ports.includes(port)))) {
-    return `needs port ${ports.join(', ')} for its fence in listen mode: bind the app to a different port for each, and list those ports in ${ANNOTATION_PREFIX}app-port`;
+    return `needs port ${ports.join(', ')} for its fence in listen mode: give the app a separate port for each gossip port, and list the app's ports in ${ANNOTATION_PREFIX}app-port`;
   }
   if (transport?.endsWith('-tls') && secret === undefined) {
     return `needs certificates for ${transport}: set ${ANNOTATION_PREFIX}secret to a Secret with tls.crt, tls.key and ca.crt`;

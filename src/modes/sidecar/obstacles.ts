@@ -99,7 +99,7 @@ function adminPort(target: InjectionTarget): string | undefined {
   const portOwner = target.pod.containers.find(({ ports }) => ports.some(({ port }) => port === wanted));
   if (portOwner === undefined && !target.values['app-port']?.includes(wanted)) return undefined;
   const by = portOwner === undefined ? 'the app' : `its container ${portOwner.name}`;
-  return `uses port ${wanted} for ${by}, but the fence's admin API needs it: give the whole ring another admin port with ${ANNOTATION_PREFIX}admin-port`;
+  return `uses port ${wanted} for ${by}, but the fence's admin API needs that port: give the whole ring a different admin port with ${ANNOTATION_PREFIX}admin-port`;
 }
 
 function uid(target: InjectionTarget): string | undefined {
@@ -107,7 +107,7 @@ function uid(target: InjectionTarget): string | undefined {
   if (isListenMode(target) || !appUids(target).includes(own)) return undefined;
   const also =
     target.values['config-map'] === undefined ? '' : ', and set transparent.uid in its ConfigMap to the same ID';
-  return `runs as user ${own}, the same as the fence, so its gossip would bypass the fence: set another user ID with ${ANNOTATION_PREFIX}uid${also}`;
+  return `runs as user ${own}, the same as the fence, so its gossip would bypass the fence: give the fence a different user ID with ${ANNOTATION_PREFIX}uid${also}`;
 }
 
 function plainContainer({ spec }: InjectionTarget, options: SidecarOptions): string | undefined {

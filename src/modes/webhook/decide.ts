@@ -105,7 +105,7 @@ function denyOrSkipIneligible(pod: NewPod, namespace: Namespace, why: string, po
   // app's pods.
   const unfit = target.app === undefined ? policy.unfit : 'skip';
   const need = policy.unfit === 'skip' && target.app === undefined && whyFenceIsNeeded(target);
-  return denyOrSkip(pod, need ? `IS CUT OFF without a fence: ${need}. It ${why}` : why, { ...policy, unfit });
+  return denyOrSkip(pod, need ? `IS CUT OFF without a fence: ${need}. The pod ${why}` : why, { ...policy, unfit });
 }
 
 function denyOrSkip({ object }: NewPod, reason: string, { unfit }: Policy): Decision {
@@ -175,7 +175,7 @@ function leavesGatewayRingWarning(
   );
   if (left === undefined) return [];
   return [
-    `would be in the gateway's ring ${left.cluster}. If that ring has advanced, the sidecar's cluster label cuts the pod off: annotate it with ${ANNOTATION_PREFIX}cluster: ${left.cluster}`,
+    `would be in the gateway's ring ${left.cluster}. If that ring has advanced, the sidecar's different cluster label cuts the pod off: annotate it with ${ANNOTATION_PREFIX}cluster: ${left.cluster}`,
   ];
 }
 

@@ -140,7 +140,7 @@ function createRouter(routes: Routes): (request: IncomingMessage) => Promise<Adm
     const body = await readBody(request, bytes).finally(arriving.enter(request.socket, bytes));
     if (body === undefined) throw tooLong();
     if (reservedBytes + bytes > BODIES_MAX_BYTES)
-      throw new HttpError(503, `open requests exceed ${BODIES_MAX_BYTES} bytes`);
+      throw new HttpError(503, `the bodies of open requests exceed ${BODIES_MAX_BYTES} bytes`);
     reservedBytes += bytes;
     try {
       return await route(body);

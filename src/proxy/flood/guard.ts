@@ -163,7 +163,7 @@ export class FloodGuard {
   /** Replaces the filter synchronously. After this returns, no packet that the new rules allow is dropped. */
   takeRules(rules: FenceRules): void {
     this.#rules = rules;
-    if (this.#meter.active) this.#renew('the new rules no longer reject packets because of their label');
+    if (this.#meter.active) this.#renew('the new rules no longer filter packets by cluster label');
   }
 
   /** Stops the guard and counts the final drops. Must be called before the sockets are closed. */
@@ -234,7 +234,7 @@ export class FloodGuard {
       this.#meter.end();
       return;
     }
-    const what = `the kernel now drops these packets, except for a sample of ${SAMPLE_PER_THOUSAND} in 1000`;
+    const what = `the kernel now drops foreign packets, except for a sample of ${SAMPLE_PER_THOUSAND} in 1000`;
     this.#say('flood_guard_on', `flood guard on: ${why}; ${what}`);
   }
 

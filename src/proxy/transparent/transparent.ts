@@ -196,7 +196,7 @@ export function createTransparentPath(
         members,
         test: (member) => testDelivery(calls, member),
         onResult(found) {
-          blockage = found && `gossip cannot pass through the fence, so the kernel fallback is handling it: ${found}`;
+          blockage = found && `gossip cannot pass through the fence, so the kernel fallback has taken over: ${found}`;
           status.set(STATUS.isBlocked, found === undefined ? 0 : 1);
         },
       });
@@ -294,7 +294,7 @@ function refuseStart(uid: number): void {
   if (process.platform !== 'linux') throw new StartError('not_linux', 'transparent mode needs Linux');
   const own = process.getuid?.();
   if (own !== uid) {
-    const why = `the nftables rules exempt only that uid's traffic. This process has uid ${own}, so its own traffic would be redirected back to it`;
+    const why = `the nftables rules exempt only that uid's traffic. This process has uid ${own}, so the rules would redirect its own traffic back to it`;
     throw new StartError('wrong_uid', `run as uid ${uid}: ${why}`);
   }
 }
@@ -376,7 +376,7 @@ function whyNoApp(uids: readonly number[], { port, uid, appUid }: TransparentOpt
     return `the program that listens on TCP port ${port} has uid ${others[0]}, but the nftables rules intercept the connections of uid ${appUid}: set transparent.host.user to that program's user`;
   }
   if (uids.length === 0) return `the app does not listen on TCP port ${port}`;
-  return `the program that listens on TCP port ${port} has the fence's own uid ${uid}, whose traffic the nftables rules do not intercept: run the app under another uid`;
+  return `the program that listens on TCP port ${port} has the fence's own uid ${uid}, so the nftables rules do not intercept its traffic: run the app under another uid`;
 }
 
 export const TABLES = ['/proc/thread-self/net/tcp', '/proc/thread-self/net/tcp6'] as const;

@@ -123,5 +123,5 @@ export class GatewayToken {
 function faultOf(token: string): string | undefined {
   if (token === '') return 'is missing or empty';
   if (token.length > TOKEN_MAX_CHARACTERS) return `has more than ${TOKEN_MAX_CHARACTERS} characters`;
-  return /^[!-~]+$/.test(token) ? undefined : 'is not printable ASCII without spaces';
+  return /^[!-~]+$/.test(token) ? undefined : 'contains spaces or characters other than printable ASCII';
 }

@@ -97,7 +97,7 @@ const ROUTES: Readonly<Record<string, Route>> = {
   '/api/v1/rejoin': { method: 'POST', what: 'join the halves of a split ring: {"ring": ""}', answer: rejoinRing },
   '/api/v1/retire': {
     method: 'POST',
-    what: 'a gateway removes its rules from all pods on the node, and stops fencing them',
+    what: 'a gateway removes its rules from all pods on the node, and stops fencing those pods',
     answer: retire,
   },
 };
@@ -116,7 +116,7 @@ export async function route(
   feed?: OverviewFeed,
 ): Promise<AdminResponse> {
   const found = Object.hasOwn(ROUTES, request.path) ? ROUTES[request.path] : undefined;
-  if (found === undefined) return failure(404, 'no such path; GET / lists them');
+  if (found === undefined) return failure(404, 'no such path; GET / lists all paths');
   // HEAD is a GET whose body the server leaves out.
   const method = request.method === 'HEAD' ? 'GET' : request.method;
   if (method !== found.method) return failure(405, `use ${found.method}`, { allow: found.method });

@@ -48,7 +48,7 @@ function namesakes({ config, rejections, context, env }: FenceState): Finding[] 
 function whyStale({ kind, name, lastSuccessMs, problem, addresses }: SourceStatus, clock: Clock): string | undefined {
   const why = problem === undefined ? '' : ` (${escapeText(problem, PROBLEM_BYTES)})`;
   const source = escapeText(name);
-  const last = `${some(addresses, 'address', 'addresses')} from ${new Date(wallTime(clock, lastSuccessMs)).toISOString()}`;
+  const last = `${some(addresses, 'address', 'addresses')} last seen at ${new Date(wallTime(clock, lastSuccessMs)).toISOString()}`;
   if (kind === 'pods') {
     if (addresses === 0) return `No pods of ${source} were found${why}, so none are on the allowlist`;
     return why === '' ? undefined : `The pods of ${source} cannot be watched${why}. The allowlist keeps the ${last}`;

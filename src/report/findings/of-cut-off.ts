@@ -49,7 +49,7 @@ function explain(cause: Cause, id: string): string {
     case 'stages_apart':
       return `One fence is at ${cause.lower} and others are at ${cause.higher}, so they drop each other's gossip. Run "ringfence stage ${cause.higher} --force ${ring}" on the fence that is at ${cause.lower}.`;
     case 'fence_away':
-      return `${cause.address ? `The fence at ${cause.address}` : 'A fence'} is down, and the kernel fallback is dropping its member's gossip. Restart its gateway or sidecar.`;
+      return `${cause.address ? `The fence at ${cause.address}` : 'A fence'} is down, and the kernel fallback is dropping its member's gossip. Restart the gateway or sidecar that runs the fence.`;
     case 'join_lost':
       if (cause.isVetoed)
         return 'A fence blocked a join attempt, and retrying it might merge two rings. Set quarantine: true, or remove the member or instance listed in the join_vetoed finding.';

@@ -21,7 +21,7 @@ export function marksFinding(marks: Marks | undefined, fences: number): Finding 
   if (marks === undefined || marks.losses.length === 0) return undefined;
   const { missing, losses } = marks;
   const [them, their] = missing.length === 1 ? ['that member', 'its'] : ['those members', 'their'];
-  const here = fences === 1 ? 'this fence' : 'a fence here';
+  const here = fences === 1 ? 'this fence' : 'a local fence';
   const stops = losses.includes('labelled_gossip')
     ? `gossip with ${them} would stop while ${their} own fence or ${here} is down, because the app does not support the cluster label`
     : losses.includes('gossip') && `gossip with ${them} would stop while ${here} is down`;

@@ -25,7 +25,7 @@ function noMergeSeen({ ring, living }: InRing<{ living: number }>, text: string)
 }
 
 function unproven({ who, living }: Among): string {
-  return `The ring has ${some(living, 'member')}. No cluster label or fence confirms that ${nameList(who)} ${new Set(who).size === 1 ? 'belongs' : 'belong'} to it.`;
+  return `The ring has ${some(living, 'member')}. No cluster label or fence confirms that ${nameList(who)} ${new Set(who).size === 1 ? 'belongs' : 'belong'} to this ring.`;
 }
 
 /** Explains the effects of a dead instance, and the risk of forgetting it. */
@@ -36,10 +36,10 @@ export const DEAD_INSTANCE_ADVICE =
  * Advice for a partition without a live owner. control/ring/partitions.ts records which fixes were observed to work.
  */
 export const UNOWNED_PARTITION_ADVICE =
-  'Start its owner again, for example by scaling the StatefulSet back up. Making the partition inactive stops writes to it, but queries can keep failing until it is deleted, by default 13 hours later.';
+  'Start the ingester or live-store that owns the partition, for example by scaling the StatefulSet back up. Making the partition inactive stops writes, but queries can keep failing until the partition is deleted, by default 13 hours later.';
 
 const NAT_LIMIT =
-  'All pods on a node share its address, so if members advertise that address, the allowlist cannot keep other pods out. Stages above accept cannot be confirmed as safe.';
+  "If members advertise their node's address, the allowlist cannot tell them from other pods on that node. Stages above accept cannot be confirmed as safe.";
 const NAT_REMEDY =
   'For full protection, configure each member to advertise the address that DNS or Kubernetes lists for it.';
 
@@ -82,7 +82,7 @@ const ROWS = {
     verdict: 'merged',
     alert: alert('ForeignInstances', 'critical'),
     summary: "The hash rings contain another cluster's instances, so data may reach the wrong cluster.",
-    remedy: "Turn on quarantine, or forget them on the app's ring page.",
+    remedy: "Turn on quarantine, or forget the foreign instances on the app's ring page.",
     say: ({ ring, others, who, keys }: InRing<{ others: string; who: Names; keys: Names }>) => ({
       head: `${ring} has instances from ${others}`,
       text: `Foreign hash ring instances: ${nameList(who)} in ${nameList(keys)}. Writes may fail or go to the wrong cluster. To remove the instances, advance this ring to accept or higher with quarantine on, or forget them on the app's ring page.`,
@@ -110,7 +110,7 @@ const ROWS = {
     remedy: 'Run `ringfence rejoin` to join the halves without a restart.',
     say: ({ ring, id, here, apart }: InRing<{ id: string; here: Names; apart: Names }>) => ({
       head: `${ring} is split`,
-      text: `One half has ${nameList(here)}. Running, but not in that half: ${nameList(apart)}. To join the halves, run "ringfence rejoin --ring ${shellWord(id)}".`,
+      text: `One half has ${nameList(here)}. These members are running, but are not in that half: ${nameList(apart)}. To join the halves, run "ringfence rejoin --ring ${shellWord(id)}".`,
       short: `Split: ${figure(here.length)} + ${figure(apart.length)}`,
     }),
   },
@@ -133,7 +133,7 @@ const ROWS = {
     verdict: 'unsure',
     alert: alert('NodeSilent', 'warning', '10m'),
     summary: "A node's gateway is not responding to the leader, so the ring cannot advance.",
-    remedy: "Check the node and its gateway's log, and that gateways can reach each other's admin port.",
+    remedy: "Check the node and its gateway's log. Also check that gateways can reach each other's admin port.",
     object: { reason: 'Unsure', effect: 'unready' },
     hasOwnPlace: true,
     say: ({ ring, nodes, silence }: InRing<{ nodes: number; silence: string }>) => ({
@@ -206,7 +206,7 @@ const ROWS = {
     verdict: 'unsure',
     alert: alert('PartitionWithoutOwner', 'critical'),
     summary: 'A partition in a partition ring has no live owner, so queries for recent data fail.',
-    remedy: 'Start its owner again, for example by scaling the StatefulSet back up.',
+    remedy: 'Start the ingester or live-store that owns the partition, for example by scaling the StatefulSet back up.',
     object: { reason: 'PartitionWithoutOwner', effect: 'unready', hasEvent: true },
     say: (facts: InRing<UnownedFacts>) => ({
       head: `${facts.ring} has ${facts.ids.length === 1 ? 'a partition' : 'partitions'} without an owner`,
@@ -215,7 +215,7 @@ const ROWS = {
         facts.pods.length > 0 ? `Find out why ${nameList(facts.pods)} has not joined.` : UNOWNED_PARTITION_ADVICE,
         facts.pods.length === 0 &&
           facts.deadOwners.length > 0 &&
-          `The partition cannot be deleted while ${nameList(facts.deadOwners)} is still registered as an owner.`,
+          `The partition cannot be deleted while a dead ingester is still registered as its owner (${nameList(facts.deadOwners)}).`,
         'See docs/oncall/partition-rings.md.',
       ),
       short: `${some(facts.ids.length, 'partition')} without an owner`,
@@ -243,8 +243,8 @@ const ROWS = {
         `Hash ring instances with no live member and no heartbeat: ${nameList(who)} in ${nameList(keys)}.`,
         DEAD_INSTANCE_ADVICE,
         request === undefined
-          ? "To forget it, use the Forget button on the app's ring page."
-          : `To forget it, run "${request}" against a member that serves the ring page${otherPath ? ` (${otherPath} in some apps)` : ''}.`,
+          ? "To forget an instance, use the Forget button on the app's ring page."
+          : `To forget an instance, run "${request}" against a member that serves the ring page${otherPath ? ` (${otherPath} in some apps)` : ''}.`,
         request !== undefined &&
           unknownKeys.length > 0 &&
           `Ringfence does not know the URL for ${nameList(unknownKeys)}, so use the Forget button on the app's ring page.`,
@@ -308,7 +308,7 @@ const ROWS = {
         warned.length > 0 && `${nameList(warned)} may belong to another cluster.`,
         guarded.length > 0 && `Another cluster's fence responds at the address of ${nameList(guarded)}.`,
         disputed.length > 0 &&
-          `${nameList(others)} also lists ${nameList(disputed)} in its gossip, and it is not known which ring is right.`,
+          `${nameList(others)} also lists ${nameList(disputed)} in its gossip, so it is unknown which of the two rings is the right one.`,
       ),
       short: 'Suspected merge',
     }),
@@ -356,10 +356,10 @@ const ROWS = {
     alert: alert('NotGossip', 'warning', '15m'),
     summary: "The app uses another protocol on the fenced port, such as Alloy's gossip over HTTP/2.",
     remedy:
-      "Fence the app's memberlist port instead. If it has none, remove the fence, because accept and higher stages reject this traffic.",
+      "Fence the app's memberlist port instead. If the app does not use memberlist, remove the fence, because accept and higher stages reject this traffic.",
     say: ({ ring, protocol }: InRing<{ protocol: string }>, remedy: string) => ({
       head: `The fenced port of ${ring} does not carry memberlist gossip`,
-      text: `The app sends this to its peers: ${protocol}. ${remedy}`,
+      text: `The app sends other traffic to its peers: ${protocol}. ${remedy}`,
       short: 'Not memberlist traffic',
     }),
   },
@@ -463,10 +463,7 @@ const ROWS = {
     say: (facts: Among<{ areJoining: boolean }>) =>
       noMergeSeen(
         facts,
-        sentences(
-          unproven(facts),
-          !facts.areJoining && 'A foreign member that matches the allowlist would look the same.',
-        ),
+        sentences(unproven(facts), !facts.areJoining && 'The allowlist alone cannot rule out a foreign member.'),
       ),
   },
   members_missing: {
@@ -474,7 +471,7 @@ const ROWS = {
     verdict: 'no_merge_seen',
     alert: alert('IsolationUnproven', 'info', '1h'),
     summary: 'Expected members are missing from the ring. This is normal during a rollout.',
-    remedy: 'If it persists, check that their apps are running.',
+    remedy: 'If members stay missing, check that their apps are running.',
     say: (facts: Among) => noMergeSeen(facts, `Expected, but not in the ring: ${nameList(facts.who)}.`),
   },
   instances_without_member: {
@@ -568,7 +565,7 @@ const ROWS = {
     level: 'problem',
     alert: alert('RingStalled', 'warning', '15m'),
     summary:
-      "A node's kernel lacks a module that the nftables rules need. Pods there have no fence, so the ring cannot advance.",
+      "A node's kernel lacks a module that the nftables rules need. Pods on that node have no fence, so the ring cannot advance.",
     remedy: 'Load the module listed in the finding, or move the pods to nodes with another image.',
     object: { reason: 'KernelUnsupported', effect: 'stalled' },
     say: ({ nodes, why }: { nodes: Names; why: string }) =>
@@ -583,7 +580,7 @@ const ROWS = {
     object: { reason: 'Held', effect: 'stalled' },
     hasOwnPlace: true,
     say: ({ id, stage, next }: { id: string; stage: Stage; next: Stage }) =>
-      `Someone manually lowered the ring to ${stage}. This overrides the GossipRing's spec, the Helm values and auto. To undo it, run ringfence stage ${next} --fleet --ring ${shellWord(id)} in a gateway's pod.`,
+      `Someone manually lowered the ring to ${stage}. The manual change overrides the GossipRing's spec, the Helm values and auto. To undo it, run ringfence stage ${next} --fleet --ring ${shellWord(id)} in a gateway's pod.`,
   },
   stages_apart: {
     scope: 'leader',
@@ -591,7 +588,7 @@ const ROWS = {
     alert: alert('StagesApart', 'critical', '2m'),
     summary: "The ring's fences are more than one stage apart, so they drop each other's gossip.",
     remedy:
-      'Remove the stage annotations from its pods, or turn off filtering with `ringfence stage observe --fleet --force`.',
+      "Remove the stage annotations from the ring's pods, or turn off filtering with `ringfence stage observe --fleet --force`.",
     object: { reason: 'StagesApart', effect: 'unready' },
     say: (stages: readonly Stage[]) =>
       `The ring has fences at ${stages.join(' and ')}. Fences that are more than one stage apart cut each other off.`,
@@ -666,7 +663,7 @@ const ROWS = {
     level: 'problem',
     alert: alert('WebhookCertificateExpires', 'warning', '15m'),
     summary: "The webhook's certificate expires within a week. The API server cannot call the webhook after that.",
-    remedy: 'Renew it. The replicas load the new files without a restart.',
+    remedy: 'Renew the certificate. The webhook replicas load the new files without a restart.',
     say: (end: string) => `The webhook's certificate expires at ${end}.`,
   },
 
@@ -703,7 +700,7 @@ const ROWS = {
     level: 'problem',
     alert: alert('KeysOpenNothing', 'warning'),
     summary:
-      "A fence cannot decrypt its app's gossip, so the malformed-message filter (shield), quarantine and merge detection do not work.",
+      "A fence cannot decrypt its app's gossip, so the malformed-message filter, quarantine and merge detection do not work.",
     remedy: "Use the ring's current key in both the app and `encryption.keyFiles`.",
     object: { reason: 'WrongKeys' },
     title: 'WRONG GOSSIP KEYS',
@@ -740,7 +737,7 @@ const ROWS = {
         misnamed: 'does not match admit.names',
         not_admitted: 'is not on the allowlist',
       }[veto.code];
-      return `a join with ${address} failed. The fence will not retry it, because one side lists the ${what}, which ${why}. ${remedy}`;
+      return `a join with ${address} failed. The fence will not retry it, because the app or that peer lists the ${what}, which ${why}. ${remedy}`;
     },
   },
   join_needs_keys: {
@@ -776,12 +773,12 @@ const ROWS = {
     level: 'warning',
     alert: alert('MetOtherRing', 'warning', '1m'),
     summary:
-      'A member exchanged gossip with another ring. If that ring has no fences, it may keep your instances and send them its data.',
+      'A member exchanged gossip with another ring. If that ring has no fences, it may keep sending its data to your instances.',
     remedy:
-      "Run `ringfence check`, or open the other app's ring page, and forget your instances there. `webhook.awaitGateway` prevents a recurrence.",
+      "Run `ringfence check`, or open the other app's ring page, and forget your instances in the other ring. `webhook.awaitGateway` prevents a recurrence.",
     object: { reason: 'MetOtherRing' },
     say: (who: string) =>
-      `This ring exchanged gossip with ${who}, a member of another ring. The fences remove that ring's members from this ring. If the other ring has no fences, it may keep your members and instances, and send them its data. Run "ringfence check", or open /ring or /ingester/ring on that member, and forget your instances there.`,
+      `This ring exchanged gossip with ${who}, a member of another ring. The fences remove that ring's members from this ring. If the other ring has no fences, it may still list your members and instances, and send its data to your instances. Run "ringfence check", or open /ring or /ingester/ring on the foreign member, and forget your instances in the other ring.`,
   },
   state_near_limit: {
     level: 'warning',
@@ -791,32 +788,34 @@ const ROWS = {
     remedy: 'Raise `limits.userStateBytes`, or the limit listed in the finding, on every fence.',
     object: { reason: 'StateNearLimit' },
     say: ({ size, isOver, raise }: { size: string; isOver: boolean; raise: string }) =>
-      `The app's state is ${size}, which is ${isOver ? 'above' : 'close to'} the limit. Fences at accept or higher reject a state above the limit, so new members cannot join. To allow it, ${raise}.`,
+      `The app's state is ${size}, which is ${isOver ? 'above' : 'close to'} the limit. Fences at accept or higher reject a state above the limit, so new members cannot join. To allow a larger state, ${raise}.`,
   },
   foreign_partition_owners: {
     level: 'warning',
     alert: alert('ForeignPartitionOwners', 'info', '15m'),
-    summary: 'A partition ring has owners from another cluster. Queries can go to them while the rings are merged.',
-    remedy: 'Separate the rings. The owners stay registered, so check that each partition also has an owner of yours.',
+    summary:
+      'Ingesters of another cluster own partitions in a partition ring. Queries can go to those ingesters while the rings are merged.',
+    remedy:
+      'Separate the rings. The foreign ingesters stay registered, so check that one of your ingesters also owns each partition.',
     object: { reason: 'ForeignPartitionOwners' },
     say: ({ who, keys }: Record<'who' | 'keys', Names>) =>
-      `Another cluster's instances own partitions in ${nameList(keys)}: ${nameList(who)}. Queries can go to them while the rings are merged, and quarantine does not remove owners. Check that each partition also has an owner of yours. See docs/oncall/partition-rings.md.`,
+      `Another cluster's instances own partitions in ${nameList(keys)}: ${nameList(who)}. Queries can go to those instances while the rings are merged, and quarantine does not remove them from partitions. Check that one of your ingesters also owns each partition. See docs/oncall/partition-rings.md.`,
   },
   partition_ring_unread: {
     level: 'warning',
     summary: 'A partition ring is malformed or too large. The fences forward it, but may miss its problems.',
-    remedy: "Check the owners on the app's partition ring page.",
+    remedy: "On the app's partition ring page, check that a live ingester owns each partition.",
     say: ({ keys, reasons }: Record<'keys' | 'reasons', Names>, remedy: string) =>
       `The partition ring ${nameList(keys)} could not be read (${nameList(reasons)}), and was forwarded unchanged. ${remedy}`,
   },
   admits_by_label: {
     scope: 'leader',
     level: 'warning',
-    summary: 'Some members are not on the allowlist, so the ring allows any sender that has its cluster label.',
+    summary: "Some members are not on the allowlist, so any sender with the ring's cluster label is allowed.",
     remedy: "Add their addresses to the GossipRing's `spec.admit.cidrs`.",
     object: { reason: 'OutsideMembers' },
     say: (who: readonly string[]) =>
-      `Any sender with this ring's cluster label is allowed, because the ring has or had members at ${nameList(who)}, which the allowlist does not include. A ring with the same name in another cluster could merge with this one. Add those addresses to spec.admit.cidrs. After this warning clears, remove any that are no longer yours.`,
+      `Any sender with this ring's cluster label is allowed, because the ring has or had members at ${nameList(who)}, which the allowlist does not include. A ring with the same name in another cluster could merge with this one. Add your members' addresses to spec.admit.cidrs. After this warning clears, remove any addresses that are no longer yours.`,
   },
   nat_limits_protection: {
     level: 'warning',
@@ -837,7 +836,7 @@ const ROWS = {
   },
   second_port_unfenced: {
     level: 'warning',
-    summary: 'Members also gossip on a second port that has no fence, so another cluster can join them there.',
+    summary: 'Members also gossip on a second port that has no fence, so another cluster can join through that port.',
     remedy:
       'Add the annotation `ringfence.dev/extra-ports` to their namespace or pod template. The port becomes a separate ring.',
     object: { reason: 'SecondPortUnfenced' },
@@ -931,7 +930,7 @@ const ROWS = {
     summary:
       'Gossip from some members arrives without DSCP marks, which weakens the kernel fallback while a fence is down.',
     remedy:
-      "Check whether the sender's fence is missing, outdated, at observe or configured to send no marks, and whether the network resets DSCP (docs/design/hold.md).",
+      "Check whether the sender's fence is missing, outdated, at observe or configured not to set DSCP, and whether the network resets DSCP (docs/design/hold.md).",
     say: ({ who, losses }: { who: string; losses: Names }, remedy: string) =>
       `NO DSCP MARKS from ${who}: ${losses.join('; and ')}. ${remedy}`,
   },
@@ -982,12 +981,12 @@ const ROWS = {
   other_ports_open: {
     level: 'note',
     say: (ports: readonly number[]) =>
-      `The app can still connect to the rejected peers on ports other than ${ports.join(', ')}. If they gossip on another port, add it to transparent.peerPorts.`,
+      `The fence does not filter the app's connections to ports other than ${ports.join(', ')}. If the rejected peers gossip on another port, add that port to transparent.peerPorts.`,
   },
   inactive_partition_without_owner: {
     level: 'note',
     say: (facts: UnownedFacts) =>
-      `${unownedText(facts)}. That is normal for an inactive partition after a scale-down, but queries fail until it has been inactive for the app's lookback period.`,
+      `${unownedText(facts)}. That is normal for an inactive partition after a scale-down, but queries fail until the partition has been inactive for the app's lookback period.`,
   },
   hash_ring_unused: {
     level: 'note',
@@ -1022,15 +1021,18 @@ const ROWS = {
   replies_unlabelled: {
     level: 'note',
     say: () =>
-      'Only the allowlist protects connections that the app opens: TCP replies carry no cluster label, and a foreign member that skips label verification replies to anyone.',
+      'Connections that the app opens are protected only by the allowlist: TCP replies carry no cluster label, and a foreign member that skips label verification replies to anyone.',
   },
-  kernel_path_closed: { level: 'note', say: (why: string) => `The kernel path is closed, because ${why}.` },
+  kernel_path_closed: {
+    level: 'note',
+    say: (why: string) => `The kernel path (a bypass of the fence that saves CPU) is closed, because ${why}.`,
+  },
   kernel_path_open: {
     level: 'note',
     say: (isUsed: boolean) =>
       isUsed
-        ? 'The kernel path is open: most connections to members that also have it open bypass the fence. The malformed-message filter (shield) and the traffic metrics see only a sample of those connections.'
-        : 'The kernel path is open, but no connection has used it yet. If this persists, either it is closed at the other members, or their DSCP marks are not arriving.',
+        ? "The kernel path is open: to save CPU, most connections bypass the fence if the other member's kernel path is open too. The malformed-message filter and the traffic metrics see only a sample of those connections."
+        : 'The kernel path is open, but no connection has used it to bypass the fence yet. If this persists, either the other members have it closed, or their DSCP marks are not arriving.',
   },
   ceiling_ahead: { level: 'note', say: (why: string) => why },
   ceiling_reached: { level: 'note', hasOwnPlace: true, say: (why: string) => why },

@@ -40,7 +40,7 @@ export const GATEWAY_METRICS: readonly MetricSpec<GatewayState>[] = [
   {
     name: 'ringfence_gateway_has_leader',
     type: 'gauge',
-    help: '1 while the gateways have a leader. At 0, this gateway decides from its own node only.',
+    help: '1 while the gateways have a leader. At 0, this gateway bases stage changes on its own node only.',
     read: (gateway) => [one('leader' in gateway.cluster() ? 1 : 0)],
   },
   {
@@ -52,7 +52,7 @@ export const GATEWAY_METRICS: readonly MetricSpec<GatewayState>[] = [
   {
     name: 'ringfence_ring_silent_nodes',
     type: 'gauge',
-    help: 'Nodes with pods of the ring whose gateways do not respond to the leader, up to 20. Only the leader exports it.',
+    help: "Number of nodes that run this ring's pods and have an unresponsive gateway. The count is capped at 20. Only the leader exports it.",
     read: ofRings(({ silentNodes }) => one(silentNodes.length)),
   },
   {

@@ -84,7 +84,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_frames_total',
     type: 'counter',
-    help: 'Frames (gossip packets and connections) by label state and verdict.',
+    help: 'Frames (gossip packets and connections) by kind of cluster label and by verdict.',
     ofFence: ({ fence, counters }) =>
       series(
         counters.all.frames,
@@ -156,13 +156,13 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_knocks_total',
     type: 'counter',
-    help: 'Inbound packets and connections that were rejected because of their cluster label or sender, or allowed only because the stage was observe.',
+    help: 'Inbound packets and connections with a cluster label or sender that is not allowed. Includes traffic that was forwarded anyway at observe.',
     read: ({ id, counters }) => [one(countForeignTraffic(counters), { ring: id })],
   },
   {
     name: 'ringfence_foreign_frames_total',
     type: 'counter',
-    help: 'Packets and connections by foreign cluster label (escaped), for a few labels at a time. Undercounts during a flood.',
+    help: 'Packets and connections by foreign cluster label (escaped). Only a few labels are tracked at a time. Undercounts during a flood.',
     read: ({ id, foreignLabels }) => foreignLabels.map(({ label, count }) => one(count, { ring: id, label })),
   },
   {
@@ -181,7 +181,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_peers',
     type: 'gauge',
-    help: 'Peer addresses seen within memory.window, by the label state of their latest traffic.',
+    help: 'Peer addresses seen within memory.window, by the kind of cluster label on their latest traffic.',
     ofFence: ({ fence, nowMs, peers }) =>
       countEach(
         'label_state',
@@ -218,7 +218,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_ready_to_advance',
     type: 'gauge',
-    help: 'Fences that are below the stage and could advance to it without cutting off a member.',
+    help: 'Fences that could advance to the stage in the "to" label without cutting off a member.',
     ofFence: ({ fence, lowest }) =>
       STAGES.filter((to) => to !== 'observe' && canEnter(fence, to)).map((to) =>
         one(Number(lowest.safeStages.includes(to)), { to }),
@@ -299,7 +299,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_kernel_path_open',
     type: 'gauge',
-    help: 'Fences whose kernel path is open, so that they see only a sample of the connections between members.',
+    help: 'Fences with an open kernel path. Most connections between members bypass these fences, to save CPU.',
     read({ fences }) {
       const paths = fences.flatMap(({ kernelPath }) => kernelPath ?? []);
       return paths.length === 0 ? [] : [one(paths.filter(({ whyClosed }) => whyClosed === undefined).length)];
@@ -347,7 +347,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_app_idle',
     type: 'gauge',
-    help: 'Fences whose app has never opened its gossip port, and that are within one stage of their ring.',
+    help: 'Idle fences: the app has never opened its gossip port, and the fence is within one stage of its ring.',
     read: ({ fences }) => [one(fences.filter(({ isIdle }) => isIdle).length)],
   },
   {
@@ -413,7 +413,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_members_belonging',
     type: 'gauge',
-    help: 'Live members by ownership: own, foreign or unknown.',
+    help: 'Live members by the cluster they belong to: own, foreign or unknown.',
     read: ({ inspects, members }) => (inspects ? oneEach('belongs', countAlive(members)) : []),
   },
   {
@@ -450,13 +450,13 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_merge_suspects',
     type: 'gauge',
-    help: 'Members and hash ring instances that may be foreign, because they have a merge warning or another cluster also lists them.',
+    help: "Members and hash ring instances that may be foreign, because they have a merge warning or appear in another cluster's gossip.",
     read: (report) => (report.inspects ? [one(countSuspects(report))] : []),
   },
   {
     name: 'ringfence_members_key_mismatch',
     type: 'gauge',
-    help: "Members that cannot join, because they and an app cannot decrypt each other's gossip.",
+    help: "Members that cannot join, because their gossip key does not match a fenced app's key.",
     read: ({ inspects, otherKeys }) => (inspects ? [one(otherKeys.length)] : []),
   },
   {

@@ -226,7 +226,7 @@ t.test('the removal leaves out nodes where it cannot run, and text that a shell 
   matches(t, notes, [
     /RINGFENCE_IMAGE/,
     /RINGFENCE_NETNS_DIR/,
-    /pull secret pull\. On Kubernetes 1\.35 or later/,
+    /pull secret pull\. Kubernetes 1\.35 or later/,
     /skipped: down\./,
   ]);
   matches(t, await check(t, { ...cluster, forbidden: /clusterrolebindings/ }), {

@@ -29,7 +29,7 @@ const namespace = (name: string, labels: Record<string, string>) => ({ uid: name
 t.test('nodes on which no gateway runs', async (t) => {
   for (const [info, why] of [
     [{ operatingSystem: 'windows' }, /needs Linux/],
-    [{ architecture: 's390x' }, /this is s390x/],
+    [{ architecture: 's390x' }, /not s390x/],
     [FLATCAR, /^On node-1: Flatcar is not supported, because its kernel lacks `nft_tproxy`\.$/],
   ] as const)
     matches(t, fit([node('node-1', info)]), { fit: 'no', obstacles: [why], install: null });
@@ -54,7 +54,10 @@ t.test('an unknown platform is never a yes, and the notes say how to find out', 
     [ARCH, /^On node-1: Arch Linux with Linux 6.2.1-arch1-1 is not known to work/],
     [{ kernelVersion: '6.10.14-linuxkit' }, /only partly known.*nft_numgen/],
     [{ kernelVersion: '5.4.0-1060-aws' }, /no kernel that old/],
-    [{ ...ARCH, kubeletVersion: 'v1.31.0+k3s1' }, /^On node-1: Linux 6.2.1-arch1-1 is not known to work. This is k3s/],
+    [
+      { ...ARCH, kubeletVersion: 'v1.31.0+k3s1' },
+      /^On node-1: Linux 6.2.1-arch1-1 is not known to work. The platform is k3s/,
+    ],
   ] as const)
     matches(t, fit([node('node-1', info)]), { fit: 'unknown', notes: [note, howTo, /privileged/], install: /helm/ });
   matches(t, fit([], [], { nodes: undefined }), { fit: 'unknown', notes: [howTo, /privileged/], install: /helm/ });

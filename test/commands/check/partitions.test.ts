@@ -33,7 +33,7 @@ t.test('a partition without a live owner fails the check, and no request is offe
   const [finding] = (await check(t, { pods })).rings[0]?.findings ?? [];
   matches(t, finding, {
     kind: 'partition_without_owner',
-    text: /^Partitions 2 and 3 in collectors\/livestore-partitions have no live owner.*Start its owner.*registered: a-3\./,
+    text: /^Partitions 2 and 3 in collectors\/livestore-partitions have no live owner.*Start the ingester.*registered: a-3\./,
   });
   t.equal(finding?.commands, undefined);
 
@@ -83,6 +83,6 @@ t.test('a malformed partition ring, and a key with another codec, are reported a
   const Store = { 'seed\n': { CodecID: 'json' }, more: { CodecID: 'json' } };
   pods[0].pages['3200/memberlist'] = listOf([pods[0].self], { Now: new Date(), Store });
   matches(t, (await check(t, { pods })).rings, [
-    { verdict: 'well', notes: [/not read, such as seed\\x0a \(json\)\.$/] },
+    { verdict: 'well', notes: [/skipped KV keys .*: seed\\x0a \(json\)\.$/] },
   ]);
 });

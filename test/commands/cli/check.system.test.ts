@@ -90,14 +90,14 @@ MERGED     c.default  1 member
 gossip ok  a.default  2 members, label 'a?[2J'
 
 Only gossip and hash rings were checked, not the apps.
-Blocked gossip ports cannot be ruled out in a.default, because the check found no GossipRing that covers all members.
+Blocked gossip ports cannot be ruled out in a.default. Detecting them needs a GossipRing that covers all members, and the check found none.
 
 docs/start/check.md explains what to do about each verdict.
 
 Gateways could run on this cluster.
   - On node-1: Ubuntu should work according to its kernel configuration, but has not been tested.
   - A gateway needs the Pod Security level privileged, and effectively has root access to its node. This check cannot see kernel modules or admission policies.
-To install them at stage observe, which only monitors gossip, push the image as $IMAGE and run:
+To install the gateways at stage observe, which only monitors gossip, push the image as $IMAGE and run:
   kubectl create namespace ringfence && kubectl label --overwrite namespace ringfence pod-security.kubernetes.io/enforce=privileged && helm install ringfence deploy/chart -n ringfence --wait --set image.repository="$IMAGE"
 `,
   );

@@ -55,7 +55,7 @@ t.test('a fence in front of an app', async (t) => {
     );
   }
   const status = await ringfence(['status', '--verbose', '--admin', where.admin]);
-  matches(t, [status.code, status.stdout], [0, /^traces: accept \(at most accept\), ready\n/m]);
+  matches(t, [status.code, status.stdout], [0, /^traces: accept \(highest possible stage: accept\), ready\n/m]);
   matches(t, status.stdout, /rejected {7}label_foreign 2/);
   matches(t, status.stdout, /would reject {3}label 2, enforce 2 /);
   matches(t, status.stdout, /dropped {8}(none|app_unreachable \d+)\n/);

@@ -150,7 +150,7 @@ t.test('findings: what touches is named with its evidence', async (t) => {
       ),
       [
         `crosses_labels: frames with label "blue" from ${at(A)} reach ${at(B)}, which sends with label "green"`,
-        `answered_across_labels: ${at(B)}, which sends with label "green", answered a push/pull with label "blue", so the other ring now knows its members`,
+        `answered_across_labels: ${at(B)}, which sends with label "green", answered a push/pull that had label "blue", so the other ring now knows its members`,
       ],
     ],
     [
@@ -158,7 +158,7 @@ t.test('findings: what touches is named with its evidence', async (t) => {
       capture(exchange(A, B, pushPull([['a', A]]), pushPull([['b', B]])), datagram(B, C, labelled('green', ping(1)))),
       [
         `crosses_labels: frames with no label from ${at(A)} reach ${at(B)}, which sends with label "green"`,
-        `answered_across_labels: ${at(B)}, which sends with label "green", answered a push/pull with no label, so the other ring now knows its members`,
+        `answered_across_labels: ${at(B)}, which sends with label "green", answered a push/pull that had no label, so the other ring now knows its members`,
       ],
     ],
     [
@@ -280,9 +280,9 @@ t.test('what the capture lacks is said', async (t) => {
   lacks(t, short.capture.notes.join(), 'encrypted', 'a cut ping is not taken for ciphertext');
   matches(t, notes(exchange(A, B, Buffer.from([22, 3, 1, 0, 0]))), [/^1 connections are TLS/]);
   matches(t, notes(datagram(A, B, ping(1), 9_094)), [
-    'no gossip on port 7946; most frames are on port 9094 (1) (--port)',
+    'no gossip on port 7946; most frames are on port 9094 (1). Use --port to select the gossip port',
   ]);
-  matches(t, notes({ bytes: Buffer.alloc(14) }), ['no gossip on port 7946 (--port)']);
+  matches(t, notes({ bytes: Buffer.alloc(14) }), ['no gossip on port 7946. Use --port to select the gossip port']);
   const file = capture(first ?? whole);
   matches(t, inspected(file.subarray(0, -1)).report.capture.notes, [/^the last record is truncated after \d+ bytes/]);
   const broken = Buffer.concat([capture(datagram(A, B, ping(1))), Buffer.alloc(16, 255)]);

@@ -33,7 +33,7 @@ t.test('a fence steps alone if it is the first of several in a ring with living 
   t.equal(isAlone(behind, { ...foreigner, state: 'dead' }), false, 'no longer merged');
   t.equal(isAlone(foreigner), false, 'it is the whole ring');
   const isJoined = (to: 'accept' | 'label', one: Evidence) =>
-    /To keep them as one ring, .* To separate them, .* run go/.test(
+    /To keep one ring, .* To separate them, .* run go/.test(
       whyManualStepNeeded(to, { evidence: [one] }, { quarantine: false, command: 'go' }) ?? '',
     );
   t.equal(isJoined('accept', foreigner), true, 'it may have been joined with another release on purpose');

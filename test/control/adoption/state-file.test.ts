@@ -236,7 +236,7 @@ t.test('a ring that is corrupt costs no stage', async (t) => {
     matches(
       t,
       said,
-      [/ring data in fence entry 2 is corrupt; only the stages are restored from it/],
+      [/ring data in fence entry 2 is corrupt; only the stages are restored from the file/],
       JSON.stringify(ring),
     );
     t.strictSame([state.stageOf('traces', BLUE), state.ringOf('traces', BLUE).addresses], ['label', []]);

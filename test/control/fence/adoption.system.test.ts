@@ -65,7 +65,7 @@ t.test('a state file that is corrupt, or that cannot be written', async (t) => {
   writeFileSync(stateFile, '{"version":1,"fences":{"traces":{"stage":"enf');
   where.write(AT_ONCE, { stateFile });
   const corrupt = await run(t, where);
-  await said(corrupt, /^the state file: .*stages\.json: it is not JSON; no stage is restored from it$/);
+  await said(corrupt, /^the state file: .*stages\.json: it is not JSON; no stage is restored from the file$/);
   await said(corrupt, /^stage observe from the default/);
   await eventually('it is replaced', async () => JSON.parse(readFileSync(stateFile, 'utf8')) as unknown);
   corrupt.child.kill('SIGKILL');

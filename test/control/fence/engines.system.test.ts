@@ -78,7 +78,7 @@ t.test('every value is taken, and what carries the fence is said', { skip }, asy
     matches(t, status, { engine: 'portable', engineReason: WHY });
   }
   const { status, printed, log } = await look(t, DIST, '    engine: linux');
-  const why = `${WHY}; engine: linux has no effect there`;
+  const why = `${WHY}; engine: linux has no effect in this mode`;
   matches(t, status, { engine: 'portable', engineReason: why });
   t.ok(printed.includes(`listen (portable: ${why})`), printed);
   t.ok(log.includes(`"engine":"portable","engineReason":"${why}"`), log);

@@ -159,7 +159,7 @@ t.test('a late join says what it waits for, and goes on once that is gone', asyn
   matches(t, problemsOf(fence, { notReady: () => [] }), [
     {
       code: 'join_vetoed',
-      text: /with 10.0.0.1 failed.* one side lists the instance dev-0, which belongs to another ring/,
+      text: /with 10.0.0.1 failed.* lists the instance dev-0, which belongs to another ring/,
     },
   ]);
   there.pop();

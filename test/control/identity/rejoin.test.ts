@@ -98,7 +98,7 @@ t.test('a half that does not take the members is not called joined', async (t) =
     rows: [node(3), node(4), node(5)],
     instances: [],
   });
-  matches(t, (await play(twoAndTwo(), { toPeer })).said[0], /^m3 failed .* not accepted all members/);
+  matches(t, (await play(twoAndTwo(), { toPeer })).said[0], /^m3 failed .* do not list all of each other's members/);
   t.strictSame((await play([])).said, ["the fence's own app did not respond to a push/pull"]);
 });
 

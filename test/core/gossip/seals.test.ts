@@ -125,7 +125,7 @@ t.test('who could not decrypt, whether the frames had the label, and the possibl
     apartText({ ...peer, frames: 'labelled', byApp: 'opened' }, blind),
     /^encrypted gossip: 10\.0\.0\.5 could not/,
   );
-  matches(t, whyText(blind), /this fence needs the keys/);
+  matches(t, whyText(blind), /This fence needs the keys/);
   matches(t, whyText({ keys: 1, reseal: false }), /encryption\.reseal is off/);
   matches(t, whyText({ keys: 1, reseal: true }), /differs from the key of this fence and its app$/);
 });

@@ -451,7 +451,7 @@ t.test('members on ports that pass no fence', async (t) => {
   ring.message(frame(), dead('named'));
   t.strictSame(names(START_MS + PINGED_MS + 1), []);
   const many = Array.from({ length: 17 }, (_, i) => ({ name: 'a\nb', address: 'fd00::1', port: 30_000 + i }));
-  matches(t, otherPortsText(many, []), /^.*\[fd00::1\]:30002 and 14 more .* has 17 other ports.*$/);
+  matches(t, otherPortsText(many, []), /^.*\[fd00::1\]:30002 and 14 more .* use 17 ports.*$/);
 });
 
 t.test('an instance without a member is fresh by the wall clock, whatever the clock of the frames shows', async (t) => {

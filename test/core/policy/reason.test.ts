@@ -67,7 +67,7 @@ t.test('an app that needs translation is told why it cannot be at observe', asyn
   matches(
     t,
     whyNotObserve({ sends: 'own', takes: 'any', wire: 'none' }),
-    /^observe is not possible: .*sends own, takes any.*wire \(none\)/,
+    /^observe is not possible: .*app.sends: own, app.takes: any, wire: none/,
   );
 });
 

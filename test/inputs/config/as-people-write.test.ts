@@ -251,10 +251,10 @@ t.test('the summary has what will run, and no token', async (t) => {
     '  a: cluster "blue", stage auto, listen 0.0.0.0:7946, app 127.0.0.1:7947, 1 allowlist entry',
     '    filters inbound gossip only, and cannot advance beyond accept',
     '    allows the addresses of ring.test.',
-    '    the app sends none, takes none; wire none',
+    '    cluster label: app.sends none, app.takes none, wire none',
     '    admit.grace: 90s',
     '    shield: false',
-    '  admin API on 0.0.0.0:9746, changes from loopback or with the token; no state file',
+    '  admin API on 0.0.0.0:9746, accepts changes from loopback or with the token; no state file',
   ]);
   const gateway = read('gateway: { stage: auto, rings: [{ ring: a, cluster: b, admit: { cidrs: [10.0.0.0/8] } }] }');
   matches(

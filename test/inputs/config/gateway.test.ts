@@ -112,7 +112,7 @@ const BAD: readonly (readonly [text: string, ...lines: string[]])[] = [
   ],
   [
     'gateway:\n  stage: observe\n  rings:\n    - { ring: "*" }\n    - { ring: loki.*, app: { sends: own } }',
-    'g.yaml:5: gateway.rings[1].stage: observe is not possible: the app (sends own, takes none) and the wire (none) use different label modes, and observe does not add or strip the cluster label; start at accept',
+    'g.yaml:5: gateway.rings[1].stage: observe is not possible: the app and the members without a fence differ in their use of the cluster label (settings app.sends: own, app.takes: none, wire: none), and observe does not add or strip the label; start at accept',
   ],
   [
     'gateway:\n  encryption: { reseal: on }',

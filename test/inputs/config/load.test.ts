@@ -121,7 +121,10 @@ t.test('where a fence starts', async (t) => {
   const translated = start('transparent: {}, wire: own, admit: { cidrs: [10.0.0.0/8] }');
   matches(t, translated.fences[0], { stage: undefined, floor: 'accept' });
   matches(t, translated.notes, [
-    { level: 'info', text: /defaults to accept, because the app and wire have different label modes/ },
+    {
+      level: 'info',
+      text: /defaults to accept, because the fence must add or strip the cluster label/,
+    },
   ]);
   const auto = parseConfig(
     'stateFile: /s\nfences: [{ name: a, cluster: b, transparent: {}, stage: auto, admit: { cidrs: [10.0.0.0/8] } }]',
@@ -198,7 +201,7 @@ t.test('what deserves a warning', async (t) => {
     /verifyServer: the fence does not verify the certificates of the members that it connects to/,
   ]);
   matches(t, warnings(rules, 'admin: { writeToken: short }'), [
-    /^f:2: admin\.writeToken: is shorter than 16 characters$/,
+    /^f:2: admin\.writeToken: is shorter than 16 characters/,
   ]);
   const open = parseConfig('fences: [{ name: a, cluster: b, transparent: { whenDown: open } }]', 'f', {});
   matches(t, open.notes.at(-1), { level: 'warn', text: /whenDown: gossip is NOT FILTERED/ });
@@ -393,7 +396,7 @@ const TRANSPARENT = ['transparent: {}'];
 const beside = (second: string, first = 'transparent: {}') =>
   `${fence(first)}  - name: b\n    cluster: b\n    transparent: ${second}\n`;
 const CEILING =
-  'listen mode cannot label outbound gossip, so an app that sends no cluster label (app.sends: none) would be cut off above accept; use transparent mode to go further';
+  'listen mode cannot label outbound gossip, so an app that sends no cluster label (app.sends: none) would be cut off above accept; use transparent mode for higher stages';
 
 interface Case {
   readonly name: string;
@@ -657,12 +660,12 @@ const RULES: readonly Case[] = [
   one(
     'proxyPort equal to port',
     fence('transparent: { port: 7946, proxyPort: 7946 }'),
-    'f.yaml:4: fences[0].transparent.proxyPort: must differ from the gossip ports that are redirected to it',
+    'f.yaml:4: fences[0].transparent.proxyPort: must differ from the gossip ports, because gossip is redirected to this port',
   ),
   one(
     'proxyPort among peerPorts',
     fence('transparent: { peerPorts: [17946] }'),
-    'f.yaml:4: fences[0].transparent.proxyPort: must differ from the gossip ports that are redirected to it',
+    'f.yaml:4: fences[0].transparent.proxyPort: must differ from the gossip ports, because gossip is redirected to this port',
   ),
   one(
     'listen beyond its ceiling',
@@ -677,7 +680,7 @@ const RULES: readonly Case[] = [
   one(
     'observe with a label mode to translate',
     fence(...TRANSPARENT, 'stage: observe', 'wire: own'),
-    'f.yaml:5: fences[0].stage: observe is not possible: the app (sends none, takes none) and the wire (own) use different label modes, and observe does not add or strip the cluster label; start at accept',
+    'f.yaml:5: fences[0].stage: observe is not possible: the app and the members without a fence differ in their use of the cluster label (settings app.sends: none, app.takes: none, wire: own), and observe does not add or strip the label; start at accept',
   ),
   one(
     'two fences of one name',

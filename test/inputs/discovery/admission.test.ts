@@ -225,7 +225,7 @@ t.test('a failure and its end are told once each, by name, with what stays', asy
     {
       code: 'dns_failing',
       about: 'ring.test',
-      message: 'DNS name ring.test: SERVFAIL; still using its last good answer',
+      message: 'DNS name ring.test: SERVFAIL; still using the last good answer',
     },
     {
       code: 'dns_empty',

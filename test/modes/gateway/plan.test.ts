@@ -141,7 +141,7 @@ t.test('an annotation of the pod stands in for a wrong one of its namespace', as
 t.test('settings that exclude each other are named', async (t) => {
   const annotations = { 'ringfence.dev/stage': 'observe', 'ringfence.dev/sends': 'own' };
   matches(t, plan(tempoPod({ annotations })).skipped, {
-    why: /^has conflicting settings: stage observe is not possible: the app \(sends own/,
+    why: /^has conflicting settings: stage observe is not possible: .*app.sends: own/,
     isMisconfigured: true,
   });
   const rings = 'rings: [{ ring: "*:8302", transparent: { peerPorts: [8301] } }]';

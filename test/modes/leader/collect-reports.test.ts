@@ -140,8 +140,8 @@ t.test(
 );
 
 t.test("the address of a node's gateway proves nothing, and during an update the fuller report counts", async (t) => {
-  matches(t, await setUp({ a: reportOf('n2') }).round(), { whyUnresponsive: /another node's gateway responds/ });
-  matches(t, await setUp({}).round(), { whyUnresponsive: 'no gateway is running there' });
+  matches(t, await setUp({ a: reportOf('n2') }).round(), { whyUnresponsive: /gateway from a different node/ });
+  matches(t, await setUp({}).round(), { whyUnresponsive: 'no gateway is running on that node' });
   const both = { a: reportOf('n1'), b: reportOf('n1', reportedRing([reportedFence('10.0.0.1')])), c: 'it has ended' };
   matches(t, await setUp(both).round(), { isFresh: true, last: { address: 'b' } });
 });

@@ -136,7 +136,7 @@ t.test('a label that another ring has too is taken, and proves nothing', async (
   matches(t, enforced({ before: shared, othersWith: () => [] }), { isLabelShared: undefined, labelProblem: undefined });
   matches(t, decided([fence('copied', 'enforce')], { othersWith }), {
     ...{ label: undefined, isLabelShared: undefined },
-    labelProblem: containing("which this ring's apps set"),
+    labelProblem: containing("this ring's apps set the same label"),
   });
 });
 

@@ -19,7 +19,7 @@ const SILENT = {
   waiting: [],
   report: undefined,
   isFresh: false,
-  whyUnresponsive: 'no gateway is running there',
+  whyUnresponsive: 'no gateway is running on that node',
 };
 const MERGED = {
   kind: 'merged',
@@ -79,7 +79,7 @@ t.test('the worst verdict of any node counts, and each foreigner once', async (t
   matches(t, status, { verdict: 'Merged', foreign: 2, silentNodes: ['n3'] });
   t.equal(
     messageOf(status),
-    'tempo has merged with loki. 2 of its 5 members belong to loki. No response from n3 (no gateway is running there).',
+    'tempo has merged with loki. 2 of its 5 members belong to loki. No response from n3 (no gateway is running on that node).',
   );
   t.equal(
     statusOf([node('n1', { verdict: { ...ISOLATED, kind: 'of a later release' } }), node('n2')]).verdict,
@@ -92,7 +92,7 @@ t.test('a silent node is named, and keeps the ring from being isolated and from 
   t.strictSame([status.verdict, status.step], ['Unsure', undefined]);
   t.equal(
     messageOf(status),
-    'Advancing to accept is not known to be safe: No response from n3 (no gateway is running there).',
+    'Advancing to accept is not known to be safe: No response from n3 (no gateway is running on that node).',
   );
 });
 
@@ -183,7 +183,7 @@ t.test('only a stage in the spec or a written quarantine parts two living releas
   const waiting = statusOf(on(merged), { podStages });
   t.equal(waiting.step, undefined);
   matches(t, waiting.next?.against, [
-    /^It gossips with another release.* To keep them as one ring, .* To separate them, .* in both specs$/,
+    /^The ring gossips with another release.* To keep both releases in one ring, .* To separate them, .* in both specs$/,
   ]);
   t.equal(
     statusOf(on(merged), { podStages, spec: { stage: 'auto' } }).step,

@@ -67,7 +67,7 @@ t.test('former tokens are bounded in time and in number', async (t) => {
 t.test('an unusable or deleted Secret is named, and changes nothing', async (t) => {
   const { token, write, lines } = await open(t);
   for (const [value, type, why] of [
-    ['hidden words', 'ADDED', 'is not printable ASCII without spaces'],
+    ['hidden words', 'ADDED', 'contains spaces or characters other than printable ASCII'],
     ['hidden'.repeat(1_000), 'MODIFIED', 'has more than 4096 characters'],
     ['hidden', 'DELETED', 'is missing or empty'],
   ] as const) {

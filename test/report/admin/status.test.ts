@@ -73,7 +73,7 @@ t.test('a name that never answered, and one that fails', async (t) => {
     'DNS name ring.test has not resolved yet (SERV\\x22FAIL\\x0a), so it adds no addresses to the allowlist.',
   ]);
   t.strictSame(notes({ problem: 'SERVFAIL' }), [
-    'DNS name ring.test cannot be resolved (SERVFAIL). The allowlist keeps the 2 addresses from 1970-01-01T00:00:01.000Z.',
+    'DNS name ring.test cannot be resolved (SERVFAIL). The allowlist keeps the 2 addresses last seen at 1970-01-01T00:00:01.000Z.',
   ]);
 });
 
@@ -104,7 +104,7 @@ t.test('the status says whom the app sends to although they left', async (t) => 
   matches(
     t,
     said.join('\n'),
-    /^STALE DESTINATION: the app still sends to a\\x0a 10\.0\.0\.1, which was last listed as a pod 4 s ago\./m,
+    /^STALE DESTINATION: the app still sends to a\\x0a 10\.0\.0\.1, which was last listed as a pod of the ring 4 s ago\./m,
   );
   matches(t, said.join('\n'), /^No pods of blue were found, so none/m);
 });
@@ -134,7 +134,7 @@ t.test('counts, and the peers that are apart in words', async (t) => {
   const status = statusWith([APART, ...others]);
   matches(t, status, { keys: 0, reseal: false, problem: null, peers: { together: 2, apart: 1, unknown: 1 } });
   matches(t, status.apart, [
-    /^encrypted gossip: the app could not decrypt gossip from 10\.0\.0\.5; .* this fence needs the keys/,
+    /^encrypted gossip: the app could not decrypt gossip from 10\.0\.0\.5; .* This fence needs the keys/,
   ]);
   t.equal(statusWith(Array.from({ length: 50 }, () => APART)).apart.length, 20, 'bounded');
   matches(t, statusWith([], 2, true, 'k: no such file'), {
@@ -148,7 +148,7 @@ t.test('notes: nothing while all is well, what is known as known, and the rest a
   t.strictSame(encryptionNotes(sealing([])), []);
   t.strictSame(encryptionNotes(sealing([peer({ state: 'together' })])), []);
   matches(t, encryptionNotes(sealing([APART])), [
-    /^1 peer cannot exchange encrypted gossip with the app\. Either the peer has a different key, or .* this fence needs the keys/,
+    /^1 peer cannot exchange encrypted gossip with the app\. Either the peer has a different key, or .* This fence needs the keys/,
   ]);
   matches(t, encryptionNotes(sealing([APART, APART], 1)), [
     /^2 peers cannot exchange .* \(encryption\.reseal is off\)\.$/,

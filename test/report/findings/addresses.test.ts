@@ -96,7 +96,8 @@ t.test('for any mix of situations, the status is consistent', async (t) => {
 
     // No member is in both halves of a split.
     const [, here = '', apart = ''] =
-      /One half has (.*)\. Running, but not in that half: (.*)\. To join/.exec(textOf('split')) ?? [];
+      /One half has (.*)\. These members are running, but are not in that half: (.*)\. To join/.exec(textOf('split')) ??
+      [];
     for (const member of apart.split(/, | and /).filter(Boolean)) {
       const sameHere = here.split(/, | and /).filter((one) => one === member || member.startsWith(`${one} (`));
       assert.deepEqual(sameHere, [], textOf('split'));

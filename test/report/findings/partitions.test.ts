@@ -50,7 +50,7 @@ t.test('a scale-down is reported after a minute where the pods are known, and el
   t.strictSame(await notableCodesOf(fenceWith([scaledDown()], 600_000)), ['isolated']);
   const late = fenceWith([scaledDown()], 601_000);
   const [before, { object }] = [await overNodes([fenceWith([])]), await overNodes([late])];
-  matches(t, object, { verdict: 'PartitionWithoutOwner', findings: { text: /^Partition 7 in .* Start its owner/ } });
+  matches(t, object, { verdict: 'PartitionWithoutOwner', findings: { text: /^Partition 7 in .* Start the ingester/ } });
   matches(t, object.conditions[0], { type: 'Ready', status: 'False', reason: 'PartitionWithoutOwner' });
   matches(t, eventsOf(before.object, object), [{ type: 'Warning', reason: 'PartitionWithoutOwner' }]);
   matches(t, (await findingsOf(late, [...PODS, { name: 'prod-7' }]))[0]?.text, /Find out why prod-7 has not joined/);

@@ -109,7 +109,7 @@ export async function listGateways(
   timeoutMs: number,
 ): Promise<readonly GatewayAt[] | string> {
   const selection = openSelection(GATEWAY_PODS, SYSTEM_CLOCK);
-  if ('why' in selection) return "run this in a gateway's pod (kubectl exec) to query them";
+  if ('why' in selection) return "run this command in a gateway's pod (kubectl exec) to query them";
   const signal = AbortSignal.timeout(timeoutMs);
   try {
     const pods = await listPods(selection.api, GATEWAY_PODS.selector, selection.namespaces, signal);

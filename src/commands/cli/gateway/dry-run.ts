@@ -138,11 +138,11 @@ function unfencedPortLines(members: readonly SurveyedMember[]): string[] {
 
 function memberText({ pod, port, fence, plan }: SurveyedMember): string {
   if (fence === undefined) return `NO FENCE: ${plan.skipped?.why}`;
-  const upTo = (fence.goal ?? 'enforce') === 'enforce' ? '' : ` up to ${fence.goal}`;
+  const upTo = (fence.goal ?? 'enforce') === 'enforce' ? '' : ` (target stage ${fence.goal})`;
   return `port ${port}, stage ${stageOf(fence) ?? 'determined at startup'}${upTo}, on ${pod.node}`;
 }
 
 function siblingText({ pod, port, fence, plan }: SurveyedMember): string {
-  const then = fence === undefined ? `without a fence: it ${plan.skipped?.why}` : `with a fence, on ${pod.node}`;
-  return `a member if it listens on port ${port}, then ${then}`;
+  const then = fence === undefined ? `get no fence, because it ${plan.skipped?.why}` : `get a fence, on ${pod.node}`;
+  return `a member if it listens on port ${port}; it would then ${then}`;
 }

@@ -19,11 +19,11 @@ export function addSidecarFlags(command: Command, unfit: SidecarFlags['unfit']):
         .default(DEFAULT_IMAGE)
         .argParser(parseImage),
     )
-    .option('--plain-container', 'an ordinary container in place of a native sidecar, for Kubernetes before 1.29')
+    .option('--plain-container', 'use an ordinary container instead of a native sidecar, for Kubernetes before 1.29')
     .option('--net-admin', 'also give the sidecar NET_ADMIN, which it needs on nodes with Linux before 5.17')
     .option(
       '--admit-pods',
-      "allow a ring's pods, as listed by the API server, if no annotation sets an allowlist (needs a Role)",
+      "if no annotation sets an allowlist, allow the ring's pods as listed by the API server (needs a Role)",
     )
     .addOption(
       new Option('--unfit <action>', 'what to do with a member that cannot have a sidecar')

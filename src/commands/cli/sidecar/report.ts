@@ -70,7 +70,7 @@ function notes(outcomes: readonly WorkloadOutcome[], { uninject }: ManifestOptio
   const all: [applies: boolean | undefined, text: string][] = [
     [
       removes,
-      'Before you apply this, lower the ring to observe, one stage at a time. Fences at label or enforce cut off a member without the cluster label.',
+      'Before you apply these manifests, lower the ring to observe, one stage at a time. Fences at label or enforce cut off a member without the cluster label.',
     ],
     [
       outcomes.some(({ action, workload }) => action === 'removed' && workload.object.metadata['uid'] !== undefined),
@@ -93,8 +93,7 @@ function notes(outcomes: readonly WorkloadOutcome[], { uninject }: ManifestOptio
       fenced.some(
         (target) => !isListenMode(target) && target.context.namespaceLabels?.[POD_SECURITY_LABEL] === undefined,
       ),
-      'The Pod Security levels baseline and restricted reject these pods (NET_ADMIN, NET_RAW). The error appears only in the events of their ReplicaSet or other owner. Check first: kubectl get namespaces -L ' +
-        POD_SECURITY_LABEL,
+      `The Pod Security levels baseline and restricted reject these pods (NET_ADMIN, NET_RAW). The error appears only in the events of the pods' controller, such as a ReplicaSet. Check the namespace's level first: kubectl get namespaces -L ${POD_SECURITY_LABEL}`,
     ],
     [
       outcomes.some(({ sidecar }) => injectedWith(sidecar?.pod)?.image === DEFAULT_IMAGE),

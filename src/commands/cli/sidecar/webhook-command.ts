@@ -8,11 +8,14 @@ export function addWebhookCommand(program: Command, finish: (code: Promise<numbe
     .command('webhook')
     .description('run the Kubernetes admission webhook that adds the sidecar to pods that opt in')
     .requiredOption('--cert-file <file>', 'PEM certificate, reloaded when it changes')
-    .requiredOption('--key-file <file>', 'its PEM private key')
+    .requiredOption('--key-file <file>', "the certificate's PEM private key")
     .option('--listen <address>', 'the HTTPS address that the API server calls (POST /inject)', '[::]:9443')
     .option('--admin-address <address>', 'the plain HTTP address of /healthz, /readyz and /metrics', '127.0.0.1:9746')
     .option('--api-server <url>', 'the URL of kubectl proxy, when running outside a pod')
-    .option('--gateway-config <file>', "the gateways' configuration, which shows the webhook which pods they protect");
+    .option(
+      '--gateway-config <file>',
+      "the gateways' configuration, so that the webhook knows which pods already have a gateway's fence",
+    );
   addSidecarFlags(command, 'skip')
     .addOption(
       new Option('--log-level <level>', 'the lowest level that is logged')

@@ -117,7 +117,7 @@ export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Pr
   const isPassedOn = fleet.gateways !== undefined && rows.length > 0 && said.some(({ isOk }) => !isOk);
   const follows = remark(
     'note',
-    'if a gateway of the Helm chart missed this command, it applies it automatically when it is reachable again',
+    'gateways installed by the Helm chart apply a missed stage change automatically once they are reachable again',
   );
   return finish(said, 'FAILED', THERE, [...restartWarnings(rows), ...(isPassedOn ? [follows] : [])]);
 }
@@ -187,7 +187,9 @@ function refusalOf(stage: string, results: readonly Said[], there: Text): Refusa
   return new Refusal([
     toned('bad', `ringfence: no fence changed to ${stage}, because all fences of the ring must change together`),
     ...listReasons(refusals),
-    ...(haveAllAnswered ? [] : [['If a member has no reachable fence, run this on each fence instead: ', there]]),
+    ...(haveAllAnswered
+      ? []
+      : [['If a member has no reachable fence, run this command on each fence instead: ', there]]),
   ]);
 }
 
@@ -209,7 +211,7 @@ function needToken({ token }: FleetFlags, { members }: Fleet, goal: Goal, there:
   throw new Refusal([
     toned('bad', why),
     ...others.map(({ name, address }) => `  ${name ?? '-'} ${address}`),
-    ['without a token, run this here and on each of these members: ', there],
+    ['without a token, run this command on this fence and on each member listed above: ', there],
   ]);
 }
 
@@ -289,9 +291,9 @@ async function ask(call: AdminCall): Promise<Answer> {
  * `check`.
  */
 function versionHint(answer: Fields, { signs }: AdminCall): string {
-  if (isWrongToken(answer) && signs) return ', or a version that does not support --fleet';
+  if (isWrongToken(answer) && signs) return ', or the fence is too old to support --fleet';
   return textOf(answer['error'])?.startsWith('the body may hold')
-    ? ' (this version cannot check a stage change: upgrade it, or change one fence at a time)'
+    ? ' (that fence is too old to check a stage change: upgrade it, or change one fence at a time)'
     : '';
 }
 
@@ -317,7 +319,7 @@ function finish(said: readonly Said[], head: string, there: Text, remarks: reado
   if (failed.length === 0) return EXIT.ok;
   throw new Refusal([
     ...failed.map((line) => paragraph(toned('bad', `${head}  `), line)),
-    ['run this on each of them: ', there],
+    ['run this command on each member that failed: ', there],
   ]);
 }
 

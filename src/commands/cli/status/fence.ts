@@ -25,7 +25,7 @@ interface Context {
 }
 
 export function fenceLines(fence: FenceStatus, { step, ring, verdict }: Context): Block[] {
-  const ceiling = fence.ceiling === null ? '' : ` (at most ${fence.ceiling})`;
+  const ceiling = fence.ceiling === null ? '' : ` (highest possible stage: ${fence.ceiling})`;
   const noteLines = (level: Level) => findingsAt(fence, level).map((one) => row('note', findingText(one)));
   return [
     [toned('strong', `${fence.name}: ${fence.stage}`), `${ceiling}, `, stateText(fence)],
@@ -119,7 +119,10 @@ function settingLines({ app, quarantine, encryption, ...fence }: FenceStatus): B
   const health = app.up === null ? 'not checked yet' : app.up ? 'up' : down;
   const lines = [
     row('path', `${fence.mode} (${fence.engine}: ${fence.engineReason})`),
-    row('app', [health, `; sends ${app.sends}, takes ${app.takes}; wire ${fence.wire}`]),
+    row('app', [
+      health,
+      `; cluster label settings: app.sends ${app.sends}, app.takes ${app.takes}, wire ${fence.wire}`,
+    ]),
     row('allowlist', fence.admissionRules ? 'configured' : toned('warn', 'NO ALLOWLIST: all addresses are allowed')),
   ];
   const { on, foreigners, stripped, dropped } = quarantine;

@@ -95,9 +95,8 @@ export function podParts(gateway: Fields, ring: string | undefined, bound: PodLi
 }
 
 const NO_PODS = [
-  'No pod on this node matches gateway.selector or a known app. ',
+  'No pod on this node matches gateway.selector or a known app. To list the members in the cluster, run: ',
   toned('command', 'ringfence gateway --dry-run -c FILE'),
-  ' lists the members in the cluster.',
 ];
 
 function hasAlarms({ mergeAlarms }: Fields): boolean {
@@ -218,7 +217,12 @@ function rejectedLine(
   const stage = textOf(wouldRejectAt);
   const isPast = STAGES.findIndex((one) => one in stages) >= STAGES.indexOf(stage as Stage);
   const head = stage === undefined ? 'rejected' : toned('warn', 'allowed');
-  const until = stage === undefined ? '' : isPast ? `; that was before ${stage}` : `; ${stage} will reject it`;
+  const until =
+    stage === undefined
+      ? ''
+      : isPast
+        ? `; allowed before the ring reached ${stage}`
+        : `; stage ${stage} will reject it`;
   const sent = textOf(label) === '' ? '' : ` with the cluster label "${textOf(label)}"`;
   const ways = listOf(directions).map((direction) => (direction === 'outbound' ? 'to' : 'from'));
   return line(

@@ -110,7 +110,7 @@ function deniedLines({ outsiders, knocks }: RingOverview): Block[] {
     ? [
         line(
           toned('warn', 'allowed'),
-          `${senders}. Some was allowed, because observe does not filter; accept rejects it.`,
+          `${senders}. Some was allowed, because observe does not filter. Advance to accept to reject it.`,
         ),
       ]
     : [line('rejected', `${senders}. Some was allowed while the ring was at observe.`)];
@@ -152,7 +152,12 @@ function nextLines(shown: ShownRing, isTroubled: boolean, isOnly: boolean): Bloc
 function notesPointer({ to, notes }: NextStep, flags: string): Block[] {
   return notes.length === 0
     ? []
-    : [line('', `The safety check for ${to} has ${count(notes.length, 'note')}; see ${flags}`)];
+    : [
+        line(
+          '',
+          `The safety check for ${to} has ${count(notes.length, 'note')} (not blocking). For details, add ${flags}`,
+        ),
+      ];
 }
 
 function stepText({ to, wait }: NextStep, readiness: string, isTroubled: boolean): Text {

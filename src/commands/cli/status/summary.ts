@@ -77,7 +77,7 @@ function ringTable(rings: readonly ShownRing[]): Block[] {
   return [
     table({ heads, keys: ['RING', 'VERDICT'], rows: rows.slice(0, RING_ROWS_MAX) }),
     ...(more > 0 ? [`  and ${count(more, 'more ring')}; see --verbose`] : []),
-    toned('dim', '  --ring NAME shows one ring with its members.'),
+    toned('dim', '  Add --ring NAME to show one ring with its members.'),
   ];
 }
 

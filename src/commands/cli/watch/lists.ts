@@ -33,7 +33,7 @@ export function awayLines(away: DowntimeOverview | null | undefined): Block[] {
 }
 
 export function awayText({ head, until, text }: DowntimeOverview): string {
-  return `${head}. This ended at ${timeOfDay(until)} UTC. ${text}`;
+  return `${head}. The downtime ended at ${timeOfDay(until)} UTC. ${text}`;
 }
 
 /** Returns a block for each of the first `max` rows, and a count of the rest. */
@@ -81,7 +81,7 @@ export function rejectionText(row: RejectionRow): Text {
     ` ${count(row.count, kind === 'stream' ? 'connection' : kind)} ${direction === 'inbound' ? 'from' : 'to'} ${whoText(row)}`,
     label === null ? '' : ` with the cluster label "${label}"`,
     `: ${reason}`,
-    wouldRejectAt === null ? '' : `; ${wouldRejectAt} will reject it`,
+    wouldRejectAt === null ? '' : `; stage ${wouldRejectAt} will reject it`,
   ];
 }
 

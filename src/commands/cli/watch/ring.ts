@@ -40,7 +40,7 @@ export function ringView(ring: RingOverview, { gateway, away }: Overview): Block
 function gatewayLines(gateway: GatewayOverview | null, ring: string): Block[] {
   if (gateway === null) return [];
   const without = gateway.counts.waiting + gateway.counts.alone;
-  const hint = toned('warn', `This node has ${count(without, 'pod')} without a fence: press 4.`);
+  const hint = toned('warn', `This node has ${count(without, 'pod')} without a fence: press 4 for details.`);
   return [...gatewayProblems(gateway, ring).map(problemLine), ...(without > 0 ? [hint] : [])];
 }
 

@@ -44,12 +44,12 @@ export const CAPTURE_SENTENCES = {
   tar: 'a tar archive: unpack it, or pipe it in with tar -xOf',
   other_format: 'a capture in another format: convert it with editcap -F pcapng',
   pcap_as_text:
-    "a pcap file that was saved as text, as by PowerShell's >, which destroys it: capture with tcpdump -w FILE and copy the file",
+    "a pcap file that was corrupted by being saved as text (for example by PowerShell's >): capture with tcpdump -w FILE and copy the file",
   log_in_pcap:
-    'a pcap file mixed with log lines: capture again without 2>&1, and without the -t of kubectl, docker or ssh',
+    'a pcap file mixed with log lines: capture again without 2>&1, and without the -t flag of kubectl, docker or ssh',
   version_unknown: 'a pcap file of an unknown version',
   record_length:
-    'a pcap record claims more bytes than any capture holds: the file is damaged, as by the -t of kubectl, docker or ssh; copy it again without a terminal',
+    'a pcap record claims more bytes than any capture holds: the file is damaged. Copy it again, without the -t flag of kubectl, docker or ssh',
   block_length: 'a pcapng block has an impossible length',
   byte_order: 'a pcapng section has no byte-order mark',
   interface_unknown: 'a pcapng packet refers to an undefined interface',
@@ -64,11 +64,12 @@ export const CAPTURE_SENTENCES = {
   hex_line: 'hex with other characters among its digits: copy the line again',
   hex_odd: 'a packet with an odd number of hex digits: copy it again',
   hex_offset: 'a row whose offset does not follow from the rows before it: copy the whole dump of each packet',
-  hex_repeat: 'a * for repeated rows, but no offsets that show how many: run od with -v',
+  hex_repeat: 'a dump that abbreviates repeated rows as *, and has no offsets to count them by: run od with -v',
   hex_octal: 'a dump in octal or decimal: run od with -Ax -tx1',
   hex_bits: 'a dump in bits: run xxd without -b',
   hex_cut: 'a truncated or altered gossip packet: copy all of its bytes',
-  hex_of_file: 'hex of a whole capture file: pass the file itself, which xxd -r restores (bare digits: xxd -r -p)',
+  hex_of_file:
+    'hex of a whole capture file: convert it back with xxd -r (for bare digits, xxd -r -p), and pass the result',
   hex_of_fields: "tshark's JSON with the hex of every field: pass the capture file, or print it with tshark -x alone",
   hex_of_stream: 'the payload of a connection without its frames: pass the capture file, or print it with tshark -x',
   hex_unknown:

@@ -14,7 +14,7 @@ const ROWS_MAX = 200;
 
 export function reportText(report: Report, out: Terminal): string {
   const text = laidOut([...verdictLines(report), '', ...captureLines(report), ...tableLines(report)], out);
-  return withReminder(text, [headline(report), ' (see the top)'], out);
+  return withReminder(text, [headline(report), ' (details at the top of this report)'], out);
 }
 
 export function findingText(finding: CaptureFinding, out: Terminal): string {
@@ -75,8 +75,8 @@ function captureLines({ capture }: Report): Block[] {
   const parts = Object.entries({
     'UDP datagrams': counts.udp,
     'TCP segments': counts.tcp,
-    'other ports': counts.otherPorts,
-    'other protocols': counts.otherProtocols,
+    'non-gossip ports': counts.otherPorts,
+    'neither UDP nor TCP': counts.otherProtocols,
     'not IP': counts.notIp,
     'extracted from tunnels': counts.tunnelled,
   }).flatMap(([what, count]) => (count === 0 ? [] : `${what}: ${count}`));

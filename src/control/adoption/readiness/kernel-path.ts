@@ -55,7 +55,7 @@ function labelObstacle({ stage, labelModes, isLabelShared }: Situation, facts: K
     return 'the fence adds, strips or replaces the cluster label for the app';
   if (facts.hasSecondLabel) return "the ring's cluster label is changing";
   if (sends === 'own' && (takes !== 'own' || takesAny))
-    return 'the app does not verify the cluster label, so the fence has to';
+    return 'the app does not verify the cluster label, so the fence must verify it';
   return isLabelShared ? 'another ring may use the same cluster label' : undefined;
 }
 

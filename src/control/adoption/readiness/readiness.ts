@@ -179,7 +179,10 @@ function stepOfUnusedFence(to: Stage, ringStages: readonly Stage[]): Step {
   const against: Objection[] = [];
   if (ringStages.length === 0)
     against.push(
-      missingEvidence('members_unknown', 'the app does not gossip, and no fence of a gossiping member is known'),
+      missingEvidence(
+        'members_unknown',
+        "the app does not gossip, and the ring's stage is unknown until the fence of a gossiping member is found",
+      ),
     );
   if (far !== undefined)
     against.push(
@@ -193,7 +196,12 @@ function idleObjections(to: Stage, { idle = [] }: Situation): Objection[] {
   return idle.flatMap((row) => {
     const fence = unusedFenceOf(row);
     if (fence === undefined || canJoinAt(to, fence)) return [];
-    return objectionTo(row, 'fence_behind', false, `does not gossip, but its fence is still at ${fence.stage}`);
+    return objectionTo(
+      row,
+      'fence_behind',
+      false,
+      `does not gossip, but its fence is still at ${fence.stage} and must advance first, in case the app starts to gossip`,
+    );
   });
 }
 
@@ -244,7 +252,7 @@ function missingEvidence(code: ObjectionCode, text: string): Objection {
 }
 
 const CONFIGURED_MODES_TEXT =
-  'the app sets the cluster label itself, but app.takes or wire is set to none: remove that setting';
+  'the app sets the cluster label itself, but the setting app.takes or the setting wire is none: remove the one that is none';
 
 /** Returns the objections to `steps` (all upward) that concern the whole ring, not a single member. */
 function ringObjections(steps: readonly Stage[], situation: Situation): Objection[] {
@@ -270,11 +278,12 @@ function ringObjections(steps: readonly Stage[], situation: Situation): Objectio
   const missingMs = watchedSinceMs + (isShort ? QUIET_MS : windowMs) - nowMs;
   if (missingMs > 0) {
     const span = isShort ? spanText(QUIET_MS) : `${spanText(windowMs)} (memory.window)`;
-    const text = `the fence must monitor traffic for ${span}, with ${spanText(missingMs)} to go`;
+    const text = `the fence must monitor traffic for ${span} first, with ${spanText(missingMs)} to go`;
     rows.push({ ...missingEvidence('window_short', text), waitMs: missingMs });
   }
   if (isWithinWindow(situation.peersEvictedMs, situation)) {
-    const text = 'the peer table was full recently and evicted entries early (memory.peers)';
+    const text =
+      'the peer table was full recently and evicted entries early, so some peers may be unknown (memory.peers)';
     rows.push(endingAt(situation.peersEvictedMs + windowMs, missingEvidence('memory_evicted', text), situation));
   }
   return rows;
@@ -323,7 +332,7 @@ function memberTableObjections(situation: Situation): Objection[] {
     rows.push(missingTable(situation));
   }
   if (isWithinWindow(membersEvictedMs, situation)) {
-    const text = 'the member table was full recently and evicted entries early';
+    const text = 'the member table was full recently and evicted entries early, so some members may be unknown';
     rows.push(endingAt(membersEvictedMs + windowMs, missingEvidence('memory_evicted', text), situation));
   }
   for (const { kind, name } of dnsUnknown) {
@@ -495,7 +504,7 @@ function checkAllowlisted(row: Evidence, situation: Situation): Objection | unde
   }
   if (row.admitted || !isMember(row)) return undefined;
   const text =
-    'is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that it belongs to this ring';
+    'is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that the member belongs to this ring';
   // A member that has sent our label stays allowed until that evidence expires, so the step does not cut it off at
   // once.
   return objectionTo(row, 'not_admitted', !isWithinWindow(row.ownMs, situation), text);
@@ -560,7 +569,7 @@ export function isKnownToDropLabel({ fence }: Evidence, { labelModes }: Pick<Sit
 function checkFenceNotAtObserve(row: Evidence, { nowMs }: Situation): Objection | undefined {
   const { fence } = row;
   if (fence?.outcome !== 'fence' || fence.stage !== 'observe' || fence.starting) return undefined;
-  const text = 'answers labelled pings, but its fence is at observe, two stages below';
+  const text = 'answers labelled pings, but its fence is at observe and must advance to accept first';
   return objectionTo(row, 'fence_behind', false, withAge(text, fence, nowMs));
 }
 
@@ -569,7 +578,12 @@ function absentMemberObjection(row: Evidence, situation: Situation): Objection {
   const { listed } = listingWords(situation);
   const unused = unusedFenceOf(row);
   if (unused !== undefined && !canJoinAt(situation.stage, unused))
-    return objectionTo(row, 'fence_behind', false, `does not gossip, but its fence is at ${unused.stage}`);
+    return objectionTo(
+      row,
+      'fence_behind',
+      false,
+      `does not gossip, but its fence is at ${unused.stage} and must first get within one stage of the ring, in case the app starts to gossip`,
+    );
   if (row.state === undefined)
     return objectionTo(row, 'never_seen', false, `${listed}, but has never appeared in gossip`);
   if (row.state === 'left') return objectionTo(row, 'never_seen', false, `${listed}, but has left the ring`);
@@ -577,7 +591,7 @@ function absentMemberObjection(row: Evidence, situation: Situation): Objection {
     row,
     'not_asked_yet',
     false,
-    'is marked dead, so it cannot be probed, and it may not be ready for this stage when it returns',
+    'is marked dead and cannot be probed, so it may not be ready for the new stage when it returns',
   );
 }
 
@@ -692,7 +706,7 @@ function checkUnfencedStepDown(row: Evidence, situation: Situation): Objection |
   if (stage === 'accept' && labelModes.takes === 'any') return undefined;
   if (isWithinWindow(row.ownMs, situation)) {
     const text =
-      'sends the cluster label and has no reachable fence: it may drop unlabelled gossip, and the app may drop its labelled gossip';
+      "sends the cluster label and has no reachable fence, so at the lower stage this member and the local app may drop each other's gossip";
     return objectionTo(row, 'bare_labelled', true, text);
   }
   if (row.unlabelled !== undefined) return undefined;
@@ -744,7 +758,7 @@ export function removable(situation: Situation): Removable {
   }
   return {
     yes: true,
-    why: 'every member uses the cluster label itself, so removing the fence loses only its malformed-message filter (shield) and its metrics',
+    why: 'every member uses the cluster label itself, so removing the fence loses only its malformed-message filter and its metrics',
   };
 }
 

@@ -316,11 +316,11 @@ export function rejectedText(traffic: RejectedTraffic, ago: string): string {
   const { address, direction, reason, count, sizes } = frames;
   if (sizes !== undefined) {
     const { bytes, labelBytes, mtu, roomBytes } = sizes;
-    const over = `the ${labelBytes}-byte cluster label would fragment ${bytes}-byte UDP packets sent to it, because MTU ${mtu} allows only ${roomBytes} bytes`;
+    const over = `the ${labelBytes}-byte cluster label would fragment ${bytes}-byte UDP packets sent to this member, because MTU ${mtu} allows only ${roomBytes} bytes`;
     const fate =
       lossAt('label', traffic) === 'lost'
-        ? 'Fragments do not reach it:'
-        : 'No ping has confirmed yet that fragments reach it. If they do not,';
+        ? 'Fragments do not reach this member:'
+        : 'No ping has confirmed yet that fragments reach this member. If they do not,';
     return `${over} (last seen ${ago} ago). ${fate} ${REMEDIES[reason]}`;
   }
   const what = `${trafficText(count)} ${direction === 'inbound' ? 'from' : 'to'}`;

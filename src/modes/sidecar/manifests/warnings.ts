@@ -100,7 +100,7 @@ function unfencedSiblingWarnings(workloads: readonly Workload[]): string[] {
         return `${start} runs the same image as its release's members: if it gossips, annotate it with ${inject}`;
       const app = knownAppOf(workload.target.pod);
       if (app === undefined) return [];
-      return `${start} is a separate ring in a release that has another ring: annotate it with ${inject} and ${ANNOTATION_PREFIX}cluster: "${app.cluster}"`;
+      return `${start} forms a second ring in its release: annotate it with ${inject} and ${ANNOTATION_PREFIX}cluster: "${app.cluster}"`;
     });
 }
 
@@ -134,7 +134,7 @@ export function serviceWarnings(
   if (found === undefined || target.values['admit-pods']) return [];
   if (admit?.pods !== undefined) {
     return [
-      `does not use the Service ${found} for its allowlist, because that Service lists only ready pods: set publishNotReadyAddresses: true on it, or add it to ${ANNOTATION_PREFIX}admit-dns`,
+      `does not use the Service ${found} for its allowlist, because that Service lists only ready pods: set publishNotReadyAddresses: true on the Service, or add its DNS name to ${ANNOTATION_PREFIX}admit-dns`,
     ];
   }
   if (admit?.dns === undefined || admit.dns.some((name) => name.split(/[.+:]/).includes(found))) return [];
@@ -183,7 +183,7 @@ function lostLabelModes({ original }: Workload, pod: unknown): string | undefine
     .filter((path) => valueAt(before, path) !== undefined && valueAt(after, path) === undefined)
     .map((path) => `--set ${path.at(-1)}=${shellWord(textOf(valueAt(before, path)))}`);
   if (after === undefined || lost.length === 0) return undefined;
-  return `LOSES SETTINGS that declare its app's label mode: unless the app has changed, add ${lost.join(' ')}`;
+  return `LOSES SETTINGS that declare its app's transport or use of the cluster label: unless the app has changed, add ${lost.join(' ')}`;
 }
 
 function changedClusterLabel({ original }: Workload, pod: unknown): string | undefined {
@@ -254,7 +254,7 @@ function closedAdminPort(workload: Workload, objects: readonly KubernetesObject[
     .filter((one) => listOf(specOf(one, 'policyTypes') ?? ['Ingress']).includes('Ingress'));
   const rules = policies.flatMap((one) => listOf(specOf(one, 'ingress')));
   if (policies[0] === undefined || rules.some((rule) => opensPort(rule, wanted))) return undefined;
-  return `may have port ${wanted} blocked by the NetworkPolicy ${policies[0].name}: allow it between members, because their fences use it to query each other's stage`;
+  return `may have port ${wanted} blocked by the NetworkPolicy ${policies[0].name}: allow that port between members, because fences use it to query each other's stage`;
 }
 
 function opensPort(rule: unknown, wanted: number): boolean {

@@ -65,7 +65,7 @@ export function findBridgeClash(family: FamilyFlag, uplinks: readonly string[]):
   const file = `/proc/sys/${sysctl.replaceAll('.', '/')}`;
   const bridge = uplinks.find((name) => existsSync(`/sys/class/net/${name}/bridge`));
   if (bridge === undefined || !existsSync(file) || readFileSync(file, 'utf8').trim() === '0') return undefined;
-  return `this host's uplink ${bridge} is a bridge, and with ${sysctl}=1 the kernel cannot redirect its packets to the fence: set it to 0 if no other program needs it`;
+  return `this host's uplink ${bridge} is a bridge, and with ${sysctl}=1 the kernel cannot redirect its packets to the fence: set that sysctl to 0, unless another program needs it`;
 }
 
 /** Returns the interfaces that have an address in one of `cidrs`. */
@@ -93,7 +93,7 @@ export function findVpnClash(rulesets: readonly string[], mayCarryRing: (name: s
   for (const rule of rulesets.flatMap((text) => text.split('\n')).map((line) => line.trim())) {
     const name = DROPS_UNLESS_FROM_VPN.map((pattern) => pattern.exec(rule)?.[1]).find(Boolean);
     if (name === undefined || name === 'lo' || !mayCarryRing(name)) continue;
-    return `gossip over ${name} cannot be fenced, because the VPN's rule \`${rule}\` drops the packets that the fence forwards to the app over lo. If the ring uses other interfaces, list only its networks in admit.cidrs`;
+    return `gossip over ${name} cannot be fenced, because the VPN's rule \`${rule}\` drops the packets that the fence forwards to the app over lo. If the ring uses other interfaces, list only those interfaces' networks in admit.cidrs`;
   }
   return undefined;
 }

@@ -112,7 +112,7 @@ export function clusterProblems(gateway: GatewayState): readonly ShownFinding[] 
     const { code = '' } = findings?.find((one) => rowOf(one).object?.effect === 'stalled') ?? {};
     return isStalled && !isOutdated ? { ...problem(code, `${shortName(id)}: ${progress}`), ring: id } : [];
   });
-  const silence = `No response from ${nameList(silent)}, so rings with pods there cannot advance.`;
+  const silence = `No response from ${nameList(silent)}, so rings with pods on ${silent.length === 1 ? 'that node' : 'those nodes'} cannot advance.`;
   return [...(silent.length === 0 ? [] : [problem('node_silent', silence)]), ...stalled.slice(0, STALLED_MAX)];
 }
 

@@ -121,7 +121,7 @@ function answerOf(ring: RingReading, outside: readonly Cluster[], members: reado
   const allowed =
     rejected === 0
       ? `Allowed ${traffic}, ${why}.`
-      : `Received ${traffic}, and allowed ${figure(letIn)} of them ${why}.`;
+      : `Received ${traffic}. Allowed ${figure(letIn)} of the total ${why}.`;
   return {
     kind: isLetIn ? 'let_in' : 'rejected',
     head: `Traffic from ${name} was ${outcome}`,

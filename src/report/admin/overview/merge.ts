@@ -26,10 +26,10 @@ const DATA_TEXT =
   "Data written during the merge is not moved back: anything that the other ring's ingesters received stays in that ring's storage, where your queries cannot find it.";
 
 const BEHIND_TEXT =
-  'Otherwise that ring keeps your instances as dead ingesters, and its writes fail (Loki, Tempo, Mimir).';
+  'If you skip this step, the other ring keeps your instances as dead ingesters, and its writes fail (Loki, Tempo, Mimir).';
 
 const DOUBT_REMEDY: Merge['remedy'] = {
-  head: 'Find out which cluster they belong to',
+  head: 'Find out which cluster the suspected members belong to',
   text: 'A merge is suspected, but not confirmed.',
   steps: [
     { text: 'If they are yours, add them to the allowlist (admit).', code: null },
@@ -135,7 +135,7 @@ function quarantineStep({ cluster, fences, lowest, members }: RingReading, isGat
     };
   }
   return {
-    text: `${add} If the file already has an admit section, add names to that section. Check first that the pattern matches all of your member names.`,
+    text: `${add} If the file already has an admit section, add the names setting to that section. Check first that the pattern matches all of your member names.`,
     code: `admit:\n  names: ["${pattern}"]\nquarantine: true`,
   };
 }
@@ -175,7 +175,7 @@ function otherRingSteps(ring: RingReading, next: NextStep | null, all: readonly 
     if (bySpec !== undefined) return bySpec.map((step) => ({ ...step, text: `${step.text} ${BEHIND_TEXT}` }));
     const hasCommand = name !== undefined && next?.to === 'accept' && next.command.includes(ours);
     return {
-      text: `Do the same for ${name ?? clustersOf(members)} on its own fences, or ask its team to forget your instances on its ring page. ${BEHIND_TEXT}`,
+      text: `Repeat these steps on the fences of ${name ?? clustersOf(members)}, or ask its team to forget your instances on their app's ring page. ${BEHIND_TEXT}`,
       code: hasCommand ? next.command.replace(ours, () => `--ring ${shellWord(name)}`) : null,
     };
   });
@@ -192,7 +192,7 @@ function causeStep({ members }: RingReading, alarms: readonly MergeAlarm[]): Rem
     .map(({ broughtBy }) => broughtBy.peer.address);
   const text =
     bringers.length > 0
-      ? `Add a fence to the members that introduced the foreign members, or advance their stage: ${nameList(bringers)}.`
+      ? `The foreign members joined through ${nameList(bringers)}. Add a fence to each member listed, or advance its existing fence.`
       : 'Find out where the foreign members first joined: check the fence with the oldest merge alarm.';
   return { text, code: null };
 }

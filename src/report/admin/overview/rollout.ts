@@ -23,7 +23,7 @@ const ROWS_MAX = 20;
 
 const DOES: Readonly<Record<Stage, string>> = {
   observe: 'Monitors gossip without filtering it.',
-  accept: "Rejects other clusters' labels, and addresses not on the allowlist.",
+  accept: "Rejects gossip with another cluster's label, and addresses not on the allowlist.",
   label: 'Adds the cluster label to all outbound gossip.',
   enforce: 'Rejects all gossip without the cluster label.',
 };
@@ -60,7 +60,7 @@ function stagesOf({ fences, members }: RingReading): Rung[] {
 
 function topAdvice({ lowest: { stage, config, isIdle } }: RingReading): Advice {
   if (isIdle) {
-    const text = "If the app starts to gossip, it joins at the ring's stage.";
+    const text = "If the app starts to gossip, its fence will be at the ring's stage.";
     return { kind: 'top', head: "An idle fence follows its ring's stage", text, short: `${stage}, follows the ring` };
   }
   if (stage === 'enforce') {

@@ -87,12 +87,12 @@ t.test('a second gossip port is named once, with the annotation that fences it',
 
 consul.consul.default: 1 of 1 member
   default/c  port 8301, stage auto, on node-1
-  NOTE: gossip port 8302 of default/c gets no fence. That is Consul's WAN gossip, whose members may be in other clusters. If, and only if, all of them have fences in this cluster, run "kubectl annotate --overwrite namespace default ringfence.dev/extra-ports=8302".
+  NOTE: gossip port 8302 of default/c gets no fence. That port carries Consul's WAN gossip, which may span clusters. Fence it only if every WAN member has a fence in this cluster. To do so, run "kubectl annotate --overwrite namespace default ringfence.dev/extra-ports=8302".
 
 metrics.default: 2 of 2 members
   default/a  port 7946, stage auto, on node-1
   default/b  port 7946, stage auto, on node-1
-  WARNING: gossip port 9094 of default/a and default/b gets no fence. Until it has a fence, another cluster can join on that port. To fence it as a separate ring, run "kubectl annotate --overwrite namespace default ringfence.dev/extra-ports=9094".
+  WARNING: gossip port 9094 of default/a and default/b gets no fence. Until that port has a fence, another cluster can join through it. To fence the port as a separate ring, run "kubectl annotate --overwrite namespace default ringfence.dev/extra-ports=9094".
 `,
   );
   matches(t, JSON.parse((await look('--json')).stdout).rings[1].pods[0].unfencedPorts, [{ port: 9094 }]);
@@ -106,11 +106,11 @@ t.test('a pod without the label is named with its ring, and a known app with the
     `2 of 2 pods would be fenced, in 2 rings
 
 alertmanager.main.default: 1 of 1 member
-  default/alertmanager-main-0  port 9094, stage auto up to label, on node-1
+  default/alertmanager-main-0  port 9094, stage auto (target stage label), on node-1
 
 tempo.default: 1 of 1 member
   default/tempo-ingester-0     port 7946, stage label, on node-1
-  default/reader               a member if it listens on port 7946, then with a fence, on node-1
+  default/reader               a member if it listens on port 7946; it would then get a fence, on node-1
 `,
   );
 });

@@ -128,8 +128,8 @@ t.test('what stays closed is named, with what to run there; the rest is open', a
   t.strictSame(stderr, [
     'FAILED  d-1 127.0.0.4: connection refused: is the fence running?',
     'FAILED  f-1 127.0.0.6: the fence at that address belongs to another member',
-    'FAILED  c-1 127.0.0.3: wrong token, or a version that does not support --fleet',
-    'run this on each of them: ringfence stage observe --force   # or accept, if the fence cannot run at observe',
+    'FAILED  c-1 127.0.0.3: wrong token, or the fence is too old to support --fleet',
+    'run this command on each member that failed: ringfence stage observe --force   # or accept, if the fence cannot run at observe',
   ]);
   t.equal(b.stage(), 'observe', 'it was asked again while another change was under way');
   t.equal(other.stage(), 'enforce');
@@ -222,11 +222,11 @@ t.test('without the token nothing is changed: one open fence among closed ones i
   await listen(t, 1, port, here);
   const admin = ['--admin', `http://127.0.0.1:${port}`];
   const refused = await ringfence([...OPEN, ...admin], { RINGFENCE_TOKEN: '' });
-  const said = /nothing was changed: .*write token.*\n {2}b-1 127\.0\.0\.2\n.*run this here/;
+  const said = /nothing was changed: .*write token.*\n {2}b-1 127\.0\.0\.2\n.*run this command on this fence/;
   matches(t, refused, { code: 1, stdout: '', stderr: said });
   t.equal(here.stage(), 'enforce');
   const step = await ringfence(['stage', 'label', '--fleet', ...admin], { RINGFENCE_TOKEN: '' });
-  matches(t, step, { code: 1, stderr: /nothing was changed: .*each of these members: ringfence stage label\n/s });
+  matches(t, step, { code: 1, stderr: /nothing was changed: .*each member listed above: ringfence stage label\n/s });
   matches(t, await ringfence([...OPEN, ...admin, '--fence', 'x']), { code: 1, stderr: /no fence named x/ });
 });
 
@@ -308,9 +308,9 @@ t.test('no fence steps if one refuses, is silent, or is too old to check', async
     /^ringfence: no fence changed to label/,
     /c-1 127.0.0.3: label is not safe: z 10.0.0.7: drops labelled pings$/,
     /d-1 127.0.0.4: connection refused/,
-    /e-1 127.0.0.5: .*this version cannot check a stage change/,
+    /e-1 127.0.0.5: .*too old to check a stage change/,
     /f-1 127.0.0.6: connection refused/,
-    /run this on each fence instead: ringfence stage label$/,
+    /run this command on each fence instead: ringfence stage label$/,
   ]);
   t.equal(stagesOf(here, b, c), 'accept accept accept');
 });
@@ -341,7 +341,7 @@ t.test('a forced step down does not wait for a member without a fence, and any o
   t.equal(stagesOf(here, b), 'enforce enforce');
   matches(t, await force('accept'), {
     code: 1,
-    stderr: [/^FAILED +bare 127.0.0.3: connection refused/, /^run this on each/],
+    stderr: [/^FAILED +bare 127.0.0.3: connection refused/, /^run this command on each/],
   });
   t.equal(stagesOf(here, b), 'accept accept');
   await force('label');
@@ -355,7 +355,7 @@ t.test('a fence that fails between the check and the step is named', async (t) =
   await listen(t, 2, port, changed(fenceOf('b-1', {}, 'accept'), { adoption: { machine: { request } } }));
   matches(t, await stepAll(t, port, 'label'), {
     code: 1,
-    stderr: ['FAILED  b-1 127.0.0.2: stuck', 'run this on each of them: ringfence stage label'],
+    stderr: ['FAILED  b-1 127.0.0.2: stuck', 'run this command on each member that failed: ringfence stage label'],
   });
 });
 
@@ -403,7 +403,7 @@ t.test("gateways answer for their pods, without the API server and without the p
     stderr: [/no fence changed to accept/, ...silent, /on each fence instead/],
   });
   t.equal(stagesOf(here, b, sidecar), 'observe observe observe');
-  matches(t, await openAll(t, port), { code: 1, stderr: [silent[1], /^run this on each/] });
+  matches(t, await openAll(t, port), { code: 1, stderr: [silent[1], /^run this command on each/] });
 });
 
 t.test('a ring without a pod on this node is found among the gateways that the leader told', async (t) => {
@@ -446,7 +446,7 @@ t.test('a pod that gateways skip is named with the reason, and the way back work
   const here = knowing(at('bare', 30));
   await gatewayAt(t, 1, port, here, [1]);
   const skipped = /bare 127.0.0.30: connection refused.*because it has opted out/;
-  matches(t, await openAll(t, port), { code: 1, stderr: [skipped, /^run this on each/] });
+  matches(t, await openAll(t, port), { code: 1, stderr: [skipped, /^run this command on each/] });
   matches(t, await stepAll(t, port, 'accept'), {
     code: 1,
     stderr: [/no fence changed/, skipped, /ringfence stage accept --ring blue +# in the gateway's pod/],

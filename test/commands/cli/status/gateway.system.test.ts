@@ -62,7 +62,7 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
     '  default/x: has finished',
     '',
     "it's: observe (rejects nothing yet); 1 of 1 pod fenced",
-    '  next      accept is NOT SAFE: 10.0.0.3 is default/z of the ring z: is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that it belongs to this ring',
+    '  next      accept is NOT SAFE: 10.0.0.3 is default/z of the ring z: is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that the member belongs to this ring',
     '  allowed   10.0.0.9 is default/z of the ring z: 1 packet or connection from it, peer_not_admitted; accept will reject it',
     ...notes,
     '',
@@ -179,6 +179,6 @@ t.test('a node full of pods fits a screen, and what is odd is said at all', asyn
 t.test('frames that passed at an earlier stage are told in the past tense', async (t) => {
   const rejected = { shown: [{ address: '10.0.0.9', wouldRejectAt: 'accept' }] };
   const textAt = (stages: Fields): string => String(formatGateway({ rings: [{ name: 'one', stages, rejected }] }, 0));
-  matches(t, textAt({ enforce: 1 }), /allowed .*; that was before accept/);
+  matches(t, textAt({ enforce: 1 }), /allowed .*; allowed before the ring reached accept/);
   matches(t, textAt({ observe: 1, accept: 1 }), /allowed .*; accept will reject it/);
 });

@@ -92,7 +92,7 @@ t.test('a brief absence is told for minutes and then only counted, and a long on
 
 t.test('watch says it once on the screen, and in a pipe once for each absence', async (t) => {
   const first = await overview(heldGateway({ ms: 125_000 }));
-  const said = /60 fences were down for 125 s\. This ended at \d\d:\d\d:\d\d UTC\./;
+  const said = /60 fences were down for 125 s\. The downtime ended at \d\d:\d\d:\d\d UTC\./;
   for (const view of ['ring', 'all'] as const) {
     const known = { overview: first, nowMs: 0, lost: undefined };
     const { lines } = frameOf(known, { ...START, view }, { columns: 200, rows: 100 });

@@ -31,7 +31,7 @@ t.test('30 s without unlabelled frames are enough, and auto waits a third', asyn
   t.strictSame(codes(young([pod(), other({ foreignLabel: Uint8Array.of(1), state: 'dead', fence: NO_FENCE })])), []);
   t.strictSame(
     readiness('enforce', young([pod()], { watchedSinceMs: ago(20) })).against.map(({ text }) => text),
-    ['the fence must monitor traffic for 30 s, with 10 s to go'],
+    ['the fence must monitor traffic for 30 s first, with 10 s to go'],
   );
   t.strictSame(codes(young([pod()], { watchedSinceMs: ago(20), windowMs: 15_000 })), [], 'a shorter window stays');
 });

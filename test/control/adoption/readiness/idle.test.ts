@@ -49,11 +49,11 @@ t.test('an idle pod blocks only a step that would leave its fence two stages beh
   t.strictSame(judge('label', beside(unusedAt('observe', { starting: true }))), ['safe']);
   t.strictSame(judge('label', beside(unusedAt('observe'))), [
     'unknown',
-    '10.0.0.9: does not gossip, but its fence is still at observe',
+    '10.0.0.9: does not gossip, but its fence is still at observe and must advance first, in case the app starts to gossip',
   ]);
   t.strictSame(judge('enforce', situation([row(), pod(unusedAt('observe'))], { stage: 'label' })), [
     'unknown',
-    '10.0.0.9: does not gossip, but its fence is at observe',
+    '10.0.0.9: does not gossip, but its fence is at observe and must first get within one stage of the ring, in case the app starts to gossip',
   ]);
 });
 
@@ -74,6 +74,6 @@ t.test("an idle pod's own fence may go within one stage of the members that goss
   ]);
   t.strictSame(judge('label', following()), [
     'unknown',
-    'the app does not gossip, and no fence of a gossiping member is known',
+    "the app does not gossip, and the ring's stage is unknown until the fence of a gossiping member is found",
   ]);
 });

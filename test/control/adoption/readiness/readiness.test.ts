@@ -59,7 +59,7 @@ t.test('accept: whom the rules do not name', async (t) => {
     { stage: 'observe' },
   );
   const text =
-    'is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that it belongs to this ring';
+    'is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that the member belongs to this ring';
   t.strictSame(said('accept', known), [
     'unsafe',
     ['not_admitted', true, `tempo-\\x0a1 10.0.0.1: ${text}`],
@@ -93,7 +93,9 @@ t.test('what a fence said is told with its age, once that is more than a few sec
     'drops labelled pings (its fence is at observe, reported 40 s ago)',
   ]);
   const old = { fence: at('observe', 40 * SECOND_MS) };
-  matches(t, text('label', [row(old)]), [/its fence is at observe, two stages below \(reported 40 s ago\)$/]);
+  matches(t, text('label', [row(old)]), [
+    /its fence is at observe and must advance to accept first \(reported 40 s ago\)$/,
+  ]);
   matches(t, text('label', [row({ ...old, probe: undefined })]), [/ which its app drops \(reported 40 s ago\)$/]);
   t.strictSame(text('enforce', [row(old)], { stage: 'label' }), ['its fence is at observe (reported 40 s ago)']);
   const ahead = [row({ fence: at('enforce', 40 * SECOND_MS) })];
@@ -132,10 +134,14 @@ t.test('label: who does not take the label', async (t) => {
       [
         'not_asked_yet',
         false,
-        'f 10.0.0.7: is marked dead, so it cannot be probed, and it may not be ready for this stage when it returns',
+        'f 10.0.0.7: is marked dead and cannot be probed, so it may not be ready for the new stage when it returns',
       ],
       ['never_seen', false, 'g 10.0.0.1: is in DNS, but has left the ring'],
-      ['fence_behind', false, 'h 10.0.0.1: answers labelled pings, but its fence is at observe, two stages below'],
+      [
+        'fence_behind',
+        false,
+        'h 10.0.0.1: answers labelled pings, but its fence is at observe and must advance to accept first',
+      ],
     ].toSorted(byCertainty),
   );
   t.strictSame(said('label', { ...known, evidence: [row({ probe: undefined })], sealedWithoutKeys: true }), [
@@ -228,7 +234,11 @@ t.test('what is not known of the ring as a whole', async (t) => {
   };
   const table = (text: string) => ['members_unknown', false, text];
   const rest = [
-    ['memory_evicted', false, 'the member table was full recently and evicted entries early'],
+    [
+      'memory_evicted',
+      false,
+      'the member table was full recently and evicted entries early, so some members may be unknown',
+    ],
     ['dns_unknown', false, 'DNS name ring.example has not resolved yet'],
   ];
   const nothing = table('waiting for the next push/pull to provide the full member list');
@@ -237,8 +247,12 @@ t.test('what is not known of the ring as a whole', async (t) => {
     'unknown',
     nothing,
     ...rest,
-    ['window_short', false, 'the fence must monitor traffic for 10 min (memory.window), with 60 s to go'],
-    ['memory_evicted', false, 'the peer table was full recently and evicted entries early (memory.peers)'],
+    ['window_short', false, 'the fence must monitor traffic for 10 min (memory.window) first, with 60 s to go'],
+    [
+      'memory_evicted',
+      false,
+      'the peer table was full recently and evicted entries early, so some peers may be unknown (memory.peers)',
+    ],
   ]);
   t.strictSame(said('label', situation([row()], { tableMs: NOW_MS - WINDOW_MS - 1 })), [
     'unknown',
@@ -328,7 +342,7 @@ t.test('down: only evidence is unsafe', async (t) => {
   ]);
   const bare = (change: object) => situation([row({ fence: NO_FENCE, ...change })], at('label'));
   const labelled =
-    'sends the cluster label and has no reachable fence: it may drop unlabelled gossip, and the app may drop its labelled gossip';
+    "sends the cluster label and has no reachable fence, so at the lower stage this member and the local app may drop each other's gossip";
   t.strictSame(said('accept', bare({})), ['unsafe', ['bare_labelled', true, `m-1 10.0.0.1: ${labelled}`]]);
   t.strictSame(said('accept', bare({ fenced: true })), [
     'unknown',

@@ -96,7 +96,7 @@ t.test('a datagram that the label would push over the MTU stands against label u
     return readiness('label', situation(evidence, { stage: 'accept', rejected: trafficOf(large, { evidence }) }));
   };
   t.strictSame(step(LEG.silent).against.map(objectionText), [
-    "m-1 10.0.0.1: the 32-byte cluster label would fragment 1400-byte UDP packets sent to it, because MTU 1450 allows only 1422 bytes (last seen 1 s ago). Fragments do not reach it: shorten the cluster label, lower the app's packet size, raise the MTU, or force the stage change",
+    "m-1 10.0.0.1: the 32-byte cluster label would fragment 1400-byte UDP packets sent to this member, because MTU 1450 allows only 1422 bytes (last seen 1 s ago). Fragments do not reach this member: shorten the cluster label, lower the app's packet size, raise the MTU, or force the stage change",
   ]);
   t.strictSame(
     [LEG.silent, LEG.never, LEG.answered].map((leg) => step(leg).readiness),

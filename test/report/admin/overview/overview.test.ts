@@ -116,7 +116,7 @@ t.test('above observe, the frames that were let in are said to be past', async (
   fence.knock({ wouldRejectAt: 'accept' });
   matches(t, (await ringOf(fence)).knocks.text, /^Allowed 1 packet .* while the ring was at observe\.$/);
   fence.knock({});
-  const text = /^Received 2 .* allowed 1 of them while the ring was at observe\.$/;
+  const text = /^Received 2 .* Allowed 1 of the total while the ring was at observe\.$/;
   matches(t, (await ringOf(fence)).knocks, { kind: 'rejected', text });
 });
 
@@ -255,7 +255,7 @@ t.test('a ring that lacks listed members is not isolated, and is split if they r
   const half = lacking(fence, true);
   t.equal(
     await verdictOf(half),
-    'split: tempo.prod is split. One half has prod-0 and prod-1. Running, but not in that half: 10.0.0.4 and prod-\\x1b3 (10.0.0.3). To join the halves, run "ringfence rejoin --ring tempo.prod".',
+    'split: tempo.prod is split. One half has prod-0 and prod-1. These members are running, but are not in that half: 10.0.0.4 and prod-\\x1b3 (10.0.0.3). To join the halves, run "ringfence rejoin --ring tempo.prod".',
   );
   t.strictSame((await ringsOf([lacking(fedFence({ members: 1 }), true), half]).reports())[0]?.split, {
     here: [
@@ -387,8 +387,8 @@ t.test('a gateway has one entry for each ring, and misses no merge that one fenc
       remedy: {
         steps: [
           { code: 'ringfence.dev/quarantine=on' },
-          { text: /^Do the same for tempo.dev/ },
-          { text: /^Add a fence to the members that introduced/, code: null },
+          { text: /^Repeat these steps on the fences of tempo.dev/ },
+          { text: /^The foreign members joined through/, code: null },
         ],
       },
     },
