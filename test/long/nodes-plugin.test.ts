@@ -9,6 +9,7 @@ import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
 import { ringName, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
 import { FENCED, NAMESPACE, prepareRings, type Ring } from '../kubernetes/rig/nodes/rings.ts';
 import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
+import { RELEASED } from '../lab/dist.ts';
 import { installPackage } from '../lab/package.ts';
 import { requireNodes } from '../lab/tools.ts';
 import { containing, including, matches } from '../matches.ts';
@@ -47,6 +48,15 @@ t.test('kubectl ringfence', { skip }, async (t) => {
     },
     'serves the web UI': (t) => expectDashboard(t, cluster, user),
     'turns off filtering while a gateway is down': (t) => loseGateway(t, cluster, user, version.image),
+    async 'operates gateways of the last release'(t) {
+      await gateways.upgrade(cluster, await gateways.loadVersion(t, cluster, RELEASED));
+      await gateways.reachStage(cluster, 'observe');
+      const ring = ['--ring', ringName(SERF)];
+      matches(t, await user.run('status'), { code: 0, stdout: containing(`${2 * SIZE} fences in 2 rings on 2 nodes`) });
+      matches(t, await user.run('stage', 'accept', '--force', ...ring), { code: 0, stdout: /observe -> accept/ });
+      matches(t, await user.run('stage', 'observe', '--force', ...ring), { code: 0, stdout: /-> observe/ });
+      matches(t, await user.run('stage', 'accept', '--wait', ...ring), { code: 64, stderr: /unknown option '--wait'/ });
+    },
   };
   for (const [name, play] of Object.entries(scenes)) {
     if (t.passing()) await t.test(name, (t) => scene(t, cluster, { size: SIZE, isQuiet: true }, () => play(t)));
