@@ -16,7 +16,7 @@ import type { RingStatus } from './status.ts';
 const QUERIED_PEERS_MAX = 2;
 
 /**
- * A command as it appears in a status or a report. Releases up to adc8b49 know only `fleetStep`, which always lowers
+ * A command as it appears in a status or a report. Version 0.1.0 knows only `fleetStep`, which always lowers
  * the stage.
  */
 export type FleetStepFields = Pick<RingStatus, 'manualStep' | 'fleetStep'>;
