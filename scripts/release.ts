@@ -1,4 +1,9 @@
-/** `npm run release`: writes the package, the chart's archive, an SBOM and their checksums to build/release. One commit always gives the same bytes. */
+/**
+ * `npm run release`: writes the package, the chart's archive, an SBOM and their checksums to build/release. One commit
+ * always gives the same bytes.
+ *
+ * A GitHub workflow runs the command for each tag `vVERSION`, but has not been tested on GitHub.
+ */
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import {

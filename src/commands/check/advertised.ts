@@ -1,4 +1,10 @@
-/** Evaluates members that advertise an address other than their pod's. No I/O. */
+/**
+ * Evaluates members that advertise an address other than their pod's. No I/O.
+ *
+ * A member must advertise its pod's IP address, or its node's address with the pod's host port. Any other address is
+ * a `wrong_address` if it is unroutable, if another member advertises it too, or if the member lists no peers. In the
+ * remaining cases, such as NAT, the ring is `UNKNOWN`.
+ */
 
 import { groupBy } from '../../base/process/group-by.ts';
 import { isHostLocal } from '../../core/gossip/wrong-addresses.ts';

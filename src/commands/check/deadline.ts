@@ -1,4 +1,8 @@
-/** Time limits for the steps of a check. */
+/**
+ * Time limits for the steps of a check.
+ *
+ * The check spends up to 45 s on pods, and 10 s on hash rings.
+ */
 
 import { setMaxListeners } from 'node:events';
 import type { Clock } from '../../base/process/clock.ts';

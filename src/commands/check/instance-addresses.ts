@@ -1,5 +1,8 @@
 /**
  * Finds the hash ring instances that have registered an address at which the other members cannot reach them. No I/O.
+ *
+ * In a ring of several members, a live hash ring instance is a `wrong_instance_address` if its address is loopback,
+ * link-local, unspecified or duplicate.
  */
 
 import { groupBy, groups } from '../../base/process/group-by.ts';

@@ -1,5 +1,8 @@
 /**
  * Finds foreign, unreachable and dead instances in dskit's hash rings, which the apps use to route their data. No I/O.
+ *
+ * If a hash ring instance has a pod but no member, the ring is `UNKNOWN` after 10 minutes. No instance counts as dead
+ * while the ring is split or merged, or a member is cut off.
  */
 
 import { groupBy, groups } from '../../base/process/group-by.ts';

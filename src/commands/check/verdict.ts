@@ -1,6 +1,9 @@
 /**
  * Compares the member lists of each ring with the cluster's pods. A ring is never reported as healthy if any of its
  * data could not be read. No I/O.
+ *
+ * A member whose address belongs to another ring's pod does not prove a merge, because the address may have been
+ * reused. That pod must also list the member, or have the member's name.
  */
 
 import { groups } from '../../base/process/group-by.ts';

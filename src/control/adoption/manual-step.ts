@@ -4,6 +4,8 @@
  * Each fence has one record. A `--fleet` command gets a higher sequence number than every command that is known to
  * precede it, and gateways forward its record (modes/leader/fleet-steps.ts). A command without `--fleet` reuses the
  * sequence number of the last `--fleet` command known to its process, and counts as later than that command.
+ *
+ * If the order of two commands is unclear, the one that lowers the stage wins. If both do, the lower stage wins.
  */
 
 import { isBelow, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';

@@ -1,6 +1,9 @@
 /**
  * The state file stores each fence's stage and ring data for the next start of the process. A failure to read or write
  * it is reported, but is not fatal.
+ *
+ * The file is written on a stage change, within 10 s of a membership change, every tenth of `memory.window`, and at
+ * shutdown.
  */
 
 import { randomUUID } from 'node:crypto';

@@ -1,6 +1,9 @@
 /**
  * Detects that a member's address has a new owner, such as another pod that reuses it. The check runs before the app's
  * gossip is sent to the address, and when gossip shows signs of another ring.
+ *
+ * The fence pings a member by name before it forwards member lists or broadcasts to it. The app's own pings wait at
+ * most 50 ms, and then pass without their broadcasts. A slow member has about nine seconds to respond.
  */
 
 import type { Clock } from '../../base/process/clock.ts';

@@ -2,6 +2,10 @@
  * Detects that a fence is cutting a member off from its own ring, which must never happen. An address is tracked while
  * its member is missing or failing, or while the fence rejects its gossip. If that persists, the address is examined
  * repeatedly (cut-off-cause.ts). In a healthy ring, this sends no probes.
+ *
+ * When a member has been missing, failing or rejected for 10 s, the fence queries that member's fence. If that member
+ * has no fence, it gets two pings: one in the form that a fence sends, and one in the form that an unfenced app sends.
+ * A member that responds only to the second ping is cut off.
  */
 
 import type { Clock } from '../../base/process/clock.ts';

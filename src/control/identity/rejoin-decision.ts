@@ -1,6 +1,13 @@
 /**
  * Decides whether `ringfence rejoin` may join two halves of a ring. In addition to the veto (join-veto.ts), any member
  * or instance that is not known to be ours blocks the join. Of dskit's state, only the hash rings are checked. No I/O.
+ *
+ * A rejoin requires that:
+ * - Every alive member is on the allowlist, and sends the ring's label or has a fence of the ring.
+ * - Every hash ring instance matches one of those members by name or address, or has an address that DNS or the API
+ *   server lists. Partition rings are not checked.
+ * - No entry is foreign or violates `admit.names`, and no name has two addresses.
+ * - The halves are at most one stage apart.
  */
 
 import { instanceIds, type Tuple } from '../../core/gossip/gossip.ts';

@@ -11,6 +11,9 @@
  * - That deletion never happens while an owner is registered, and an owner that was killed stays registered. No admin
  *   page removes an owner or deletes a partition. The owner must start again, and then remove itself in a graceful
  *   shutdown.
+ *
+ * Ringfence reports a missing owner after 1 minute. It waits 10 minutes if the owner's pod exists, or if the fence has
+ * no list of pods.
  */
 
 import { groups } from '../../base/process/group-by.ts';

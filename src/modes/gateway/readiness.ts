@@ -2,6 +2,14 @@
  * Decides when a gateway is ready. A DaemonSet update stops a node's old gateway as soon as the new one is ready. So
  * the new gateway is ready once stopping the old one would leave no pod without its fence. Pods that the old gateway
  * does not fence are not waited for.
+ *
+ * A new gateway waits for:
+ * - The list of pods.
+ * - Every pod's fence, for up to 15 s.
+ * - Without a time limit, a fence for each pod that the old gateway fences. If the old gateway is unresponsive, this
+ *   means every pod. To proceed anyway, delete the old gateway's pod.
+ * - Usable keys, certificates and `netnsDir`. It waits for these only if an old gateway is running, or if it cannot
+ *   fence any pod.
  */
 
 import type { Clock } from '../../base/process/clock.ts';

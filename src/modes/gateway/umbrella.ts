@@ -1,6 +1,8 @@
 /**
  * Decides which app keeps the ring name RELEASE.NAMESPACE if one Helm release contains several apps, as an umbrella
  * chart does. No I/O.
+ *
+ * The app that ran first is named `RELEASE.NAMESPACE`. In a tie, Tempo wins, and then alphabetical order decides.
  */
 
 import { groups } from '../../base/process/group-by.ts';

@@ -1,6 +1,9 @@
 /**
  * Queries the gateway on a pod's node for whether the pod has a given address. It works without a leader, because it is
  * needed after power cuts.
+ *
+ * If the API server does not list a new pod yet, a gateway can confirm the pod to the others for up to a minute. If the
+ * pod is deleted meanwhile, its address stays allowed for that time.
  */
 
 import { type Clock, timeoutSignal } from '../../base/process/clock.ts';

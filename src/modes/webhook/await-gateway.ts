@@ -1,4 +1,9 @@
-/** Adds an init container that delays a new member's app until the gateway has fenced its pod. No I/O. */
+/**
+ * Adds an init container that delays a new member's app until the gateway has fenced its pod. No I/O.
+ *
+ * The API server sends the webhook only pods that match `gateway.namespaces` and `gateway.selector` (by default,
+ * members and known apps). If one of these two settings contains a `${VARIABLE}`, it matches all pods for this purpose.
+ */
 
 import { valueAt } from '../../inputs/config/file/fields.ts';
 import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';

@@ -1,6 +1,8 @@
 /**
  * The webhook's listeners: HTTPS for the API server, and plain HTTP for probes and metrics. All their limits are
  * defined here.
+ *
+ * After SIGTERM, a replica accepts requests for 5 s, and then has 10 s to finish them.
  */
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { createServer as createTlsServer, type Server as TlsServer } from 'node:https';

@@ -3,6 +3,12 @@
  * fence would reject, and packets that it passes may still be rejected. The kernel runs it on each datagram, starting
  * at the UDP header, before the datagram uses space in the receive buffer (net/ipv4/udp.c udp_queue_rcv_one_skb, and
  * the same for IPv6).
+ *
+ * The filter drops:
+ * - At `accept` and `label`: packets with a foreign or malformed label. Unlabelled packets are dropped if they come
+ *   from a flooding address that is not allowlisted. In a flood from many addresses, a new member's unlabelled packets
+ *   are dropped until DNS lists it.
+ * - At `enforce`: everything without the ring's label.
  */
 import { isV4Mapped } from '../../core/protocol/address.ts';
 import { encodeLabelHeader } from '../../core/protocol/label.ts';

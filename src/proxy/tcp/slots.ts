@@ -1,6 +1,10 @@
 /**
  * Tracks the open connections of one direction, and chooses which one to evict for a new one when a limit is reached. A
  * "holder" is a peer address with open connections.
+ *
+ * Idle and rejected connections are evicted first. Among the rest, peers that have sent the ring's label have the
+ * highest priority, then allowlisted peers, then unknown peers. So an unknown peer cannot evict a labelled member's
+ * push/pull. An address with more than 8 connections has lower priority, and `limits.streamsPerPeer` caps each address.
  */
 import { VIEW } from '../../core/policy/decide.ts';
 import { LinkedList, type Listed } from '../collections.ts';

@@ -1,4 +1,14 @@
-/** Decides whether connections between members may bypass the fence (docs/design/kernel-path.md). No I/O. */
+/**
+ * Decides whether connections between members may bypass the fence (docs/design/kernel-path.md). No I/O.
+ *
+ * The path is closed:
+ * - at `observe`, or while the ring waits to advance
+ * - while the fence rewrites the cluster label, the label is changing, or another ring has the same label
+ * - during a suspected merge, and for a minute after any rejection
+ * - while the alive members differ from those that DNS or the API server lists, or if the allowlist has only
+ *   `admit.cidrs`
+ * - while the app is down, or without inspection or DSCP marks
+ */
 
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import { type WhenDown, wireLabelMode } from '../../../core/policy/stage.ts';

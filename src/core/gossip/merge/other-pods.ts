@@ -7,6 +7,10 @@
  * same name, it is stripped too, until the API server lists its new address or it sends our label. If that takes more
  * than 10 s, the fences report it to their apps as having left (identity/foreign-removal.ts). The apps accept it again
  * when it refutes that.
+ *
+ * The gateway strips other rings' members and hash ring instances from gossip. It strips an entry if both its name and
+ * its address match a pod of another ring. The pod's previous address also counts. A pod belongs to another ring if
+ * gateways found it as a member of that ring, or if it is behind a gossip Service and shares no Service with your pods.
  */
 import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../policy/admission.ts';
 import type { PodDirectory } from './pod-directory.ts';

@@ -1,4 +1,11 @@
-/** Lists the members and dskit instances that look foreign without proof. */
+/**
+ * Lists the members and dskit instances that look foreign without proof.
+ *
+ * The fence normally waits for `admit.grace` before it warns. It warns within seconds if the unlisted entries clearly
+ * come from another ring:
+ * - Your app dialled a previous member's address, and received a member list with none of your members.
+ * - An instance registered more than ten minutes before it appeared in your hash ring.
+ */
 import type { IdentityRules, Outside } from '../../policy/admission.ts';
 import type { FrameSource } from '../gossip.ts';
 import { type ForeignInstances, HEARTBEAT_MS, type KvInstance } from '../instances.ts';

@@ -7,6 +7,9 @@
  *
  * Cilium and Calico verify the source address of packets that leave a pod, and netkit clears packet marks there. So the
  * rules must use peers' addresses only on the pod's loopback interface, and marks only inside the pod.
+ *
+ * In a pod, the kernel evaluates 37 nftables rules for an inbound gossip packet, 50 for an outbound one, and 15 for a
+ * packet to another port (`npm run test:system -- rule-cost`).
  */
 import { chain, FAMILIES, hookChain, portSet } from '../hold/rule-parts.ts';
 import type { HoldRules } from '../hold/rules.ts';

@@ -3,6 +3,28 @@
  * rule and one route for each family. intercept.ts installs them, and layout.ts explains their packet marks. This file
  * assembles the table from the hooks (pod-hooks.ts or host-hooks.ts), interception-rules.ts, the kernel fallback
  * (hold/rules.ts) and port-watch-rules.ts.
+ *
+ * These are the main chains for a pod that gossips on port 7946. The `hold_*` chains implement the kernel fallback.
+ *
+ *  from a peer                                                from the app
+ *      │ prerouting                                               │ output
+ *    pod_in ── other port ──▶ untouched                         pod_out
+ *      │                                                          │
+ *    from_network ── unknown address ──▶ forwarded, or          out_udp, out_tcp ── other port, or local ──▶ untouched
+ *      │                        dropped by pod_delivered          │
+ *    in_udp, in_tcp                                               │
+ *      │                                                          │
+ *    hold_in_7946 ── fence down, allowed ──▶ app                hold_out_7946 ── fence down, allowed ──▶ peer
+ *      │                                                          │ marked 0x1, and so routed to lo
+ *      │                                                          │ prerouting
+ *      │                                                        pod_in, from_lo, from_app
+ *      │                                                          │
+ *      └─────────────────────▶  fence_7946  ◀─────────────────────┘
+ *                                 │ tproxy ── nothing listens ──▶ no_socket_7946: the kernel fallback, or dropped
+ *                                 ▼
+ *                               the fence
+ *                                 │ recognised by its user or mark
+ *            app ◀── lo ──────────┴────────── pod_post (DSCP marks) ──▶ peer
  */
 
 import { hash } from 'node:crypto';
