@@ -1,9 +1,12 @@
-/** Sums up a fence's absences: the periods in which it was unresponsive and the kernel fallback filtered its gossip. */
+/**
+ * Sums up a fence's absences. An absence is a period in which the fence was unresponsive, so that the kernel fallback
+ * (a set of nftables rules) filtered the gossip instead.
+ */
 import type { Absence, Absences } from './contract.ts';
 
 /**
- * How long the record of an absence is kept. At most one absence is reported every three seconds (lease.ts), so this
- * also limits the number of records.
+ * How long the record of an absence is kept. A fence reports at most one absence every three seconds (lease.ts), so
+ * this duration also limits the number of records.
  */
 const RECENT_MS = 60 * 60_000;
 

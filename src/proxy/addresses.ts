@@ -17,7 +17,8 @@ export function endpointOf(socketAddress: string, port: number): Endpoint {
 }
 
 /**
- * Converts `address` to the form that a socket bound to `local` needs: an IPv6 socket needs IPv4 addresses IPv4-mapped.
+ * Converts `address` to the form that a socket bound to `local` needs. An IPv6 socket needs an IPv4 address in its
+ * IPv4-mapped form.
  */
 export function socketAddressFor(address: string, local: string): string {
   return isIPv6(local) && !isIPv6(address) ? `::ffff:${address}` : address;
@@ -42,8 +43,8 @@ export function isWildcard(address: string): boolean {
 /** How long the list of interfaces is cached. A pod's addresses hardly ever change. */
 const REFRESH_MS = 1_000;
 /**
- * The refresh interval once the addresses have not changed for SETTLED_AFTER_MS. Reading the interfaces costs more than
- * handling a second of a quiet member's gossip.
+ * The refresh interval after the addresses have been stable for SETTLED_AFTER_MS. It is long because one read of the
+ * interfaces costs more than handling one second of a quiet member's gossip.
  */
 const REFRESH_SETTLED_MS = 15_000;
 const SETTLED_AFTER_MS = 30_000;
@@ -112,8 +113,8 @@ export function createLocalAddresses(
       return revision;
     },
     several(family) {
-      // Use the short refresh interval. No frame reveals that an address was added, and if the fence dialled from the
-      // new address, peers would not recognise the app.
+      // Use the short refresh interval, because no frame reveals that the host has gained an address. If the fence
+      // missed a new address and dialled from it, peers would not recognise the app.
       refresh(REFRESH_MS);
       return counts[family] > 1;
     },

@@ -60,8 +60,8 @@ function oneLine(text: string): string {
   return text.replace(/[^\x20-\x7e]+/g, ' ').trim();
 }
 
-// The rest of this file tracks whether the app encrypts its frames, based on the last packet, request or response that
-// it sent. A fence without keys has no other evidence that its ring is encrypted.
+// The rest of this file tracks whether the app encrypts its frames. The answer is based on the last packet, request or
+// response that the app sent. A fence without keys has no other evidence that its ring is encrypted.
 
 const NO_BYTES = new Uint8Array(0);
 
@@ -147,8 +147,9 @@ export function noteDialOfApp(context: FenceContext, kind: 'packet' | 'stream', 
 }
 
 /**
- * Whether a packet to the app may be encrypted with a key that the fence does not have. That is assumed for any packet
- * that looks encrypted, unless the app itself sends plaintext, which shows that the ring is not encrypted.
+ * Whether a packet to the app may be encrypted with a key that the fence does not have. If the app itself sends
+ * plaintext, the ring is not encrypted, so the result is false. Otherwise the result is true for any packet that looks
+ * encrypted.
  */
 export function mayBeSealed(context: FenceContext, packet: Uint8Array): boolean {
   return flagOf(context).get() !== false && looksEncrypted(packet);
@@ -170,9 +171,9 @@ export function watchKeyOfRing(keyring: Keyring, onChange: (key: number) => void
 }
 
 /**
- * Returns the index of the key to encrypt with when there is no received frame to take it from. A key rotation reaches
- * the members and this fence's key files at different times, so this is the key that this thread last saw the members
- * use. Until one has been seen, it is the primary key.
+ * Returns the index of the key to encrypt with, for cases in which no received frame indicates a key. During a key
+ * rotation, the members and this fence's key files change at different times. So the result is the key that this thread
+ * last saw the members use. If the thread has not seen a key in use yet, the result is the primary key.
  */
 export function keyOfRing(keyring: Keyring): number {
   return keys.get(keyring) ?? PRIMARY_KEY;

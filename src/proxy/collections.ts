@@ -8,9 +8,9 @@ export interface Listed<T> {
 }
 
 /**
- * An intrusive list that keeps items in order of arrival or last use. A Set or Map would work too, but it discards old
- * hash tables as it changes. Those keep their items alive until a full garbage collection, and one item may reference a
- * whole TCP exchange.
+ * An intrusive list that keeps items in order of arrival or last use. A Set or Map would work too, but would retain
+ * memory. As a Set or Map changes, it discards its old hash tables, and those tables keep their items alive until a
+ * full garbage collection. One item may reference a whole TCP exchange.
  */
 export class LinkedList<T extends Listed<T>> {
   size = 0;

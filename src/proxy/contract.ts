@@ -1,6 +1,7 @@
 /**
- * The interfaces between a fence and its data path, which is the code that receives and forwards gossip in listen mode
- * or transparent mode. Every path implements DataPath, and receives a context, rules, options and access to inspection.
+ * The interfaces between a fence and its data path. A data path is the code that receives and forwards gossip, in
+ * listen mode or transparent mode. Every data path implements DataPath. The fence gives it a context, rules, options
+ * and access to inspection.
  */
 
 import type { FrameSource } from '../core/gossip/gossip.ts';
@@ -37,7 +38,10 @@ export interface Rejection {
   readonly peer: Endpoint;
   readonly labelState: LabelState;
   readonly reason: RejectReason;
-  /** The stage that would have rejected the frame, if it passed at `observe`. Undefined if it was really rejected. */
+  /**
+   * For a frame that passed at `observe`, the later stage that would have rejected it. Undefined if the fence really
+   * rejected the frame.
+   */
   readonly wouldRejectAt?: Stage;
   /**
    * Whether the peer was rejected (`peer_not_admitted`) only because DNS does not list it. The main thread sets this.
@@ -49,7 +53,10 @@ export interface Rejection {
   readonly bytes: number;
 }
 
-/** An unlabelled datagram from the app that fits the MTU of its route, but would exceed it with the label. */
+/**
+ * An unlabelled datagram from the app that fits the MTU of its route, but would exceed the MTU once the fence adds the
+ * cluster label.
+ */
 export interface LabelOverMtu {
   readonly atMs: number;
   readonly peer: Pick<Endpoint, 'address'>;
@@ -71,11 +78,14 @@ export interface FailedDial {
 export interface FenceRules {
   readonly policy: PolicySettings;
   readonly admission: AdmissionRules;
-  /** Whether the initial stage is still being determined (starter.ts). Any frame may have to wait for it. */
+  /**
+   * Whether the fence is still determining its initial stage (starter.ts). Any frame may have to wait until that stage
+   * is known.
+   */
   readonly starting: boolean;
   /**
-   * Addresses that gossip or other evidence identifies as members or as foreign members. The kernel fallback uses them
-   * in addition to the allowlist.
+   * Addresses that gossip or other evidence identifies as members or as foreign members. The kernel fallback (the
+   * nftables rules that filter gossip while the fence is down) uses these addresses in addition to the allowlist.
    */
   readonly addresses?: KnownAddresses | undefined;
   /** Whether connections between members bypass the fence (control/fence/kernel-path.ts). */
@@ -92,8 +102,9 @@ export interface Absence {
   readonly endMs: number;
   readonly ms: number;
   /**
-   * The number of datagrams and connections that the kernel passed and dropped. Traffic from unknown peers to a frozen
-   * fence does not count as dropped: it is queued, and evaluated when the fence resumes.
+   * The numbers of datagrams and connections that the kernel passed and dropped. While a fence is frozen, the kernel
+   * queues the traffic from unknown peers, and the fence evaluates that traffic when it resumes. Such traffic does not
+   * count as dropped.
    */
   readonly passed: number;
   readonly dropped: number;
@@ -109,8 +120,8 @@ export interface UnclearPeer {
   /** In the format of `formatAddress`. */
   readonly address: string;
   /**
-   * Whether the address is known to be real: it completed a TCP handshake, or the app is sending to it or did so
-   * recently. Any other address may be the spoofed source of a single datagram.
+   * Whether the address is known to be real. That is the case if the peer completed a TCP handshake, or if the app is
+   * sending to the address or did so recently. Any other address may be the spoofed source of a single datagram.
    */
   readonly reached: boolean;
   /** Whether this is a presence check: the member at this address is known, but may no longer have the address. */
@@ -120,8 +131,8 @@ export interface UnclearPeer {
   /** Whether the waiting frame contains a probe or a probe response. Such a frame may wait only briefly. */
   readonly isUrgent?: boolean;
   /**
-   * Set if the app sent a frame with an unexpected label, which is given here. The lookup then queries the app for its
-   * label, instead of identifying the peer.
+   * Set if the app sent a frame with an unexpected cluster label. `label` is the label of that frame. In this case the
+   * lookup asks the app which label it uses, and does not identify the peer.
    */
   readonly appFrame?: { readonly label: Uint8Array; readonly transport: 'native' | 'dskit' | 'alertmanager' };
 }
@@ -129,23 +140,23 @@ export interface UnclearPeer {
 /** The queue of frames that wait for a lookup of their peer (pending-frames.ts). */
 export interface PendingFrames {
   /**
-   * Starts a lookup of `peer`, and queues its frame of size `bytes` until the result arrives.
+   * Starts a lookup of `peer`, and queues a frame of size `bytes` until the result arrives.
    *
-   * Returns true if the frame was queued. `again` is then called once, on the result or on timeout, and never
-   * synchronously. Returns false if a lookup cannot help or the queue is full. The caller must then decide without a
-   * lookup.
+   * Returns true if the frame was queued. In that case the queue calls `again` once, when the result arrives or the
+   * wait times out, and never synchronously. Returns false if a lookup cannot help or the queue is full. In that case
+   * the caller must decide without a lookup.
    */
   wait(peer: UnclearPeer, bytes: number, again: () => void): boolean;
   /** Starts a lookup of `peer` without queueing a frame. Used at `observe`, where frames never wait. */
   ask(peer: UnclearPeer): void;
   /**
-   * Signals that the lookup of `address` has finished, or all lookups if it is omitted. The frames that waited for it
-   * are evaluated against the current rules.
+   * Signals that the lookup of `address` has finished. If `address` is omitted, all lookups have finished. The frames
+   * that were waiting for the result are now evaluated against the current rules.
    */
   answered(address?: string, upTo?: number): void;
   /**
-   * Whether the last presence check of `address` (does the member still have it?) is unanswered. Until it is answered,
-   * no broadcasts or ring state may be sent to that address.
+   * A presence check asks whether a member still has its address. Returns whether the last presence check of `address`
+   * is unanswered. Until the member answers, the fence must send neither broadcasts nor ring state to that address.
    */
   isUnanswered(address: string): boolean;
   /** Returns the number of queued frames. */
@@ -172,13 +183,16 @@ export interface FenceContext {
   /** Returns monotonic milliseconds since the Unix epoch, comparable across threads. */
   now(): number;
   onRejection(rejection: Rejection): void;
-  /** Only the transparent path calls this, because only it knows the MTUs. It suppresses most repeated reports. */
+  /**
+   * Only the transparent data path calls this, because no other data path knows the MTUs. That data path suppresses
+   * most repeated reports.
+   */
   onLabelOverMtu?(datagram: LabelOverMtu): void;
   /** The engine thread reports only a sample when many dials fail at once. The counters include all of them. */
   onFailedDial?(dial: FailedDial): void;
   /**
-   * Reports a period in which the fence was down. Called when the fence recovers, and periodically while it runs but
-   * keeps lagging. Only the transparent path calls this.
+   * Reports a period in which the fence was down. Only the transparent data path calls this. It does so when the fence
+   * recovers, and periodically if the fence is running but keeps lagging.
    */
   onAbsence?(absence: Absence): void;
   /** Reports a local fault (app unreachable, socket error), or the recovery from one. `message` is one escaped line. */
@@ -208,19 +222,25 @@ export interface PathLimits {
   /** The limits on time and bytes for draining a rejected stream after the error message was sent. */
   readonly rejectDrainMs: number;
   readonly rejectDrainBytes: number;
-  /** How long a stream may take to send the bytes that a rule must see before the stream is forwarded. */
+  /**
+   * A rule may need to see part of a stream before the fence forwards the stream. This is how long the sender may take
+   * to send that part.
+   */
   readonly holdTimeoutMs: number;
   /** The maximum number of bytes buffered for the rules: per stream, and for all streams in one direction. */
   readonly holdBytes: number;
   readonly holdBytesTotal: number;
   /** The maximum number of members that a push/pull to the app may announce. */
   readonly pushPullNodes: number;
-  /** Size limits for one stream to the app: for its user state or user message, and for its total decompressed size. */
+  /**
+   * Size limits for one stream to the app. The first applies to the stream's user state or user message. The second
+   * applies to the stream's total size after decompression.
+   */
   readonly userStateBytes: number;
   readonly decompressedBytes: number;
   /**
-   * The limit on the memory that all open streams of one direction may make the app allocate, in bytes. memberlist
-   * allocates according to the sizes that a message announces.
+   * memberlist allocates memory according to the sizes that a message announces. This is the most bytes that all open
+   * streams of one direction together may make the app allocate.
    */
   readonly announcedBytes: number;
 }
@@ -228,19 +248,21 @@ export interface PathLimits {
 export interface StreamSettings {
   readonly transport: TransportSetting;
   /**
-   * If set, TLS is terminated on both sides of every connection, and `transport` is the protocol inside it. Otherwise
-   * TLS passes through unread.
+   * If set, the fence terminates TLS on both sides of every connection, and `transport` is the protocol inside TLS.
+   * Otherwise the fence forwards TLS without reading it.
    */
   readonly tls?: TlsTerms;
   readonly rejectStreams: RejectStreams;
   /**
-   * The ring's tag: a number derived from the ring's name, which members announce as their TCP window in the handshake
-   * (protocol/ring-tag.ts). A peer that announces it is a member, so the fence need not verify it with a ping.
+   * The ring's tag, which is a number derived from the ring's name. Members announce the tag as their TCP window size
+   * in the handshake (protocol/ring-tag.ts). A peer that announces the tag is a member, so the fence need not verify
+   * that peer with a ping.
    */
   readonly ringTag?: number;
   /**
-   * The TCP window that members announce instead of `ringTag` while their connections bypass the fence (the kernel
-   * path). It also identifies a member. Set only if the kernel path is enabled.
+   * A second tag for the kernel path, which lets connections between members bypass the fence. While their connections
+   * use the kernel path, members announce this TCP window size instead of `ringTag`. This value also identifies a
+   * member. Set only if the kernel path is enabled.
    */
   readonly kernelPathTag?: number;
   readonly limits: PathLimits;
@@ -253,9 +275,9 @@ export interface AcceptedStream<S extends Resettable = StreamSocket> {
   /** The remote member, whichever side dialled. */
   readonly peer: Endpoint;
   /**
-   * Opens the connection to the other side: to the app for inbound, to the peer for outbound. The returned socket is
-   * still connecting, and supports half-close. Called at most once, and never for a rejected stream. If `from` is set,
-   * the caller may pass `to` to dial another destination than `peer`.
+   * Opens the connection to the other side: to the app for an inbound stream, or to the peer for an outbound stream.
+   * The returned socket is still connecting, and supports half-close. Called at most once, and never for a rejected
+   * stream. If `from` is set, the caller may pass `to` to dial a destination other than `peer`.
    */
   dial(to?: Endpoint): S;
   /**
@@ -316,16 +338,19 @@ export interface DataPath {
    * counters, or the process may not read them.
    */
   bypassDropped?(): BypassDropped | undefined;
-  /** Whether the installed kernel rules include the kernel fallback. Rules from an earlier release do not. */
+  /**
+   * Whether the installed kernel rules include the kernel fallback. Rules that an earlier Ringfence release installed
+   * do not include it.
+   */
   hasHold?(): boolean;
   /**
-   * Whether another program on the host blocks gossip from passing through this path, so that the kernel fallback is
-   * active.
+   * Whether another program on the host keeps gossip from passing through this data path. In that case the kernel
+   * fallback handles the gossip.
    */
   isBlocked?(): boolean;
   /**
-   * If another program intercepts the gossip port's connections, returns a message with the problem and its fix. A
-   * gateway does not use this: it closes such a fence.
+   * If another program intercepts connections to the gossip port, returns a message with the problem and its fix. A
+   * gateway does not call this method, because it closes such a fence instead.
    */
   whyTaken?(): string | undefined;
   /**
@@ -334,8 +359,9 @@ export interface DataPath {
    */
   absences?(): Absences | undefined;
   /**
-   * Returns the addresses of the members in the kernel fallback's list from which no packet with DSCP marks has
-   * arrived. Undefined until the first check is complete.
+   * A fence's nftables rules can put a DSCP mark on packets to members. The mark signals that the sending fence knows
+   * the receiver as a member. Returns the addresses of the members that the kernel fallback lists, but from which no
+   * marked packet has arrived. Undefined until the first check is complete.
    */
   unmarked?(): readonly string[] | undefined;
   /**
@@ -344,8 +370,8 @@ export interface DataPath {
   floodGuard(): boolean | undefined;
   notReady(): Promise<NotReady>;
   /**
-   * Tests a gateway's kernel rules for these address families. Resolves to a description of the traffic that does not
-   * get through, if any. Rejects if the test cannot run now. May never settle after `stop`.
+   * Tests a gateway's kernel rules for these address families. If some traffic does not get through, resolves to a
+   * description of that traffic. Rejects if the test cannot run now. After `stop`, the promise might never settle.
    */
   proveRules?(gossipFamilies: readonly (4 | 6)[]): Promise<string | undefined>;
   /** Whether another gateway has the same ports open, as during an update. */
@@ -356,8 +382,9 @@ export interface DataPath {
    */
   rulesChanged(): Promise<void>;
   /**
-   * Signals that the lookup of `address` has finished, or all lookups if it is omitted. The frames that waited for it,
-   * in this thread and in workers, are evaluated against the current rules. Call `rulesChanged` first.
+   * Signals that the lookup of `address` has finished. If `address` is omitted, all lookups have finished. The frames
+   * that were waiting for the result, in this thread and in workers, are now evaluated against the current rules. Call
+   * `rulesChanged` first.
    */
   answered(address?: string): void;
   /** Notifies the workers that the keys or quarantine rules have changed. */
@@ -365,7 +392,8 @@ export interface DataPath {
   /** Returns the counter buffers of this path's worker threads (counters.ts), excluding the context's buffer. */
   counterBuffers(): readonly ArrayBufferLike[];
   /**
-   * Keeps forwarding, including new frames, until the app has exited and its last frames are sent, or for `graceMs`.
+   * Keeps forwarding, and keeps accepting new frames, until the app has exited and its last frames are sent. Waits at
+   * most `graceMs`.
    */
   drain(graceMs: number): Promise<void>;
   /** Closes everything now, and returns how many streams and sessions were still open. */
@@ -403,8 +431,8 @@ export interface ListenOptions {
 }
 
 /**
- * The queues into which one thread copies frames for inspection (inspection/queue.ts). Packets and streams, passed and
- * rejected, each have their own.
+ * The queues into which one thread copies frames for inspection (inspection/queue.ts). There are four queues: passed
+ * packets, rejected packets, passed streams and rejected streams.
  */
 export interface InspectionQueues {
   readonly own: SharedArrayBuffer;
@@ -442,7 +470,7 @@ export type TcpSource = 'peer' | 'pod';
 
 /** Settings for the kernel fallback, which handles gossip while a fence is down. */
 export interface HoldSettings {
-  /** If undefined, the fallback passes as much as it can without letting a foreign member through. */
+  /** If undefined, the kernel fallback passes as much traffic as it can without letting a foreign member through. */
   readonly whenDown: WhenDown | undefined;
   readonly dscpMarks: boolean;
   /** Whether all traffic passes while the fence is down at `observe`. */
@@ -467,13 +495,14 @@ export interface PayloadAccess {
   /** Whether outbound frames are re-encrypted as if the app had set the cluster label itself. */
   reseal(): boolean;
   /**
-   * Returns the quarantined members, whose alive entries are stripped from gossip. Undefined while quarantine is off.
+   * Returns the quarantined members. The fence strips their alive entries from gossip. Undefined while quarantine is
+   * off.
    */
   quarantine(): QuarantineSet | undefined;
   /**
-   * Whether inspection has capacity for a packet with `bytes` after its label. If not, the packet is counted as
-   * skipped. Call this before `packet`: under load most packets are skipped, and this avoids building a FrameSource for
-   * them.
+   * Whether inspection has capacity for a packet that has `bytes` bytes after its label. If not, the packet is counted
+   * as skipped. Call this before `packet`. Under load most packets are skipped, and this check avoids building a
+   * FrameSource for them.
    */
   room(rejected: boolean, bytes: number): boolean;
   /**

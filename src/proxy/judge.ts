@@ -45,14 +45,15 @@ export interface SeenFrame {
    */
   findExploit?(): ShieldReason | undefined;
   /**
-   * Whether the frame is a fence's own ping or a ping on a stream. The label of such a ping, or its absence, reveals
-   * nothing about the sender's app.
+   * Whether the frame is a fence's own ping, or a ping on a stream. Such a ping reveals nothing about the sender's app,
+   * whether or not the ping carries a cluster label.
    */
   isProbe?(): boolean;
   /**
-   * Whether the frame may be sent although another process has taken over the member's address (a "new owner"). That is
-   * allowed if the frame contains only messages that memberlist's failure detection needs, possibly after the others
-   * were stripped. Called only for such an address. By default only pings on streams are allowed.
+   * Another process (a "new owner") may have taken over a member's address. This function is called only for a frame to
+   * such an address, and returns whether the fence may still send the frame. The frame may be sent if it contains only
+   * messages that memberlist's failure detection needs, possibly after the other messages were stripped. Without this
+   * function, only pings on streams may be sent.
    */
   readonly mayReachNewOwner?: (() => boolean) | undefined;
   /** The cache of decisions to use. Set for datagrams only. */
@@ -60,8 +61,8 @@ export interface SeenFrame {
 }
 
 /**
- * Called when a frame has to wait. It copies the frame's data, because buffers are reused, and returns a function that
- * resumes processing.
+ * Called when a frame has to wait. The callback copies the frame's data, because buffers are reused. It returns a
+ * function that resumes processing the frame.
  */
 export type Keep = () => () => void;
 
@@ -85,9 +86,9 @@ export function ownLabelOf(context: FenceContext, direction: Direction): Uint8Ar
 }
 
 /**
- * memberlist authenticates the label as the associated data of an encrypted message. `label` is the label on the side
- * that the message comes from, and `releaseLabel` on the side that it goes to. They are the same object unless the
- * fence replaces the label.
+ * memberlist authenticates the cluster label as the associated data of an encrypted message. `label` is the label on
+ * the sender's side of the fence, and `releaseLabel` is the label on the receiver's side. The two are the same object
+ * unless the fence replaces the label.
  */
 export interface SealLabels {
   readonly label: Uint8Array;
@@ -125,8 +126,8 @@ export function judge(context: FenceContext, frame: SeenFrame, peer: CachedPeer 
 }
 
 /**
- * A decision plus derived values. It is the same for all frames with the same kind, label state and peer flags
- * (`viewOf`).
+ * A decision, plus the values that are derived from it. Frames get the same ruling if they have the same kind, label
+ * state and peer flags (`viewOf`).
  */
 export interface Ruling {
   readonly decision: Decision;
@@ -166,8 +167,9 @@ function rulingOn(frame: SeenFrame, view: number, snapshot: Snapshot, exploit?: 
 }
 
 /**
- * Returns what is known about the frame's peer, as a bit set of VIEW flags. The flag for a reassigned address
- * (`newOwner`) is cleared for probes and similar messages, because a member that receives no pings is declared dead.
+ * Returns what is known about the frame's peer, as a bit set of VIEW flags. The `newOwner` flag means that another
+ * process has taken over the member's address. This function clears that flag for probes and similar messages, because
+ * memberlist declares a member dead if pings do not reach it.
  */
 export function viewOf(context: FenceContext, frame: SeenFrame, peer: CachedPeer, nowMs: number): number {
   const view = peer.view(context, nowMs);
@@ -192,8 +194,8 @@ export function decideFrame(context: FenceContext, frame: SeenFrame, view: numbe
 }
 
 /**
- * Counts an evaluated frame, updates the peer memory, and reports the frame if it was rejected. `passedBytes` are
- * counted if it passes. A stream's bytes are counted later.
+ * Counts an evaluated frame, updates the peer table, and reports the frame if it was rejected. If the frame passes,
+ * `passedBytes` is added to the byte counter. The bytes of a stream are counted later.
  */
 export function recordRuling(
   context: FenceContext,
@@ -212,9 +214,10 @@ export function recordRuling(
 }
 
 /**
- * Updates the peer table with the label that a frame carries, whatever the verdict was. It trusts inbound TCP, and
- * datagrams with the ring's label from an address that the app recently sent to. A foreign label on UDP is ignored,
- * because otherwise one spoofed datagram could cut a member off.
+ * Records in the peer table which cluster label a frame carries, whatever the verdict was. Two kinds of frame are
+ * trusted. The first is inbound TCP. The second is a datagram that has the ring's label and comes from an address that
+ * the app recently sent to. A foreign label on UDP is ignored, because otherwise one spoofed datagram could cut a
+ * member off.
  */
 function learn(context: FenceContext, frame: SeenFrame, peer: CachedPeer, view: number, nowMs: number): void {
   const { state, handshake } = frame;
@@ -227,8 +230,8 @@ function learn(context: FenceContext, frame: SeenFrame, peer: CachedPeer, view: 
   }
   if (handshake) known.learn(state, nowMs);
   if (state === 'foreign' || (view & VIEW.admitted) === 0 || (view & VIEW.foreign) !== 0) return;
-  // Without an allowlist every sender is allowed, including spoofed ones. In that case count only peers that have sent
-  // the ring's label, or that the app has sent to.
+  // Without an allowlist every sender is allowed, including spoofed ones. In that case, count a peer only if it has
+  // sent the ring's label, or if the app has sent to it.
   const isKnown = (view & VIEW.proven) !== 0 || context.admission().hasRules;
   if (handshake || isKnown || known.expectsAnswer(nowMs)) known.unlabelled(nowMs);
 }
@@ -274,9 +277,9 @@ export function preview(context: FenceContext, frame: SeenFrame, peer: CachedPee
 export type LateReason = ShieldReason | 'hold_limit';
 
 /**
- * Records an exploit that was found after the decision `first` had been applied. This happens at `observe`, where
- * frames do not wait for the scan. Counts and reports the later stages that would reject the frame for the exploit,
- * unless they would already reject it for its label.
+ * At `observe`, frames do not wait for the exploit scan. So the scan can find an exploit after the fence has applied
+ * the decision `first`. This function records such an exploit. It counts and reports each later stage that would reject
+ * the frame for the exploit. It skips any stage that would already reject the frame for its label.
  */
 export function judgeLate(context: FenceContext, frame: SeenFrame, first: Decision, reason: LateReason): void {
   // `hold_limit` is not an exploit, but it applies at the same stages, so evaluate it as one.
@@ -292,8 +295,8 @@ export function judgeLate(context: FenceContext, frame: SeenFrame, first: Decisi
 }
 
 /**
- * At `observe`, returns the rejection that the next stage would make. It is reported in place of a real rejection, so
- * that users can see which peers that stage would cut off.
+ * At `observe`, returns the rejection that the next stage would make. The fence reports it in place of a real
+ * rejection, so that users can see which peers the next stage would cut off.
  */
 function observedIn({ settings }: Snapshot, { wouldReject }: Decision): Decision['wouldReject'][number] | undefined {
   const [next] = wouldReject;
@@ -372,7 +375,9 @@ export class CachedPeer implements Endpoint {
   #admitted = false;
   #shared = false;
   #changed = false;
-  /** When the fence last checked that this address still belongs to the member that gossip lists there. */
+  /**
+   * Gossip lists a member at this address. This is when the fence last checked that the member still has the address.
+   */
   #askedMs = 0;
   /** The label state and time of the peer's last frame that was submitted for inspection. */
   #toldState: FrameState | undefined;
@@ -404,8 +409,8 @@ export class CachedPeer implements Endpoint {
   }
 
   /**
-   * Whether to check that the member still has the address before broadcasts are sent there. A check is valid for
-   * PRESENCE_VALID_MS.
+   * Whether the fence must check that the member still has this address before it sends broadcasts there. A check is
+   * valid for PRESENCE_VALID_MS.
    */
   needsCheck(nowMs: number): boolean {
     return nowMs - this.#askedMs >= PRESENCE_VALID_MS;

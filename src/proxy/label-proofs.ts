@@ -1,6 +1,7 @@
 /**
- * Reports which addresses have proved that they are members by sending the ring's label. It wraps the peer table, which
- * takes addresses as bytes, for callers that have them as text.
+ * An address proves that it belongs to a member by sending the ring's cluster label. This module reports which
+ * addresses have done so. It wraps the peer table, because the table takes addresses as bytes and some callers have
+ * them as text.
  */
 import { BoundedTable } from '../core/gossip/bounded.ts';
 import { MEMORY, type PeerHandle, type PeerTable } from '../core/gossip/peers.ts';
@@ -17,8 +18,8 @@ export interface LabelProofs {
 const PROVEN_KEPT = 256;
 
 /**
- * Creates the LabelProofs of a peer table. `isShared` returns true for an address where another ring may use the same
- * label. The label then proves nothing.
+ * Creates the LabelProofs of a peer table. `isShared` returns true if another ring may use the same cluster label at an
+ * address. For such an address, the label proves nothing.
  */
 export function createLabelProofs(peers: PeerTable, isShared: (address: string) => boolean | undefined): LabelProofs {
   const found = new BoundedTable<PeerHandle>(PROVEN_KEPT);

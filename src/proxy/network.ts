@@ -1,6 +1,6 @@
 /**
- * The network namespace of a fence's app. The fence must open all of its main-thread sockets there. It is either this
- * process's own namespace, or one that the process enters temporarily (transparent/pod-network.ts).
+ * The network namespace of a fence's app. The fence must open all of its main-thread sockets in that namespace. The
+ * namespace is either this process's own, or one that the process enters temporarily (transparent/pod-network.ts).
  */
 import { createSocket, type Socket as DatagramSocket } from 'node:dgram';
 import { connect, type Socket } from 'node:net';

@@ -76,7 +76,7 @@ export interface PacketGate {
 
 /**
  * Creates a PacketGate. `transport` is `native` for UDP. Any other transport carries the packets on a connection. If
- * `isGossip` is false, only packets that are reported as rejections are submitted for inspection.
+ * `isGossip` is false, the gate submits a packet for inspection only if it reports the packet as a rejection.
  */
 export function createPacketGate(
   context: FenceContext,
@@ -117,7 +117,10 @@ class Gate implements PacketGate, SeenFrame {
   #packet: Uint8Array = NO_BYTES;
   #packetAt = 0;
   #bodyAt = 0;
-  /** Set while a packet that waited is processed again. `isRest` means that only its broadcasts remain to be sent. */
+  /**
+   * Set while the gate processes a packet again after the packet has waited. `isRest` means that only the packet's
+   * broadcasts remain to be sent.
+   */
   #resumed: { readonly again: () => void; readonly isRest: boolean } | undefined;
 
   constructor(context: FenceContext, direction: Direction, transport: Transport, isGossip: boolean) {
@@ -203,8 +206,8 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Whether a passing packet needs a presence check first: it carries broadcasts, and the fence has not recently
-   * confirmed that the member still has the destination address.
+   * Whether a passing packet needs a presence check, which confirms that the member still has the destination address.
+   * A packet needs the check if it carries broadcasts and there is no recent confirmation.
    */
   #asksFirst({ isObserved }: Ruling, nowMs: number): boolean {
     return (
@@ -216,10 +219,10 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Whether to send a packet with broadcasts that cannot wait any longer. Until the member has confirmed that it still
-   * has the address (the presence check), only the packet's VITAL messages are sent. A datagram's broadcasts follow
-   * after the confirmation, because one of them may refute a suspicion, and memberlist repeats each broadcast only a
-   * few times.
+   * Whether to send a packet that carries broadcasts and cannot wait any longer. The member may not have confirmed yet
+   * that it still has the address (the presence check). In that case the fence sends only the packet's VITAL messages.
+   * If the packet is a datagram, its broadcasts follow after the confirmation. They are worth sending late, because one
+   * of them may refute a suspicion, and memberlist repeats each broadcast only a few times.
    */
   #leavesWithoutWaiting(nowMs: number, keep?: Keep): boolean {
     const { pendingFrames, counters } = this.#context;
@@ -259,9 +262,9 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Whether to submit the current packet for inspection. Reported packets, which include all rejected ones, are always
-   * submitted. A packet of a message type that inspection does not parse reveals only its sender's label state, so such
-   * packets are submitted only occasionally.
+   * Whether to submit the current packet for inspection. The gate always submits the packets that it reports, which
+   * include all rejected packets. Inspection does not parse some message types. A packet of such a type reveals only
+   * its sender's label state, so the gate submits those packets only occasionally.
    */
   #isWorthInspecting({ isReported }: Ruling, nowMs: number): boolean {
     if (!this.#isGossip) return isReported;
@@ -328,8 +331,8 @@ function isBroadcast({ type }: Message): boolean {
 }
 
 /**
- * Whether a message may be sent ahead of queued broadcasts. A member's own leave message must not overtake its earlier
- * broadcasts, or serf would consider the member failed.
+ * Whether a message may be sent ahead of queued broadcasts. A member's own leave message must not overtake the member's
+ * earlier broadcasts. Otherwise serf would conclude that the member has failed.
  */
 function mayOvertakeBroadcasts(message: Message): boolean {
   return VITAL.has(message.type) && !(message.type === 'dead' && message.From === message.Node);
@@ -397,13 +400,14 @@ export class PacketPayload {
     if (this.#opened !== undefined) return exploitInPacket(this.#opened.plain, this.#mayReach, datagram);
     const exploit = exploitInPacket(this.#memory, this.#mayReach, datagram, this.#at, this.#end);
     if (exploit === undefined || !this.#isCiphertext()) return exploit;
-    // Random ciphertext can decode as a list that contains an address, but never contains a field name such as Target.
+    // Random ciphertext can happen to decode as a list that contains an address. Ciphertext never contains a field name
+    // such as Target, so report the exploit only if the payload has field names.
     return exploit === 'shield_reflection' && namesFields(this.body()) ? exploit : undefined;
   }
 
   /**
-   * Whether the payload is encrypted with a key that the fence does not have. Its random bytes sometimes decode as a
-   * ping, and no rule may act on that.
+   * Whether the payload is encrypted with a key that the fence does not have. Ciphertext sometimes happens to decode as
+   * a ping, and no rule may treat it as a real ping.
    */
   #isCiphertext(): boolean {
     return this.#opened === undefined && mayBeSealed(this.#context, this.body());
@@ -425,8 +429,8 @@ export class PacketPayload {
   }
 
   /**
-   * Whether the packet has messages that should be sent ahead of its broadcasts. If the packet travels over TCP,
-   * splitting it loses the broadcasts, so only probes count as urgent there.
+   * Whether the packet has messages that should be sent ahead of its broadcasts. Splitting a packet that travels over
+   * TCP loses the broadcasts. So for such a packet, only probes count as urgent.
    */
   isUrgent(): boolean {
     const { messages, failures } = this.#walk();
@@ -436,9 +440,9 @@ export class PacketPayload {
   }
 
   /**
-   * Strips the broadcasts from the outgoing packet. The remaining messages are harmless if the address was reassigned,
-   * and a member that is merely slow needs them. Returns false if nothing would be left, or if the packet has messages
-   * that cannot be decoded or classified.
+   * Strips the broadcasts from the outgoing packet. The remaining messages can be sent in either case: they do no harm
+   * if the address was reassigned, and the member needs them if it is merely slow to answer. Returns false if nothing
+   * would be left, or if the packet has messages that cannot be decoded or classified.
    */
   stripBroadcasts(): boolean {
     const { messages, failures } = this.#walk();
@@ -449,8 +453,8 @@ export class PacketPayload {
   }
 
   /**
-   * Strips everything except the broadcasts. Returns false if the broadcasts were already stripped because the address
-   * no longer belongs to the member.
+   * Strips everything except the broadcasts. The broadcasts may already have been stripped, because the address no
+   * longer belongs to the member. In that case, returns false.
    */
   keepOnlyBroadcasts(): boolean {
     if (this.#part === 'vital') return false;
@@ -475,8 +479,8 @@ export class PacketPayload {
 
   /**
    * Returns the payload to send for a passing packet at `accept` or higher. The result is the original memory if
-   * nothing changed. It is undefined if quarantine removed everything: an empty packet must not be sent, because it
-   * crashes older members. `labelled` is true if a label header will precede the payload.
+   * nothing changed. The result is undefined if quarantine removed everything. The fence must not send an empty packet,
+   * because that crashes older versions of memberlist. `labelled` is true if a label header will precede the payload.
    */
   rewrite(labelled: boolean): Uint8Array | undefined {
     if (!this.mayChange()) return this.body();
@@ -530,9 +534,9 @@ export class PacketPayload {
 
   /**
    * Whether an inbound packet may make the app send a response or a probe to this address. The address must be the
-   * packet's source, or a peer that the app's own frames may go to. A probe may also go to a member that the app
-   * recently sent to: when a member dies, the others request indirect probes of it, and by then DNS may no longer list
-   * it.
+   * packet's source, or a peer that the fence allows the app to send to. A probe may also go to a member that the app
+   * recently sent to. The reason is that when a member dies, the other members request indirect probes of it, and DNS
+   * may no longer list the dead member by that time.
    */
   readonly #mayReach: MayReach = (address, port) => {
     const from = this.#peer.bytes;

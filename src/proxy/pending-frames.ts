@@ -14,7 +14,10 @@ import type { AdmissionRules } from '../core/policy/admission.ts';
 import { createTokenBucket } from './collections.ts';
 import type { PendingFrames, UnclearPeer } from './contract.ts';
 
-/** The maximum number of queued frames: several times what a member of a ring of 1,000 receives in a second. */
+/**
+ * The maximum number of queued frames. It is several times the number of frames that one member receives per second in
+ * a ring of 1,000 members.
+ */
 export const WAITING_MAX = 4_096;
 /** The maximum number of queued frames per peer: several times what one peer gossips within the default wait. */
 export const WAITING_PER_PEER_MAX = 64;
@@ -36,25 +39,25 @@ export const ASK_AGAIN_MS = 1_000;
  */
 export const PRESENCE_VALID_MS = 200;
 /**
- * The minimum timeout for push/pulls and broadcasts that wait for a presence check. It is better to deliver them late
- * than to deliver them to a member of another cluster.
+ * The minimum timeout for push/pulls and broadcasts that wait for a presence check. Delivering them late is better than
+ * delivering them to a member of another ring.
  */
 export const PRESENCE_WAIT_MS = 10_000;
 /**
- * How long a packet with a probe waits for a presence check, measured from the start of the check. The packet is then
- * sent without its broadcasts. A late probe makes members suspect each other, and each suspicion causes more broadcasts
- * that need a check.
+ * How long a packet with a probe waits for a presence check, measured from the start of the check. After this time the
+ * fence sends the packet without its broadcasts. The wait is short because a late probe makes members suspect each
+ * other, and each suspicion causes more broadcasts that need a check.
  */
 export const PROBE_WAIT_MS = 50;
 /**
- * The number of peers whose last lookup is remembered. The oldest entry is evicted, so that peer may be looked up
- * again.
+ * The queue remembers the last lookup of up to this many peers. Beyond that it evicts the oldest entry, and the evicted
+ * peer may be looked up again.
  */
 const REMEMBERED_MAX = 4_096;
 
 /**
- * Whether looking up a peer can help: the allowlist has DNS names or pods, or the fence can verify a member by pinging
- * it with its name.
+ * Whether looking up a peer can help. A lookup can help if the allowlist has DNS names or pods. It can also help if the
+ * fence can verify a member by sending a ping that contains the member's name.
  */
 export function canAsk({ byListing, asksMembers }: Pick<AdmissionRules, 'byListing' | 'asksMembers'>): boolean {
   return byListing || asksMembers;
@@ -64,12 +67,13 @@ export interface PendingFramesOptions {
   /** Whether looking up a peer can help (see the function `canAsk`). */
   canAsk(): boolean;
   /**
-   * Whether the initial stage is still being determined. Until it is, every frame waits, even if its lookup finishes.
+   * Whether the fence is still determining its initial stage. Until that stage is known, every frame waits, even if the
+   * lookup of its peer has finished.
    */
   starting(): boolean;
   /**
-   * Starts a lookup of `peer`, which must end with a call of `answered`, never synchronously. `question` is a sequence
-   * number that starts at 1.
+   * Starts a lookup of `peer`. The implementation must call `answered` when the lookup ends, and never synchronously.
+   * `question` is the lookup's sequence number, which starts at 1.
    */
   ask(peer: UnclearPeer, question: number): void;
   /** Returns monotonic time in milliseconds. */
@@ -174,7 +178,8 @@ export class PendingFramesQueue implements PendingFrames {
       asked.isAnswered = true;
       if (asked.openUntilMs <= nowMs) continue;
       asked.openUntilMs = nowMs;
-      // A presence check is valid from the time when it started, because a busy process may read the reply late.
+      // Measure the validity of a presence check from the start of the check, because a busy process may read the reply
+      // late.
       asked.restsUntilMs = asked.about === 'presence' ? asked.atMs + PRESENCE_VALID_MS : nowMs + ASK_AGAIN_MS;
     }
     // Frames without a lookup were only waiting for the initial stage.
@@ -193,8 +198,8 @@ export class PendingFramesQueue implements PendingFrames {
   }
 
   isUnanswered(address: string): boolean {
-    // If frames may not wait at all, every broadcast is sent before its presence check can finish. An unanswered check
-    // must then not block broadcasts.
+    // If `waitMs` is 0, frames never wait, so every broadcast is sent before its presence check can finish. With that
+    // setting, an unanswered check must not block broadcasts.
     return this.#options.waitMs > 0 && this.#asked.get(keyOf(address, 'presence'))?.isAnswered === false;
   }
 
@@ -213,8 +218,8 @@ export class PendingFramesQueue implements PendingFrames {
   }
 
   /**
-   * Returns the sequence number of the peer's lookup in progress, or of a new lookup. Returns 0 if none is in progress
-   * and the cooldown or the rate limit prevents a new one.
+   * Returns the sequence number of the peer's lookup. If no lookup is in progress, starts a new one. Returns 0 if the
+   * cooldown or the rate limit prevents that new lookup.
    */
   #questionAbout(peer: UnclearPeer, about: About, nowMs: number): number {
     const { address, reached, needsNewAnswer = false } = peer;

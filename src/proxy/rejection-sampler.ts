@@ -10,14 +10,17 @@ const PER_SECOND = 100;
 /** During a flood, the minimum interval between two reports with the same peer and reason. */
 const REPEAT_MS = 5_000;
 
-/** How many (peer, reason) pairs are remembered. This is more than the budgets allow within REPEAT_MS. */
+/**
+ * How many (peer, reason) pairs the sampler remembers. This exceeds the number of reports that the budgets allow within
+ * REPEAT_MS.
+ */
 const REPORTED_MAX = 4_096;
 
 /**
- * Returns a function that decides whether to report a rejection. Reports are rate-limited by a common budget. The
- * readiness check must see rejections of members' frames even while unknown peers exhaust that budget, so a peer that
- * was not reported recently may use a reserve. Allowlisted peers and TCP connections have their own reserves, which
- * spoofed datagrams from other addresses cannot drain.
+ * Returns a function that decides whether to report a rejection. A common budget limits the rate of reports. Unknown
+ * peers can exhaust that budget, but the readiness check must still see rejections of members' frames. So a peer that
+ * was not reported recently may use a reserve budget. Allowlisted peers and TCP connections have reserves of their own,
+ * so spoofed datagrams from other addresses cannot drain those reserves.
  */
 export function createRejectionSampler(admits: (address: string) => boolean): (rejection: Rejection) => boolean {
   const budget = () => createTokenBucket(BURST, PER_SECOND);

@@ -1,6 +1,6 @@
 /**
- * Timers for the data paths. They run either on a Node.js timer, or on the engine's loop (loop.ts), which blocks in the
- * kernel so that Node.js timers never fire.
+ * Timers for the data paths. They run either on a Node.js timer, or on the engine's loop (loop.ts). The engine's loop
+ * blocks in the kernel, so Node.js timers never fire in its thread.
  */
 import { LinkedList, type Listed } from './collections.ts';
 
@@ -26,8 +26,8 @@ export interface TimerQueue extends Timers {
 }
 
 /**
- * A timer of at least LONG_MS may fire up to SLACK_MS late. Many timers can then share one wake-up, or need none
- * because traffic wakes the thread first.
+ * A timer of at least LONG_MS may fire up to SLACK_MS late. This slack lets many timers share one wake-up of the
+ * thread. If traffic wakes the thread first, the timers need no wake-up of their own.
  */
 const LONG_MS = 1_000;
 const SLACK_MS = 250;
@@ -101,7 +101,7 @@ export function createTimerQueue(now: () => number): TimerQueue {
     },
     run(nowMs) {
       for (const row of rows) {
-        // A timer that is set during this run waits for the next one.
+        // A timer that is set during this call of `run` does not fire until the next call.
         const end = row.last;
         for (let timer = row.first; timer !== undefined && timer.endMs <= nowMs; timer = row.first) {
           row.remove(timer);

@@ -32,8 +32,8 @@ export const SYSTEM_CLOCK: Clock = {
 };
 
 /**
- * Returns how far the wall clock is ahead of the monotonic clock. The two cannot be read at the same instant, so the
- * result is rounded to whole seconds. Otherwise a converted time would differ from one call to the next.
+ * Returns how far the wall clock is ahead of the monotonic clock, rounded to whole seconds. The two clocks cannot be
+ * read at the same instant. Without rounding, converting the same timestamp twice would give different results.
  */
 export function wallAheadMs(clock: Pick<Clock, 'now' | 'wallNow'>): number {
   return Math.round((clock.wallNow() - clock.now()) / 1_000) * 1_000;
@@ -75,7 +75,8 @@ const EARLY_MS = 2;
  */
 export function untilMultiple(clock: Pick<Clock, 'now'>, intervalMs: number): number {
   const leftMs = Math.ceil(intervalMs - (clock.now() % intervalMs));
-  // A Node.js timer may fire slightly early. Do not schedule it for the same multiple a second time.
+  // A Node.js timer may fire slightly before the multiple that it was set for. If the next multiple is that close, skip
+  // to the one after it, so that the timer does not fire twice.
   return leftMs > EARLY_MS ? leftMs : leftMs + intervalMs;
 }
 

@@ -2,8 +2,8 @@
 import { setFlagsFromString } from 'node:v8';
 
 /**
- * How much a heap may grow beyond its live objects before it is collected. By default V8 allows up to 300%. It shrinks
- * an idle heap only from the event loop, and the engine thread never returns to its event loop.
+ * How much a heap may grow beyond its live objects before V8 collects garbage. The default is up to 300%. V8 also
+ * shrinks an idle heap, but only from the event loop, and the engine thread never returns to its event loop.
  */
 const HEAP_GROWTH_PERCENT = 25;
 

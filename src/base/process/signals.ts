@@ -1,6 +1,6 @@
 /**
- * The SIGTERM and SIGINT signals that the process has received. Once they are handled, SIGHUP no longer terminates the
- * process either.
+ * The SIGTERM and SIGINT signals that the process has received. After `takeSignals` has installed its listeners, SIGHUP
+ * does not terminate the process either.
  */
 
 export interface Signals {
@@ -27,8 +27,8 @@ export function takeSignals(): Signals {
     } else if (kept.length < KEPT_MAX) kept.push(signal);
   };
   process.on('SIGTERM', take).on('SIGINT', take);
-  // SIGHUP requests a reload (run/reload.ts), and must not kill the process before the reload handler is installed.
-  // Ignoring an early SIGHUP is safe, because a changed file is detected later anyway.
+  // SIGHUP requests a configuration reload (run/reload.ts). It must not kill the process before the reload handler is
+  // installed. Ignoring an early SIGHUP is safe, because the process later detects a changed configuration file anyway.
   process.on('SIGHUP', () => {});
   return {
     next() {

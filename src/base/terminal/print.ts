@@ -8,7 +8,10 @@ export function print(blocks: readonly Block[], out: Terminal = process.stdout):
   if (blocks.length > 0) out.write(`${render(blocks, styleOf(out))}\n`);
 }
 
-/** Repeats `headline` at the end of a report that is so long that its findings scroll off the screen. */
+/**
+ * The findings at the top of a long report scroll off the screen. For such a report, this repeats `headline` at the
+ * end.
+ */
 export function withReminder(report: string, headline: Text, out: Terminal): string {
   const { rows = 0 } = out;
   const scrolls = rows > 0 && report.split('\n').length >= rows;

@@ -1,6 +1,6 @@
 /**
- * Lays out tables to fit the terminal, without truncating cells. In a pipe the width is 80 columns, because with
- * `kubectl exec` a person reads the piped output.
+ * Lays out tables to fit the terminal, without truncating cells. Output to a pipe is laid out for 80 columns, because
+ * `kubectl exec` uses a pipe even when a person is reading.
  */
 import { type Block, paragraph } from './layout.ts';
 import { widthOr80 } from './style.ts';

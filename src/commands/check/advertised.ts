@@ -32,9 +32,9 @@ interface Advertiser {
 
 /**
  * Evaluates the members that advertise an address other than their pod's. Such an address may still reach the pod
- * through NAT. It therefore counts as wrong only if no other host can dial it, if another member also advertises it, or
- * if the member lists only itself. `listed` holds the ring's members that are not known to be foreign. `podCount` is
- * the number of the ring's pods that may gossip.
+ * through NAT. The address therefore counts as wrong only if no other host can dial it, if another member also
+ * advertises it, or if the member lists only itself. `listed` holds the ring's members, except those known to belong to
+ * another ring. `podCount` is the number of pods in the ring that might be gossiping.
  */
 export function judgeAdvertised(
   readers: readonly Reader[],

@@ -41,12 +41,15 @@ import { checkRings, type RingCheck } from './verdict.ts';
 export const PAGES_MAX_MS = 45_000;
 
 /**
- * Reading the hash rings may use the rest of PAGES_MAX_MS plus `moreMs`. Concurrency (`lanes`) is low, because a hash
- * ring can take several megabytes.
+ * The limits for reading hash rings. This step gets whatever time is left of PAGES_MAX_MS, plus `moreMs`. Concurrency
+ * (`lanes`) is low, because one hash ring can be several megabytes in size.
  */
 const HASH_RINGS = { moreMs: 10_000, lanes: 8 } as const;
 
-/** The time limit for searching all pods. The search runs concurrently with the other steps. */
+/**
+ * The time limit for searching all pods for members that no selector matches. The search runs concurrently with the
+ * other steps of the check.
+ */
 const SEARCH_MAX_MS = 15_000;
 
 const SEARCH_FAILED = 'The search for members that no selector matches failed, so some may have been missed.';
@@ -73,7 +76,10 @@ export interface CheckReport {
   readonly rings: readonly RingCheck[];
   /** Messages about pods that look like members but could not be checked. They make the overall result unknown. */
   readonly unchecked: readonly string[];
-  /** Messages about pods with a gossip port that belongs to no checked ring. Some may also be in `unchecked`. */
+  /**
+   * Messages about pods that have a gossip port but belong to none of the checked rings. Some of these pods may also
+   * appear in `unchecked`.
+   */
   readonly strays: readonly string[];
   /** Messages about resources that could not be listed from the API server. */
   readonly unread: readonly string[];
@@ -112,8 +118,8 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
     ? await optional('ClusterRoleBindings (they reveal deleted gateways)', listAll(api, [INSTALLATIONS]))
     : [];
   const installation = installations?.[0];
-  // Apps that may not gossip at all are not read, and are only listed as unchecked pods with a gossip port (strays.ts).
-  // Otherwise they would make the result permanently unknown.
+  // Some known apps can run without gossip. Reading their pods could make the result permanently unknown, so the check
+  // skips them. It only lists them as unchecked pods with a gossip port (strays.ts).
   const readable = gateway.selector === undefined ? pods.filter((pod) => !knownAppOf(pod)?.mayNotGossip) : pods;
   const watched = withNamespaces(readable, namespaces);
   const survey = surveyPods(watched, gateway);
@@ -164,8 +170,8 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
 
   const otherPods = await lookUpOtherPods(api, { rings, readings, hashRings }, gateway.namespaces);
   const isInstalled = gateways !== undefined && gateways.length > 0;
-  // A GossipRing outlives its gateways, so its status may be stale. If the gateways cannot be listed, assume that it is
-  // current, so that no reported problem is ignored.
+  // A GossipRing outlives the gateways, so its status may be stale. If the check cannot list the gateways, it assumes
+  // that the status is current, so that it ignores no reported problem.
   const mayBeCurrent = gateways?.some(({ ready }) => ready) ?? true;
   return {
     rings: checkRings({ ...facts, rings, otherPods, statuses: mayBeCurrent ? statuses : [] }),
@@ -174,14 +180,15 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
     unread: unread.sort(),
     gateway: judgeFit({ rings: selected, nodes, namespaces, isInstalled, target, chart }),
     pendingGateways: pendingGateways(gateways ?? []),
-    // The removal deletes the rules of every installation, so it is not offered while any gateway runs.
+    // The removal procedure deletes the nftables rules of every Ringfence installation. The check therefore offers it
+    // only when no gateway is running.
     removal: hasNoGateway && gone.size > 0 ? removalOf(installation, nodes ?? [], kubectl) : null,
   };
 }
 
 /**
- * Returns the stage of each ring whose pods all have a fence. A GossipRing outlives its gateways, so its stage is used
- * only while every member's node has a ready gateway.
+ * Returns the stage of each ring in which every pod has a fence. The stage comes from the GossipRing, which outlives
+ * the gateways and can be stale. It therefore counts only while every member's node has a ready gateway.
  */
 function stagesOf(
   rings: readonly RingSurvey[],

@@ -19,11 +19,14 @@ export interface Facts {
   readonly readings: ReadonlyMap<string, Reading>;
   /** The pods outside all rings that `lookUpOtherPods` found. */
   readonly otherPods: readonly Pod[];
-  /** The lowest stage of each ring whose pods are all fenced by gateways, keyed by ring name. */
+  /**
+   * Each ring's lowest stage, keyed by ring name. A ring has an entry only if gateways run a fence for every one of its
+   * pods.
+   */
   readonly stages: ReadonlyMap<string, Stage>;
   /** The findings of gone-gateways.ts, keyed by ring name. */
   readonly gone: ReadonlyMap<string, CheckFinding>;
-  /** The statuses of the GossipRings, unless they are known to be stale because no gateway is ready. */
+  /** The statuses of the GossipRings. They are left out if no gateway is ready, because they are then stale. */
   readonly statuses?: readonly RingStatus[];
   /** Keyed by ring name. */
   readonly hashRings: ReadonlyMap<string, HashRings>;

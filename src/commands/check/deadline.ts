@@ -8,7 +8,10 @@ import { setMaxListeners } from 'node:events';
 import type { Clock } from '../../base/process/clock.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 
-/** Runs `work` with a signal that is aborted after `maxMs`, or when `outer` is. Its reason is an ApiError. */
+/**
+ * Runs `work` with an abort signal. The signal is aborted after `maxMs`, or when `outer` is aborted. The abort reason
+ * is an ApiError.
+ */
 export async function withDeadline<T>(
   clock: Clock,
   maxMs: number,
@@ -16,7 +19,8 @@ export async function withDeadline<T>(
   outer?: AbortSignal,
 ): Promise<T> {
   const deadline = new AbortController();
-  // Every pending request adds a listener. The callers limit the number of requests.
+  // Every pending request adds a listener to the signal. The callers already limit the number of requests, so turn off
+  // Node.js's listener limit.
   setMaxListeners(0, deadline.signal);
   const follow = () => deadline.abort(outer?.reason);
   if (outer?.aborted) follow();

@@ -18,8 +18,8 @@ export function isPeerAt({ pod, port: gossipPort }: Peer, { address, port }: End
 }
 
 /**
- * Unlike `isPeerAt`, this also matches any port on a `hostNetwork` pod's node, because such a pod need not declare its
- * ports.
+ * Whether the endpoint might reach the peer. A `hostNetwork` pod need not declare its ports. Unlike `isPeerAt`, this
+ * function therefore matches such a pod on any port of its node's address.
  */
 export function mayPeerBeAt(peer: Peer, endpoint: Endpoint): boolean {
   return peer.pod.addresses.includes(endpoint.address) || isPeerAt(peer, endpoint);

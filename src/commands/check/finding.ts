@@ -21,7 +21,10 @@ export const VERDICTS = [
 export type Verdict = (typeof VERDICTS)[number];
 
 export interface CheckFinding {
-  /** A FindingCode, unless it comes from a GossipRing that a newer release has written. */
+  /**
+   * Normally a FindingCode. The code can be any string if it comes from a GossipRing written by a newer Ringfence
+   * release.
+   */
   readonly code: string;
   readonly kind: Exclude<Verdict, 'no_gossip' | 'well'>;
   readonly text: string;
@@ -34,8 +37,8 @@ export function findingOf(code: FindingCode, text: string): CheckFinding {
 }
 
 /**
- * Returns the verdict for a finding code: the verdict with the same name, or the one that a fence gives for the code.
- * Any other code results in `unknown`.
+ * Returns the verdict for a finding code. If a verdict has the same name as the code, that verdict applies. So does the
+ * verdict that a fence assigns to the code. Any other code results in `unknown`.
  */
 export function kindOf(code: string): CheckFinding['kind'] {
   const kinds = VERDICTS.filter((kind) => kind !== 'no_gossip' && kind !== 'well');

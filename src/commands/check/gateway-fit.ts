@@ -47,7 +47,7 @@ export interface FitFacts {
 
 const NAMESPACE = 'ringfence';
 
-/** The text that follows the name of a supported platform, for each level of evidence. */
+/** How each level of evidence is worded in a message. The wording follows the name of a supported platform. */
 const CONFIDENCE: Readonly<Record<Evidence, string>> = {
   run: 'is covered by the tests',
   'run on a kernel with the same modules missing':

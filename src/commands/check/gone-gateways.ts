@@ -1,7 +1,8 @@
 /**
- * Finds rings whose gateways are gone but have left their kernel rules behind. The rules are not visible from outside.
- * However, `helm uninstall` removes the rules, clears the status of the GossipRings, and deletes the chart's
- * ClusterRoleBinding. A remaining status or binding therefore indicates remaining rules. No I/O.
+ * Finds rings that have lost their gateways but still have the gateways' nftables rules. The check cannot see these
+ * rules, so it infers them. `helm uninstall` removes the rules, clears the status of the GossipRings, and deletes the
+ * chart's ClusterRoleBinding. If a status or the binding remains, the rules are therefore assumed to remain too. No
+ * I/O.
  */
 import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
@@ -26,8 +27,8 @@ const WITHOUT_OBJECT: CheckFinding = findingOf(
 );
 
 /**
- * Returns the findings by ring name. This includes rings known only from their GossipRing, which happens if the
- * gateways used a different selector than the check.
+ * Returns the findings, keyed by ring name. If the gateways used a different selector than the check does, the check
+ * may know a ring only from its GossipRing. The result includes such rings.
  */
 export function findGoneGateways({
   rings,

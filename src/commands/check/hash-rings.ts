@@ -1,6 +1,6 @@
 /**
- * Reads the hash rings and partition rings of a ring of dskit members. Gossip replicates them to every member, so
- * querying one member is enough.
+ * Reads dskit's hash rings and partition rings from the members of one memberlist cluster. Gossip replicates this data
+ * to every member, so querying one member is enough.
  */
 
 import { groups } from '../../base/process/group-by.ts';
@@ -26,7 +26,8 @@ const LIMITS: PageLimits = { maxMs: 5_000, maxBytes: ANSWER_MAX_BYTES };
 /** The maximum number of keys to read. The apps have up to ten hash rings. */
 const KEYS_MAX = 32;
 /**
- * How many members to try for the hash rings, and how many components to try for the page that can forget an instance.
+ * `members` is how many members the check asks for the hash rings. `components` is how many app components it searches
+ * for the HTTP page on which an instance can be forgotten.
  */
 const TRIED_MAX = { members: 2, components: 16 } as const;
 
@@ -138,7 +139,7 @@ async function readValues<Value>(
 function likelyServersFirst(all: readonly ReadMember[], instances: readonly Instance[]): readonly ReadMember[] {
   const ids = new Set(instances.map(({ id }) => id));
   const isInstance = ({ pod }: ReadMember) => Number(ids.has(pod.name));
-  // Grafana's jsonnet puts the component into the label `name`, followed by the zone.
+  // Grafana's jsonnet sets the pod label `name` to the component's name followed by the zone.
   const componentOf = ({ pod: { labels } }: ReadMember) =>
     (labels[COMPONENT_LABEL] ?? labels['name'] ?? '').replace(/-zone-\w+$/, '');
   return groups(
@@ -148,9 +149,9 @@ function likelyServersFirst(all: readonly ReadMember[], instances: readonly Inst
 }
 
 /**
- * Finds the page of a hash ring. Only some components serve it, and it shows the key that they currently use, so a page
- * matches only if it lists the instance `id`. Returns `none` if no component has such a page, and undefined if some did
- * not respond.
+ * Finds the HTTP page of a hash ring. Only some components serve such a page, and each shows the hash ring that it
+ * currently uses, which may be stored under another key. A page therefore matches only if it lists the instance `id`.
+ * Returns `none` if no component has a matching page, and undefined if some components did not respond.
  */
 async function findPage(
   client: PodClient,

@@ -21,7 +21,10 @@ export interface AddressFacts {
   readonly nowS: number;
 }
 
-/** `instances` belong to one hash ring. Dead instances are ignored, because they need to be forgotten instead. */
+/**
+ * All of `instances` must belong to one hash ring. Dead instances are ignored, because the fix for them is to forget
+ * them, not to correct their address.
+ */
 export function wronglyAddressed(instances: readonly Instance[], facts: AddressFacts): readonly Instance[] {
   const { members, peers, nowS } = facts;
   // A single-instance app can reach itself at any of its addresses.
@@ -37,7 +40,8 @@ export function wronglyAddressed(instances: readonly Instance[], facts: AddressF
   const isWrong = (sharers: readonly [Instance, ...Instance[]]): boolean => {
     const [first] = sharers;
     const isShared = sharers.length > 1;
-    // A new pod can reuse the address of a pod whose instance still looks alive. This is not a configuration error.
+    // An instance can still look alive after its pod is gone, and a new pod can reuse that pod's address. Two instances
+    // then share an address, but this is not a configuration error.
     if (peers.candidatesAt(first).length > 0) return isShared && sharers.some(runsInAnotherPod);
     return isShared || isHostLocal(first.address) || first.address === 'localhost';
   };

@@ -35,7 +35,10 @@ export interface HashRing extends ListedHashRing {
    * neither a member nor a pod.
    */
   readonly page: RingPage | undefined;
-  /** Whether no instance has a recent heartbeat, and no component shows the key on a page. */
+  /**
+   * Whether the hash ring is unused: none of its instances has a recent heartbeat, and no component shows it on an HTTP
+   * page.
+   */
   readonly isUnused: boolean;
 }
 
@@ -54,8 +57,9 @@ export interface InstanceFacts extends HashRings, AddressFacts {
   /** The ring's pods, including those that are not running. */
   readonly pods: readonly Pod[];
   /**
-   * Whether members are cut off, split or foreign. Forgetting instances is then unsafe or useless: a cut-off instance
-   * also looks dead, and a foreign member would restore its instance.
+   * Whether the ring is split, or has members that are cut off or belong to another ring. Forgetting instances is then
+   * unsafe or useless. The instance of a cut-off member looks dead although it is alive, and another ring's member
+   * would register its instance again.
    */
   readonly areMembersWrong: boolean;
   /** Returns the other ring or pod that the instance is known to belong to (owners.ts). */
@@ -131,7 +135,7 @@ export function judgeInstances(facts: InstanceFacts): InstanceVerdict {
       if (own.has(instance)) memberless.push(place(instance));
     }
   }
-  // A wrong address explains why no member was found for an instance.
+  // An instance with a wrong address is not an orphan. The wrong address already explains why no member matches it.
   const misaddressedIds = new Set(misaddressed.map(({ id }) => id));
   const orphans = memberless.filter(({ id }) => !misaddressedIds.has(id));
   // An instance that is dead in one hash ring is dead in all of them.
@@ -206,7 +210,8 @@ function deadFinding(dead: readonly Placed[], facts: InstanceFacts): CheckFindin
 
 /** Adds the commands that make the app forget the instances. */
 function withForgetting(finding: CheckFinding, instances: readonly Placed[], { kubectl }: InstanceFacts): CheckFinding {
-  // Group the entries by instance, so that COMMANDS_MAX does not leave every instance only partly forgotten.
+  // Only the first COMMANDS_MAX commands are shown. Keep each instance's entries together, so that those commands
+  // forget some instances completely rather than all instances partly.
   const entries = groups(instances, ({ id }) => id).flat();
   const all = entries.flatMap(({ id, ring: { page } }) => (page === undefined ? [] : forgetCommand(page, id, kubectl)));
   const commands = [...new Set(all)].slice(0, COMMANDS_MAX);

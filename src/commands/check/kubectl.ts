@@ -29,8 +29,8 @@ export interface Connection {
 export async function connect(target: Target): Promise<Connection> {
   const flags = flagsFor('kubectl', target);
   await needKubeconfig(target);
-  // Make a direct request first, so that kubectl explains a bad kubeconfig or a failed login. Its proxy would only
-  // return 500.
+  // If the kubeconfig is bad or the login fails, `kubectl proxy` only returns 500. Run an ordinary kubectl command
+  // first, because that prints an explanation.
   await firstOutput(spawnKubectl([...flags, 'api-versions'], 'inherit'), 'reach the cluster');
   const context =
     target.context ??
@@ -51,11 +51,12 @@ export async function connect(target: Target): Promise<Connection> {
 }
 
 /**
- * Fails early if there is no kubeconfig, because kubectl would try localhost:8080 and log five lines of errors. In a
- * pod, no kubeconfig is needed.
+ * Fails early if there is no kubeconfig. Otherwise kubectl would try localhost:8080 and log five lines of errors.
+ * Inside a pod, kubectl needs no kubeconfig.
  */
 async function needKubeconfig({ kubeconfig }: Target): Promise<void> {
-  // kubectl writes each part of the template separately, so the first output is ":" only if there are no clusters.
+  // kubectl writes each part of the JSONPath template separately. Its first chunk of output is therefore ":" only if
+  // the kubeconfig has no clusters.
   const names = ['config', 'view', '--output=jsonpath={.clusters[*].name}:'];
   const listed = await firstOutput(
     spawnKubectl([...flagsFor('kubectl', { kubeconfig }), ...names], 'pipe'),

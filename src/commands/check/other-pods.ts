@@ -1,4 +1,7 @@
-/** Looks up the pods behind members and instances that match no pod of any checked ring. */
+/**
+ * Some listed members and hash ring instances match no pod in any checked ring. This module asks the API server which
+ * pods they belong to.
+ */
 
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
 import { type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
@@ -13,7 +16,10 @@ const LOOKUPS_MAX = 50;
 
 type Listings = Pick<Facts, 'rings' | 'readings' | 'hashRings'>;
 
-/** Searches all namespaces, or only `namespaces` if the user lacks that permission. Failed look-ups are ignored. */
+/**
+ * Searches all namespaces. If the user lacks the RBAC permission to list pods cluster-wide, searches only `namespaces`.
+ * Failed look-ups are ignored.
+ */
 export async function lookUpOtherPods(
   api: KubernetesApi,
   listings: Listings,

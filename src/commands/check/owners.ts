@@ -1,4 +1,7 @@
-/** Decides whether a member or a hash ring instance belongs to a ring and, if not, tries to prove its owner. No I/O. */
+/**
+ * Decides whether a member or a hash ring instance belongs to a given ring. If it does not, tries to prove which other
+ * ring or pod it belongs to. No I/O.
+ */
 
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
@@ -14,9 +17,9 @@ export function isOwn(member: ListedMember, ring: CheckedRing): boolean {
 }
 
 /**
- * Returns the other ring or pod that a listed member is proven to belong to. The address alone proves nothing, because
- * it may have been reused after a member of this ring died. The pod at that address must therefore list the same
- * member, or have the member's name.
+ * Returns the other ring or pod that a listed member is proven to belong to. The member's address alone proves nothing,
+ * because another pod may have reused it after a member of this ring died. As proof, the pod at that address must list
+ * the same member, or have the member's name.
  */
 export function ownerOfMember(member: ListedMember, ring: CheckedRing, cluster: Cluster): string | undefined {
   if (isOwn(member, ring)) return undefined;

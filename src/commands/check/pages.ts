@@ -44,7 +44,10 @@ export interface StoreIndex {
   /** The keys that may hold a hash ring. */
   readonly keys: readonly string[];
   readonly partitionKeys: readonly string[];
-  /** One sample key for each other codec, because Mimir's HA tracker alone can have thousands of keys. */
+  /**
+   * One sample key for each of the remaining codecs. The index does not keep them all, because Mimir's HA tracker alone
+   * can have thousands of keys.
+   */
   readonly otherKeys: readonly { readonly key: string; readonly codec: string }[];
   /** The app's time, in Unix seconds. */
   readonly nowS: number;
@@ -67,7 +70,8 @@ export function readDskitMembers(text: string): MemberList | 'off' | undefined {
   if (members === undefined || Store === undefined) return members && { members };
   const entries = Object.entries(fieldsOf(Store)).flatMap(([key, value]) => {
     const { CodecID: codec, Deleted: isDeleted } = fieldsOf(value);
-    // Cortex reports no codec, and also stores a key for each pair of Prometheus replicas.
+    // Cortex does not report a key's codec. Its HA tracker stores a key for each pair of Prometheus replicas, and those
+    // keys are not hash rings, so skip them by name.
     if (isDeleted === true || (codec === undefined && key.includes('ha-tracker/'))) return [];
     return { key, codec: codec === undefined ? RING_CODEC : textOf(codec) };
   });
@@ -88,11 +92,11 @@ export function readDskitMembers(text: string): MemberList | 'off' | undefined {
  */
 export function readHashRing(text: string): readonly Instance[] | undefined {
   const value = parseJson(text);
-  // Releases that cannot show a single key return their member list instead.
+  // Some dskit versions cannot show a single key, and return the member list instead.
   if (typeof value !== 'object' || 'SortedMembers' in fieldsOf(value)) return undefined;
   const instances: Instance[] = [];
   for (const [id, instance] of Object.entries(fieldsOf(fieldsOf(value)['ingesters']))) {
-    // Go omits zero-valued fields. The state is a name or a number, depending on the release.
+    // Go omits zero-valued fields. The state is a name or a number, depending on the dskit version.
     const { addr = '', timestamp = 0, state: written = 0 } = fieldsOf(instance);
     if (typeof addr !== 'string' || typeof timestamp !== 'number') return undefined;
     const state = typeof written === 'number' ? INSTANCE_STATES[written] : written;
@@ -192,12 +196,16 @@ export function readDskitLabel(text: string): LabelSettings | undefined {
   }
 }
 
-/** Reads the label from an Alertmanager's pod manifest, because it is a flag that no status page shows. */
+/**
+ * Reads the cluster label from an Alertmanager's pod manifest. The label is set by a command-line flag, and no status
+ * page shows it.
+ */
 export function readAlertmanagerLabel(text: string): LabelSettings | undefined {
   const words = listOf(fieldsOf(fieldsOf(parseJson(text))['spec'])['containers'])
     .map(fieldsOf)
     .flatMap(({ command, args }) => [...listOf(command), ...listOf(args)].map(textOf));
-  // Without any --cluster flag, the pod may start Alertmanager from a script that sets the label.
+  // If the manifest has no --cluster flag at all, the pod may start Alertmanager from a script. That script could set a
+  // cluster label, so the label is unknown.
   if (!words.some((word) => word.startsWith('--cluster.'))) return undefined;
   const flag = '--cluster.label';
   const at = words.findLastIndex((word) => word === flag || word.startsWith(`${flag}=`));

@@ -34,7 +34,8 @@ export function partitionVerdict(
     pods: facts.pods,
     nowS: facts.nowS,
   });
-  // If a partition's owner is cut off, or in the other half of a split ring, it looks dead although it is alive.
+  // A partition's owner looks dead if it is cut off, or is in the other half of a split ring. In those cases, do not
+  // report unowned partitions.
   const unowned = areMembersWrong ? [] : problems.unowned;
   const failing = unowned.filter(({ failsQueries }) => failsQueries);
   const inactive = unowned.filter(({ failsQueries }) => !failsQueries);
@@ -72,7 +73,7 @@ function unownedText(partitions: Unowned): string {
     : `Partitions ${ids} ${where} have no live owner`;
 }
 
-/** This finding has no command, because no request to the app fixes the queries. */
+/** This finding offers no command, because no request to the app would fix the failing queries. */
 function unownedFinding(partitions: Unowned): CheckFinding {
   const pods = partitions.flatMap(({ pod }) => pod ?? []);
   const podless = partitions.filter(({ pod }) => pod === undefined);

@@ -5,8 +5,8 @@ import { qualifiedName } from '../../modes/gateway/survey.ts';
 import type { Reader } from './cluster.ts';
 
 /**
- * Whether `reader` lists `other` under its current member name. A restarted pod has a new name, and an entry with its
- * previous name does not count.
+ * Whether `reader` lists `other` under the member name that `other` has now. A pod gets a new member name when it
+ * restarts, and an entry with the previous name does not count.
  */
 export function lists(reader: Reader, other: Reader): boolean {
   for (const self of other.selves.keys()) if (reader.members.has(self)) return true;
@@ -15,7 +15,7 @@ export function lists(reader: Reader, other: Reader): boolean {
 
 /** Groups the pods' names so that no pod lists a pod of another group. Each name appears in only one group. */
 export function partsOf(readers: readonly Reader[]): readonly (readonly string[])[] {
-  // A ring can span namespaces whose pods have the same names.
+  // A ring can span several namespaces, so two of its pods can have the same name.
   const byName = groupBy(readers, ({ pod }) => pod.name);
   const uniqueName = ({ pod }: Reader): string =>
     byName.get(pod.name)?.some((other) => other.pod.uid !== pod.uid) ? qualifiedName(pod) : pod.name;

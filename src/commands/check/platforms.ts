@@ -41,7 +41,10 @@ export type Evidence = 'run' | 'run on a kernel with the same modules missing' |
 
 type Support =
   | { readonly works: 'yes'; readonly evidence: Evidence }
-  /** `because` completes a sentence about the platform. `as its host`: the platform has no kernel of its own. */
+  /**
+   * `because` completes a sentence about the platform. The value `as its host` means that the platform has no kernel of
+   * its own, so support depends on the host.
+   */
   | { readonly works: 'no' | 'unknown' | 'as its host'; readonly because: string; readonly evidence?: Evidence };
 
 export type Platform = Support & {
@@ -78,8 +81,9 @@ const ANY_OTHER: Platform = {
 };
 
 /**
- * The first row that matches applies. With kind, k3d and minikube, `osImage` describes the node's container and not its
- * kernel, so a row matches `kernelVersion` wherever that identifies the kernel's vendor.
+ * The first matching row applies. With kind, k3d and minikube, `osImage` describes the node's container and says
+ * nothing about the kernel. Rows therefore match on `kernelVersion` wherever the version string identifies the kernel's
+ * vendor.
  */
 export const PLATFORMS: readonly Platform[] = [
   {

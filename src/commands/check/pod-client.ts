@@ -6,8 +6,8 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { PortForwarder, Tunnel } from './port-forward.ts';
 
 /**
- * Limits on port-forwards, each of which is a kubectl process. A namespace is skipped after `failures` failed starts
- * without any successful one.
+ * Limits on port-forwards. Each port-forward is a kubectl process. If `failures` port-forwards in a namespace fail to
+ * start and none has succeeded, the check tries no more in that namespace.
  */
 export const FORWARDS_MAX = { open: 8, total: 1_000, failures: 8 } as const;
 
@@ -24,7 +24,7 @@ export interface PodServer {
 /** The text of a page, or the error that prevented reading it. */
 export type Page = string | ApiError;
 
-/** Neither route reached the app. */
+/** Neither the API server's proxy nor a port-forward reached the app. */
 export class UnreachableError extends ApiError {
   readonly isProxyForbidden: boolean;
   constructor(ofProxy: ApiError | undefined, ofForward: ApiError | undefined) {
@@ -67,8 +67,9 @@ export class PodClient {
   }
 
   /**
-   * Runs `work` with a session to one port of a pod. The session's requests must be sequential, and they share one
-   * port-forward. `work` must not open another session, because it could deadlock waiting for its own slot.
+   * Runs `work` with a session to one port of a pod. The session's requests share one port-forward, and must be
+   * sequential. Only a limited number of port-forwards can be open. `work` must therefore not open a second session,
+   * which could wait forever for the first one's slot.
    */
   async visit<T>(pod: Pod, port: number, deadline: AbortSignal, work: (session: PodSession) => Promise<T>): Promise<T> {
     const key = `${pod.namespace}:${port}`;
@@ -89,7 +90,8 @@ export class PodClient {
       tunnel = undefined;
     };
     const findRoute = async (path: string, limits: PageLimits): Promise<Page> => {
-      // A blocked proxy may cost a timeout for each pod, so try it last if only port-forwards have worked so far.
+      // If the API server's proxy is blocked, trying it can cost a timeout for each pod. Try the proxy last if only
+      // port-forwards have worked so far.
       const isBlocked = working.has('port-forward') && !working.has('proxy');
       const routes: readonly Route[] = isBlocked ? ['port-forward', 'proxy'] : ['proxy', 'port-forward'];
       const errors = new Map<Route, ApiError>();

@@ -28,7 +28,9 @@ export interface Tunnel {
 }
 
 export interface PortForwarder {
-  /** Rejects with an ApiError whose message omits the pod's name, so that pods with the same error can be grouped. */
+  /**
+   * Rejects with an ApiError. The error message omits the pod's name, so that pods with the same error can be grouped.
+   */
   open(pod: Pod, port: number, deadline: AbortSignal): Promise<Tunnel>;
 }
 
@@ -138,9 +140,10 @@ async function fetchPage({ localPort, path, isTls, maxBytes, signal }: PageReque
     agent: false,
     headers: { accept: 'application/json' },
   };
-  // The API server's proxy does not verify a pod's certificate either. No credentials are sent.
+  // Skip certificate verification, as the API server's proxy also does for pods. The request carries no credentials.
   const request = isTls ? httpsGet({ ...options, rejectUnauthorized: false }) : httpGet(options);
-  // An error after the headers also aborts the body, and is reported there.
+  // Ignore errors on the request. An error that occurs after the headers also aborts the response body, and the code
+  // that reads the body reports it.
   request.on('error', () => {});
   try {
     const [response] = (await once(request, 'response')) as [IncomingMessage];

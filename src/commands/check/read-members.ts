@@ -12,7 +12,10 @@ import type { StrayApp } from './strays.ts';
 /** How many pods are queried concurrently. */
 const LANES = 50;
 
-/** How many pods of a stray app (see strays.ts) are tried before concluding that it has no known status page. */
+/**
+ * A stray app appears to gossip but is in no selected ring (strays.ts). The check tries this many of its pods before
+ * concluding that the app has no known status page.
+ */
 const STRAY_SAMPLE = 2;
 
 const DSKIT_PORT = 7946;
@@ -22,8 +25,9 @@ type Task = Peer & { readonly role: Role };
 const isRunning = ({ pod }: Peer): boolean => pod.running && !pod.leaving;
 
 /**
- * Returns which of a pod's gossip ports dskit's page is assumed to describe: dskit's default port, or else one that is
- * not Alertmanager's.
+ * A pod can have several gossip ports, but dskit's status page describes only one. Returns the port that the check
+ * assumes it describes: dskit's default port if the pod has it, and otherwise the first port that is not
+ * Alertmanager's.
  */
 function mainPort(ports: readonly number[]): number | undefined {
   return ports.includes(DSKIT_PORT) ? DSKIT_PORT : ports.find((port) => port !== ALERTMANAGER_PORTS.gossip);

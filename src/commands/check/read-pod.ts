@@ -22,8 +22,8 @@ import type { Peer } from './rings.ts';
 export type AppName = 'dskit' | 'alertmanager' | 'cortex_alertmanager';
 
 /**
- * `sibling`: the pod is in the members' release, but might not be a member. `second_port`: the pod is also a member of
- * another ring, on another port.
+ * Why a pod is queried. `sibling`: the pod is in the same release as the members, but might not be a member itself.
+ * `second_port`: the pod gossips on this port in addition to its main gossip port, which belongs to another ring.
  */
 export type Role = 'member' | 'sibling' | 'second_port';
 
@@ -31,7 +31,10 @@ export interface ReadPod extends MemberList {
   readonly kind: 'read';
   readonly app: AppName;
   readonly httpPort: number;
-  /** The members that represent this pod. There is at least one, and there can be more after a restart. */
+  /**
+   * The entries in the member list that represent this pod. There is at least one, and there can be more after a
+   * restart.
+   */
   readonly selves: readonly ListedMember[];
   readonly settings: LabelSettings | undefined;
 }
@@ -64,7 +67,10 @@ const PAGE_LIMITS: PageLimits = { maxMs: 5_000, maxBytes: 4 * 1024 * 1024 };
  */
 const HTTP_PORT_NAMES = ['http-metrics', 'prom-metrics', 'http', 'http2', 'web', 'http-web', 'metrics'];
 const PORTS_MAX = 3;
-/** Alertmanager's default ports. Kafka uses the same two, so they apply only to pods that are known to be members. */
+/**
+ * Alertmanager's default ports. Kafka uses the same two ports, so the check takes them for Alertmanager's only on pods
+ * that are known to be members.
+ */
 export const ALERTMANAGER_PORTS = { http: 9093, gossip: 9094 } as const;
 
 interface App {
@@ -114,7 +120,7 @@ const CORTEX_ALERTMANAGER: App = {
   name: 'cortex_alertmanager',
   membersPath: '/multitenant_alertmanager/status',
   readMembers: readCortexAlertmanagerMembers,
-  // Cortex has no setting for this ring's label.
+  // Cortex has no setting for the cluster label of its Alertmanager's ring.
   readLabel: async () => ({ label: '', isVerified: true }),
 };
 
@@ -175,7 +181,8 @@ async function readPort(app: App, session: PodSession, asking: Asking): Promise<
   const { port } = session.server();
   const list = page instanceof ApiError ? undefined : app.readMembers(page);
   if (list === 'off') return { kind: 'off' };
-  // A reverse proxy, such as Loki's gateway, serves another pod's page. The list must therefore contain this pod.
+  // A reverse proxy, such as Loki's gateway, serves another pod's page. Accept a member list only if it contains the
+  // queried pod.
   const selves = list === undefined ? [] : selvesIn(list, asking.peer);
   if (list !== undefined && selves.length > 0) {
     const settings = await app.readLabel(session, asking);
@@ -191,8 +198,9 @@ async function readPort(app: App, session: PodSession, asking: Asking): Promise<
 }
 
 /**
- * Finds the pod's own entries in its member list, because dskit's page does not identify the member that served it. A
- * pod that advertises another address can still be found by name, because by default a member is named after its pod.
+ * Finds the pod's own entries in its member list. dskit's page does not say which member served it, so this first looks
+ * for the pod's address. If the pod advertises another address, it can still be found by name, because by default a
+ * member is named after its pod.
  */
 function selvesIn({ members, ownName }: MemberList, peer: Peer): readonly ListedMember[] {
   const byEndpoint = members.filter((member) => isPeerAt(peer, member));

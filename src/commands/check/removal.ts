@@ -12,8 +12,8 @@ import { type Node, whyUnfit } from './gateway-fit.ts';
 import { someOf } from './some-of.ts';
 
 /**
- * What the chart records on its ClusterRoleBinding, which survives the deletion of the namespace. Older charts provide
- * only the namespace.
+ * The installation details that the chart records on its ClusterRoleBinding. The binding remains even if the gateways'
+ * namespace is deleted. Older versions of the chart record only the namespace.
  */
 export interface Installation {
   readonly uid: string;
@@ -33,8 +33,8 @@ export interface Removal {
 const BINDINGS = `${APP_NAME_LABEL}=ringfence`;
 
 /**
- * The removal runs the image with a gateway's privileges. The image is therefore read from an object that only an
- * administrator can write, and never from a pod.
+ * The removal pods run a container image with a gateway's privileges. The image name is therefore read from the
+ * ClusterRoleBinding, which only an administrator can write, and never from a pod.
  */
 export const INSTALLATIONS: Collection<Installation> = {
   path: '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings',
@@ -42,20 +42,27 @@ export const INSTALLATIONS: Collection<Installation> = {
   read: readInstallation,
 };
 
-/** The name of the DaemonSet, and also of its namespace if the gateways' namespace no longer exists. */
+/**
+ * The name of the DaemonSet that removes the rules. If the gateways' namespace no longer exists, the DaemonSet runs in
+ * a namespace with this name too.
+ */
 const NAME = 'ringfence-removal';
 
 /** How long the pods may take to start, and then to remove the rules, in seconds. */
 const STEP_MAX_S = 300;
 
-/** The rules are removed this many seconds in the future, plus twice the time that it took to reach all nodes. */
+/**
+ * The script schedules the removal for the same moment on all nodes. The delay until then is this many seconds, plus
+ * twice the time that the script took to reach all nodes.
+ */
 const MARGIN_S = 10;
 
 /** How many nodes are contacted concurrently. */
 const LANES = 16;
 
 /**
- * Whether the text is safe both in a shell and in quoted YAML. No other text from the cluster is put into the commands.
+ * Whether the text is safe both in a shell and in quoted YAML. Text from the cluster goes into the commands only if it
+ * passes this test.
  */
 const isPlain = (text: string): boolean => /^[\w/][\w.:@/-]*$/.test(text);
 
@@ -74,9 +81,10 @@ function readInstallation(object: unknown): Installation {
 }
 
 /**
- * Builds the removal commands. A ring splits if its rules are removed on only some nodes, and the removal pods start
- * many seconds apart. So the pods first wait. Once all have responded, they all receive the same time at which to
- * remove their node's rules. `kubectl` is the kubectl invocation to use.
+ * Builds the commands that remove the leftover nftables rules. A ring splits if its rules are removed on only some
+ * nodes, and the removal pods start many seconds apart. Each pod therefore waits after it starts. Once all pods have
+ * responded, the script tells them all to remove their node's rules at the same moment. `kubectl` is the kubectl
+ * invocation to use.
  */
 export function removalOf(installation: Installation | undefined, nodes: readonly Node[], kubectl: string): Removal {
   const { namespace = NAME, image, netnsDir, pullSecrets = [] } = installation ?? {};
@@ -133,9 +141,10 @@ END`;
 }
 
 /**
- * Returns the manifest for a here-document, which expands `$image` and `$netns`. The pods have the same privileges as
- * the chart's gateways. They have no priority class, because the chart's may be gone and any other might preempt pods.
- * They request some CPU, because otherwise a busy node would remove its rules late.
+ * Returns the manifest of the removal DaemonSet. The script puts it in a here-document, where the shell expands
+ * `$image` and `$netns`. The pods have the same privileges as the chart's gateways. They have no priority class: the
+ * chart's PriorityClass may have been deleted, and any other class might preempt running pods. They request some CPU,
+ * because otherwise a busy node would remove its rules late.
  */
 function daemonSetOf(pullSecrets: readonly string[], skippedNodes: readonly string[]): string {
   const fields = skippedNodes.map((name) => `{ key: metadata.name, operator: NotIn, values: ["${name}"] }`);

@@ -20,13 +20,14 @@ export function reportedProblems(status: RingStatus): readonly CheckFinding[] {
 }
 
 /**
- * Returns the status's headline finding. It is the only finding if an older release wrote the status, or an older CRD
- * pruned it.
+ * Returns the headline finding of a GossipRing's status. The status has no other findings if an older Ringfence release
+ * wrote it, or if an older CRD made the API server prune the full list.
  */
 function headlineOf({ findings: headline, allFindings }: RingStatus): readonly Reported[] {
   if (headline === undefined) return [];
   const { kind, head, text } = headline;
-  // Fall back to the kind if the code is missing (from an older release) or unknown (from a newer release).
+  // An older Ringfence release writes no finding code, and a newer one may write a code that this release does not
+  // know. In both cases, fall back to the finding's kind.
   const code = rowOf(headline).level === undefined && isBroken(kind) ? kind : headline.code;
   if (code === undefined) return [];
   const listed = allFindings?.find((one) => one.code === code);
@@ -36,7 +37,8 @@ function headlineOf({ findings: headline, allFindings }: RingStatus): readonly R
 
 /**
  * Whether a finding shows that gossip or a hash ring is broken. Problems of the gateways themselves, such as a rejected
- * spec, do not. An unknown code from a newer release might, so it is included.
+ * spec, do not count. An unknown code from a newer Ringfence release does count, because it might describe a broken
+ * ring.
  */
 function isRingProblem({ code, level }: Reported): boolean {
   const row = rowOf({ code });

@@ -16,7 +16,7 @@ export interface CheckedRing {
   readonly members: readonly Peer[];
   /** Other pods of the same release, which count as members only if they gossip. */
   readonly siblings: readonly Peer[];
-  /** Why this may really be several rings. */
+  /** Set if the check suspects that this ring is really several rings. The text gives the reason. */
   readonly doubt: string | undefined;
   /** Set if a gateway would not select the ring's pods. The messages explain why, and what to change. */
   readonly whyUnselected?: readonly string[];

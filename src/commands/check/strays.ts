@@ -22,15 +22,18 @@ export interface StrayApp {
   /**
    * Why the pods are strays:
    *
-   * - `nameless`: they are selected, but their ring's name is unknown.
+   * - `nameless`: a gateway would select them, but cannot determine their ring's name.
    * - `sidecar`: they belong to a known app, and gateways skip them because they have sidecars.
-   * - `second_port`: they are in a ring through another port.
+   * - `second_port`: they are already in a ring through another port.
    * - `unselected`: only their ports suggest that they gossip.
    */
   readonly kind: 'nameless' | 'sidecar' | 'second_port' | 'unselected';
   /** Why a gateway skips the pods, as text to follow "such a pod". */
   readonly why: string;
-  /** Whether the app usually runs without gossip and has no page to confirm it, or its owners have opted out. */
+  /**
+   * True in two cases: the app usually runs without gossip and has no status page that would show whether it gossips,
+   * or the app's owners have opted out.
+   */
   readonly isExempt: boolean;
 }
 
@@ -55,7 +58,7 @@ type Stray = Peer & Pick<StrayApp, 'kind' | 'why' | 'isExempt'>;
 
 const releaseOf = ({ labels }: Pod): string | undefined => labels[RELEASE_LABEL] ?? labels['release'];
 
-/** Builds the name that gateways give the ring of a known app, and appends the port. */
+/** Builds a ring name in the format that gateways use for known apps, and appends the port. */
 function ringNameOf({ pod, port }: Peer): string {
   const app = pod.labels[APP_NAME_LABEL] ?? pod.labels['app'] ?? pod.labels['name'];
   return `${[app, releaseOf(pod), pod.namespace].filter(Boolean).join('.')}:${port || '?'}`;
@@ -105,7 +108,8 @@ export function sortStrays(
   readings: Readings,
 ): SortedStrays {
   const kindsOf = ({ peers }: StrayApp) => peers.map((peer) => readings.get(peerKey(peer))?.kind);
-  // The selected ring already reports these pods, as members that lack its Kubernetes labels.
+  // Some strays may really belong to a selected ring. That ring's result already reports them, as members that lack the
+  // ring's pod labels.
   const isInSelectedRing = (app: StrayApp) => selected.some((ring) => mayBeOneRing(app.peers, ring.members, readings));
   const readable = apps.filter((app) => kindsOf(app).includes('read') && !isInSelectedRing(app));
   const rest = apps.filter((app) => !readable.includes(app));
@@ -128,7 +132,8 @@ export function sortStrays(
 
 function isWorthNaming({ kind, peers }: StrayApp): boolean {
   const [{ pod, port }] = peers;
-  // If the pod does not declare the port, it was only guessed from Alertmanager's default.
+  // A second port counts only if the pod declares it. An undeclared port is only a guess, based on Alertmanager's
+  // default port.
   if (kind === 'second_port') return pod.containers.some(({ ports }) => ports.some((one) => one.port === port));
   // An app with a single pod has no peers to gossip with, even if its chart declares the port.
   return kind !== 'unselected' || peers.length > 1;
@@ -137,9 +142,9 @@ function isWorthNaming({ kind, peers }: StrayApp): boolean {
 const isFoundByPort = ({ kind }: StrayApp): boolean => kind === 'unselected' || kind === 'second_port';
 
 /**
- * Groups apps into rings. If each component has its own app label, one ring looks like several apps. Apps in one
- * namespace that gossip together are therefore treated as one ring, unless their releases differ. This is preferable to
- * a false merge alarm.
+ * Groups stray apps into rings. If each component has its own app label, one ring looks like several apps. Apps in one
+ * namespace that gossip together are therefore treated as one ring, unless they belong to different Helm releases.
+ * Treating them as separate rings would risk a false report of a merge.
  */
 function joinApps(apps: readonly StrayApp[], readings: Readings): readonly (readonly [StrayApp, ...StrayApp[]])[] {
   const left = new Set(apps);

@@ -2,8 +2,8 @@
  * Compares the member lists of each ring with the cluster's pods. A ring is never reported as healthy if any of its
  * data could not be read. No I/O.
  *
- * A member whose address belongs to another ring's pod does not prove a merge, because the address may have been
- * reused. That pod must also list the member, or have the member's name.
+ * A listed member can have the address of another ring's pod. That alone does not prove a merge, because the address
+ * may have been reused. As proof, the pod must also list the member, or have the member's name.
  */
 
 import { groups } from '../../base/process/group-by.ts';
@@ -34,7 +34,7 @@ export interface RingCheck {
    * The kind of the first finding. Without findings it is `well`, or `no_gossip` if none of the ring's pods gossips.
    */
   readonly verdict: Verdict;
-  /** The running pods that gossip, or whose pages could not be read. */
+  /** The number of running pods that gossip, plus those that the check could not read. */
   readonly members: number;
   readonly read: number;
   /** The running pods that are selected as members, but do not gossip. */
@@ -43,7 +43,7 @@ export interface RingCheck {
   readonly labels: readonly string[];
   /** The lowest stage of the ring's fences, if gateways fence all of its pods. */
   readonly stage: Stage | null;
-  /** The rings that it has merged with, and any foreign pods that are in no ring. */
+  /** The rings that this ring has merged with, and any pods that gossip with it but belong to no ring. */
   readonly mergedWith: readonly string[];
   /** The pods of each part of a split ring, the largest part first. */
   readonly parts: readonly (readonly string[])[];
@@ -75,7 +75,8 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
   const stage = cluster.stages.get(ring.cluster);
   const members = readers.length + unread.length;
   const advertised = judgeAdvertised(readers, notForeign, members);
-  // A wrong address explains why its member is apart from the others, and why no pod has that address.
+  // Leave out members that advertise a wrong address. That address already explains why such a member is isolated from
+  // the others, and why it matches no pod.
   const reachable = readers.filter((reader) => !advertised.unreachable.has(reader));
   const parts = partsOf(reachable);
   const unexplained = notForeign
@@ -104,7 +105,8 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
   const reported = status === undefined ? [] : reportedProblems(status);
   const instances = judgeStore(ring, cluster, listed, [...findings, ...reported]);
   findings.push(...instances.findings);
-  // Put the reported problems first, because they may explain inconclusive findings of the same kind.
+  // Put the problems from the GossipRing's status first, because they may explain the check's own inconclusive findings
+  // of the same kind.
   findings.unshift(...reported.filter((one) => !isCovered(one, findings)));
   if (parts.length < 2 && ring.doubt !== undefined)
     find('several_rings', `It may be several rings that have merged, because ${ring.doubt}.`);
@@ -210,7 +212,8 @@ function silentPods(
     if (reading === undefined || reading.kind === 'read') continue;
     const isMember = members.has(peer);
     const isListed = listedPeers.has(peer);
-    // For a selected member, a 404 shows that it has no such page only if other pods of the app do serve the page.
+    // A selected member is expected to serve the status page. If it returns 404, conclude that it has no such page only
+    // if other pods of the app do serve one.
     const lacksPage = (one: UnreadPod) => (isMember ? one.isNotFound === true && listed.length > 0 : one.hasNoPage);
     if (reading.kind === 'unread' && (isListed || !lacksPage(reading))) unread.push({ pod: peer.pod, ...reading });
     else if (isMember) idle++;

@@ -47,8 +47,8 @@ export async function intercept(file: string, flags: InterceptFlags): Promise<nu
 }
 
 /**
- * Installs the rules, and then tests whether a mesh intercepts the gossip port, which is possible only with the rules
- * in place. If the test cannot run now, the running fence reports the conflict later.
+ * Installs the rules, and then tests whether a service mesh intercepts the gossip port. The test works only with the
+ * rules in place. If the test cannot run now, the fence reports any conflict with a mesh once it is running.
  */
 async function install(options: InterceptOptions): Promise<InterceptResult> {
   const result = await installRules(options);

@@ -51,8 +51,8 @@ async function main(argv: readonly string[]): Promise<number> {
 const DEFAULT_WAIT = '30m';
 
 /**
- * Inserts the default timeout in `stage --wait enforce`. The value of `--wait` is optional, so the parser would
- * otherwise take the stage as that value.
+ * The value of `--wait` is optional, so in `stage --wait enforce` the parser would take `enforce` as the timeout. To
+ * prevent that, this inserts the default timeout when a stage follows `--wait`.
  */
 function withWaitTime(argv: readonly string[]): string[] {
   const isStage = (word: string | undefined) => STAGES.some((stage) => stage === word);

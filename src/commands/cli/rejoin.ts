@@ -7,7 +7,10 @@ import { toned } from '../../base/terminal/text.ts';
 import { callAdmin, type Fields, fieldsOf, listOf, textOf } from './client/admin.ts';
 import { findRing, type RingChoice } from './client/other-gateways.ts';
 
-/** The fence starts no new push/pull after 40 s, and each one still running then takes at most about 10 s. */
+/**
+ * The timeout for the rejoin request. The fence stops starting push/pull exchanges after 40 s, and those already
+ * running finish within about 10 s more.
+ */
 const TIMEOUT_MS = 90_000;
 
 /** Rejects with a CliError unless every listed member is in the ring afterwards. */

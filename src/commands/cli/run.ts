@@ -53,7 +53,8 @@ export async function run(file: string, engines = createEngines()): Promise<numb
     if (tooFew !== undefined) log.warn({}, tooFew);
     const running = await open({ file, config, text, log }, rings, engines);
     const { address } = running.fences.admin;
-    // Start watching before the next log line, because a program that waits for that line may send SIGHUP immediately.
+    // Start the configuration watch before writing the next log line. Another program may be waiting for that line, and
+    // may then send SIGHUP immediately.
     running.watch.start();
     if (config.fences.some(({ mode }) => mode.kind === 'transparent' && mode.host !== undefined)) {
       await (await import('../../modes/run/host-rules.ts')).maintainHostRules(config, rings.fences, log, SYSTEM_CLOCK);
@@ -67,8 +68,8 @@ export async function run(file: string, engines = createEngines()): Promise<numb
 }
 
 /**
- * Throws a CliError if `admit.pods` cannot work in this environment. `check-config` skips this check, because it may
- * run on another machine.
+ * Throws a CliError if `admit.pods` cannot work in this environment. `check-config` does not test this, because users
+ * may run `check-config` on a different machine from the fence.
  */
 function expectPodsKnown(file: string, { fences }: Config): void {
   for (const [i, { pods }] of fences.entries()) {
@@ -85,7 +86,7 @@ interface Running {
   readonly stateFile: StateFile | undefined;
 }
 
-/** Adds each fence to its ring before it starts. */
+/** Adds each fence to its ring before starting the fence. */
 async function open(start: Omit<ConfigWatchOptions, 'apply'>, rings: Rings<Fence>, engines: Engines): Promise<Running> {
   const { config, log } = start;
   const stateFile = await openConfiguredStateFile(config, log, SYSTEM_CLOCK);
@@ -123,8 +124,8 @@ async function open(start: Omit<ConfigWatchOptions, 'apply'>, rings: Rings<Fence
 }
 
 /**
- * Whether the app on a host is already listening. On a host, a fence is usually added to an app that already gossips,
- * so its frames must not wait long while the fence determines its stage.
+ * Whether the fence runs on a host where the app is already listening. On a host, users usually add a fence to an app
+ * that already gossips. The fence must then not delay the app's traffic for long while it determines its stage.
  */
 async function isRunningOnHost({ mode }: FenceConfig): Promise<boolean> {
   if (mode.kind !== 'transparent' || mode.host === undefined) return false;

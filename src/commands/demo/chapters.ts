@@ -5,7 +5,10 @@
 import type { Story } from '../../report/admin/overview/model.ts';
 
 export interface Chapters {
-  /** A chapter with a command asks the user to run it, and is replaced by the next chapter. */
+  /**
+   * Adds a chapter. If it has a command, the chapter asks the user to run that command, and the next chapter replaces
+   * it.
+   */
   add(text: string, command?: string): void;
   /** Adds the final chapter. */
   end(text: string, command?: string): void;

@@ -153,7 +153,10 @@ function aborted(signal: AbortSignal): Promise<never> {
   });
 }
 
-/** A port can be taken after it was found free. Report that in one line, without a stack trace. */
+/**
+ * Another process can take a port after the demo has found it free. Report that error in one line, without a stack
+ * trace.
+ */
 function explain(error: unknown): unknown {
   const isTaken = (error as NodeJS.ErrnoException | undefined)?.code === 'EADDRINUSE';
   if (!(isTaken || error instanceof StartError || error instanceof AdminStartError)) return error;

@@ -51,7 +51,7 @@ export async function serveStream(socket: Socket, { table, streamTimeoutMs }: Ex
     if (!(error instanceof ExchangeError)) throw error;
     socket.end(socket.bytesRead === 0 ? NO_BYTES : encodeMessage({ type: 'err', Error: error.message }));
   }
-  // The peer gets the same timeout again to close its side.
+  // Give the peer another `streamTimeoutMs` to close its side of the connection.
   socket.resume();
   socket.setTimeout(streamTimeoutMs, () => socket.destroy());
 }
@@ -134,7 +134,8 @@ function readMessage<T extends Message['type']>(
       const opened = decompressStream(bytes, STREAM_MAX_BYTES);
       const result = opened.ok ? decodeStream(opened.value.message, types) : opened;
       if (result.ok) return finish(() => resolve(result.value));
-      // A compressed message is decompressed only when complete, so more data cannot fix truncated content.
+      // A compressed message is decompressed only after all of it has arrived. If the decompressed content is
+      // truncated, waiting for more data cannot help.
       if (result.reason !== 'truncated' || (opened.ok && opened.value.compressed)) {
         return fail(`not readable: ${result.reason} at byte ${result.at}`);
       }

@@ -67,8 +67,8 @@ export async function openDemoFences(
     fences.set(pod.name, await Fence.createInside(config, rings.of(config), { ...env, network: networkOf(pod) }));
   }
   const all = [...fences.values()];
-  // Stopped fences are kept only in the metrics. A dead pod's fence is not ready, and would list its last members
-  // forever.
+  // Only the metrics include stopped fences. Anywhere else, a dead pod's fence would show as not ready, and would list
+  // its last known members forever.
   const running = rings.fences;
   const readiness = createReadyChecks(running, { info: () => undefined, warn: () => undefined });
   const page = createMetrics({ ...processState(rings, readiness), fences: all });
@@ -114,21 +114,23 @@ export async function openDemoFences(
 }
 
 /**
- * A real pod has its own network namespace, so its fence connects from the pod's address. On loopback the kernel would
- * choose 127.0.0.1, which the other ring would count as one more member.
+ * A real pod has its own network namespace, so its fence connects from the pod's address. Demo pods share the loopback
+ * interface, where the kernel would choose 127.0.0.1 as the source. The other ring would count that address as one more
+ * member, so set the source address explicitly.
  */
 function networkOf({ endpoint }: PodSpec): Network {
   return { ...OWN_NETWORK, connect: (to, from = endpoint.address) => OWN_NETWORK.connect(to, from) };
 }
 
 /**
- * Returns a listen fence's configuration at `enforce`. A configuration file cannot specify this for an app without
- * labels, because the app's outbound packets would bypass the fence and stay unlabelled. It is safe here, because demo
- * members send everything through their fences, starting with their first frame.
+ * Returns the configuration of a fence in listen mode at `enforce`. A configuration file cannot specify this
+ * combination for an app that sets no cluster label, because the app's outbound packets would bypass the fence and stay
+ * unlabelled. The combination is safe in the demo, because demo members send all traffic through their fences from the
+ * start.
  */
 function configOf({ name, cluster, endpoint }: PodSpec): FenceConfig & { readonly mode: ListenMode } {
   const app = appOf(endpoint);
-  // The whole demo is shorter than the default warm-up.
+  // Shorten the warm-up of merge detection, because the default is longer than the whole demo.
   const limits = { mergeWarmUp: '1s' };
   const file = configSchema.parse({
     fences: [
@@ -187,7 +189,8 @@ export async function createFencedTransport(
   });
   return {
     sendPacket: (to, packet) => path.outboundPacket(packet, to),
-    // The fence has one socket per peer, and treats replies to that socket as outbound.
+    // The fence uses one socket per peer to deliver packets to the app. It treats the app's replies to that socket as
+    // outbound traffic for that peer.
     answerPacket: bare.answerPacket,
     dial: gate.dial,
     async stop() {
@@ -205,8 +208,8 @@ interface Gate {
 }
 
 /**
- * Opens a loopback listener that the member dials. `forward` receives the accepted end of each connection, which is
- * matched to its target by source port. Connections from other clients are dropped.
+ * Opens the gate, a loopback listener that the member dials. The gate finds each connection's real target from its
+ * source port, and passes the accepted socket and that target to `forward`. It drops connections from other clients.
  */
 async function openGate(address: string, forward: (socket: Socket, to: Endpoint) => void): Promise<Gate> {
   const targets = new Map<number, Endpoint>();

@@ -1,7 +1,8 @@
 /**
  * A minimal memberlist member. It joins, gossips, probes, refutes, syncs and leaves well enough to work in a ring of
- * real members. Like a memberlist release that predates labels, it treats a labelled frame as an unknown message. It
- * has no encryption, no delegates, and no awareness (the longer probe timeouts of a member that doubts its own health).
+ * real members. Like a memberlist release that predates cluster labels, it treats a labelled frame as an unknown
+ * message. It does not implement encryption or delegates. It also lacks memberlist's awareness, the mechanism that
+ * lengthens probe timeouts when a member doubts its own health.
  */
 
 import type { Socket } from 'node:net';
@@ -28,8 +29,8 @@ import type { Arrivals, Transport } from './transport.ts';
 export type TransportMaker = (arrivals: Arrivals) => Promise<Transport>;
 
 /**
- * A problem with another member that memberlist only logs. A failed UDP ping is reported only if the member responded
- * over TCP.
+ * A failure to communicate with another member. memberlist would only log such a failure. A failed UDP ping is reported
+ * only if the member responded over TCP.
  */
 export interface PeerFailure {
   readonly kind: 'push/pull failed' | 'UDP ping failed';
@@ -92,8 +93,8 @@ export class EmbeddedMember implements ExchangeHost {
   }
 
   /**
-   * Returns all known members, including itself and dead ones. These are the table's own objects, so do not modify
-   * them.
+   * Returns all known members, including this member and dead members. The objects belong to the member table, so do
+   * not modify them.
    */
   members(): readonly Member[] {
     return this.table.all();
@@ -138,7 +139,7 @@ export class EmbeddedMember implements ExchangeHost {
   /** Handles all readable messages of a packet (net.go `handleCommand`). */
   receivePacket(packet: Uint8Array, from: Endpoint): void {
     for (const message of decodePacket(packet).messages) {
-      // Other messages are ignored. Nacks only inform a member about its own health.
+      // Ignore all other messages. A nack only tells a member about its own health, which this member does not track.
       if (message.type === 'ping') this.#answerPing(message, from);
       else if (message.type === 'indirectPing') this.#relayPing(message, from);
       else if (message.type === 'ackResp') this.#acks.acked(message.SeqNo);
@@ -251,7 +252,8 @@ export class EmbeddedMember implements ExchangeHost {
     const acked = this.#acks.wait(seq, probeIntervalMs);
     this.#send(endpoint, ping);
     const accusation = () => ({ Node: name, Incarnation: target.incarnation, From: this.name });
-    // Tell a suspected member directly, so that it can refute immediately if it is alive.
+    // If the target is already suspected, send it the suspicion directly, so that it can refute immediately if it is
+    // alive.
     if (target.state === 'suspect') this.#send(endpoint, { type: 'suspect', ...accusation() });
     if (await within(acked, probeTimeoutMs)) return;
 
@@ -338,7 +340,8 @@ function createAcks(): Acks {
 /** The queue of gossip to send, with at most one message per member (queue.go `TransmitLimitedQueue`). */
 interface Broadcasts {
   /**
-   * Replaces an older broadcast about the member. `done` is called once this one was sent often enough, or is replaced.
+   * Queues a broadcast about the member `name`, and replaces any older broadcast about that member. `done` is called
+   * once the new broadcast has been sent often enough, or is itself replaced.
    */
   queue(name: string, message: Uint8Array, done?: () => void): void;
   /**
@@ -353,7 +356,7 @@ export function createBroadcasts(members: () => number): Broadcasts {
   return {
     queue(name, message, done = () => undefined) {
       waiting.get(name)?.done();
-      // Deleted first, so that the newest is last in the map.
+      // Delete the old entry first, so that the newest broadcast comes last in the map's order.
       waiting.delete(name);
       waiting.set(name, { message, sent: 0, done });
     },

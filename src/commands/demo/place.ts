@@ -62,8 +62,8 @@ function addAliases(place: Place): string {
 async function runElsewhere(place: Place): Promise<string> {
   const steps = Array.from({ length: TRIES_MAX }, (_, i) => i);
   const nets = steps.map((i) => ({ net: place.net.replace(/\d+$/, (last) => `${(Number(last) + i) % 256}`) }));
-  // Also try other ports, because another network does not help if a program listens on all addresses, as Docker Swarm
-  // does on 7946.
+  // Try other ports as well as other networks. A program may listen on a port on all addresses, as Docker Swarm does on
+  // 7946, and another network would not help then.
   const gossipPorts = steps.map((i) => ({ gossipPort: GOSSIP_PORT + 10 * i }));
   const adminPorts = steps.map((i) => ({ adminPort: FIRST_OTHER_ADMIN_PORT + i }));
   const moved = await firstFree(place, [...nets, ...gossipPorts], members);
@@ -86,8 +86,8 @@ async function firstFree(
 }
 
 /**
- * Returns the demo command in the form that the user ran it, because `ringfence` is not on the PATH in a checkout or
- * under npx.
+ * Returns the command that starts the demo, in the form that the user typed. Plain `ringfence` is not on the PATH in a
+ * checkout or under npx.
  */
 export function demoCommandLine(): string {
   const { npm_lifecycle_event: script } = process.env;
@@ -95,7 +95,8 @@ export function demoCommandLine(): string {
 }
 
 /**
- * The command that forces a ring of the demo at `url` to enforce. After `npm start`, `ringfence` is not on the PATH.
+ * Returns the command that forces a ring to `enforce` in the demo at `url`. If the user started the demo with `npm
+ * start`, `ringfence` is not on the PATH.
  */
 export function enforceCommandLine(url: string, ring: string): string {
   const { npm_lifecycle_event: script } = process.env;

@@ -66,7 +66,10 @@ export const STREAMS_MAX = 128;
  */
 export const PENDING_ACKS_MAX = 512;
 
-/** The longest member name. Gossip with such a name and the largest metadata still fits a packet. */
+/**
+ * The maximum length of a member name. A gossip message with a name of this length and the largest metadata still fits
+ * in one packet.
+ */
 export const NAME_MAX_CHARS = 255;
 
 /** Encodes an address for gossip: 4 bytes for IPv4, or 16 for IPv6. */

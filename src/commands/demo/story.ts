@@ -219,7 +219,8 @@ export async function playBare(play: Play): Promise<boolean> {
       return false;
     },
   );
-  // green-2 may still be listed, because the merge is quick but detecting its death takes several seconds.
+  // Members may still list the dead green-2. The rings merge quickly, but members take several seconds to detect that
+  // green-2 has died.
   const living = new Set(names());
   for (const pod of everyone()) {
     const list = listOf(pod).map((name) => (living.has(name) ? name : `${name} (dead, not detected yet)`));

@@ -71,8 +71,8 @@ export class MemberTable {
   }
 
   /**
-   * Returns all known members, including itself and dead ones. These are the table's own objects, so do not modify
-   * them.
+   * Returns all known members, including this member and dead members. The objects belong to the table, so do not
+   * modify them.
    */
   all(): readonly Member[] {
     return [...this.#members.values()];
@@ -93,8 +93,8 @@ export class MemberTable {
   alive(message: Alive): void {
     const endpoint = endpointOf(message.Addr, message.Port);
     const [min, max] = message.Vsn;
-    // state.go also rejects these versions. Real members always send six bytes, and fewer bytes crash memberlist up to
-    // v0.6.0.
+    // Reject invalid protocol versions, as memberlist's state.go does. Real members always send six version bytes, and
+    // a shorter list crashes memberlist up to v0.6.0.
     if (endpoint === undefined || message.Vsn.length < VERSIONS.length || !min || !max || min > max) return;
     // A message that is too large for any packet would stay in the queue forever.
     if (message.Node.length > NAME_MAX_CHARS || message.Meta.length > NODE_META_MAX_BYTES) return;
@@ -230,7 +230,8 @@ export class MemberTable {
   }
 
   #refute(accusedIncarnation: number): void {
-    // An incarnation has 32 bits. The highest one cannot be refuted, here or in memberlist.
+    // An incarnation number has 32 bits. A member refutes by sending a higher number, so neither this member nor
+    // memberlist can refute an accusation with the highest one.
     this.#self.incarnation = Math.min(2 ** 32 - 1, Math.max(this.#self.incarnation, accusedIncarnation) + 1);
     this.#announceSelf();
     this.#event('refuted', this.#self.name, this.#self.endpoint);
@@ -264,9 +265,9 @@ interface Suspicion {
 }
 
 /**
- * Starts the timer during which a suspected member can refute. Each confirmation from another member shortens it
- * (suspicion.go). `members` is the member count, including the suspect. `onTimeout` is called once, unless the
- * suspicion is cancelled.
+ * Starts the timer during which a suspected member can refute the suspicion. Each confirmation from another member
+ * shortens the timer (suspicion.go). `members` is the member count, including the suspect. `onTimeout` is called once,
+ * unless the suspicion is cancelled.
  */
 export function startSuspicion(
   from: string,
@@ -274,7 +275,8 @@ export function startSuspicion(
   probeIntervalMs: number,
   onTimeout: () => void,
 ): Suspicion {
-  // This member and the suspect cannot confirm (state.go `suspectNode`).
+  // Subtract two members, because neither this member nor the suspect can confirm the suspicion (state.go
+  // `suspectNode`).
   const expected = members - 2 < SUSPICION_MULT - 2 ? 0 : SUSPICION_MULT - 2;
   const minMs = SUSPICION_MULT * Math.max(1, Math.log10(Math.max(1, members))) * probeIntervalMs;
   const maxMs = SUSPICION_MAX_TIMEOUT_MULT * minMs;

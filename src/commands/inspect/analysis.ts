@@ -43,7 +43,7 @@ interface Origin {
   readonly sender: Sender;
   readonly source: string;
   readonly destination: string;
-  /** Message counts of the frame's flow. */
+  /** The message counts of the flow that the frame belongs to. */
   readonly kinds: MessageCounts;
 }
 
@@ -94,8 +94,9 @@ export class Analysis {
   }
 
   /**
-   * Whether `port` is an explicit gossip port. Traffic to any other port counts as gossip only if its content is
-   * gossip, because any client may get the gossip port as its source port.
+   * Whether `port` is one of the configured gossip ports. A client of any other service may happen to use a gossip port
+   * as its source port. Traffic to any other destination port therefore counts as gossip only if its content looks like
+   * gossip.
    */
   #isGossipPort(port: number): boolean {
     return !this.ports.any && this.ports.matches(port);
@@ -103,7 +104,7 @@ export class Analysis {
 
   #takeDialler(sender: Sender, { dialler, answerer }: Connection): void {
     this.rings.frame(sender);
-    // When both ends are on one host, the address does not show which member dialled.
+    // When both ends of a connection are on one host, the source address does not show which member dialled.
     if (dialler.address === answerer.address) return;
     this.findings.sent(sender.name, formatEndpoint(answerer), sender.evidence('stream'));
   }

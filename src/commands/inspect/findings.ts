@@ -1,4 +1,6 @@
-/** Collects the findings: proof, from the frames of a capture, of contact between rings. */
+/**
+ * Collects the findings of a capture. A finding is proof, taken from captured frames, that two rings were in contact.
+ */
 
 import type { Tuple } from '../../core/gossip/gossip.ts';
 import { tupleKey } from '../../core/gossip/gossip.ts';
@@ -24,7 +26,7 @@ interface Place {
   now: string;
   /** The first evidence for each `address:port` so far. */
   readonly seen: Map<string, Evidence>;
-  /** Whether two members are known to have the name. */
+  /** Whether two different members are known to use this name. */
   isShared: boolean;
 }
 
@@ -39,7 +41,8 @@ export class Findings {
   /** The labels that a member sends with, by `address:port`. */
   readonly #senders = new Map<string, FirstSeen>();
   /**
-   * The labels of the frames that a member received (`#reached`) or answered (`#answered`) before it was seen sending.
+   * A member's own cluster label is unknown until the capture shows it sending. Until then, these maps store the labels
+   * of the frames that the member received (`#reached`) or answered (`#answered`).
    */
   readonly #reached = new Map<string, FirstSeen>();
   readonly #answered = new Map<string, FirstSeen>();
@@ -58,8 +61,8 @@ export class Findings {
   }
 
   /**
-   * Returns the observations. Those of the kind `groups_met` come first, because a rolling restart may add many about
-   * changed names.
+   * Returns the observations. The `groups_met` observations come first, because a rolling restart may add many
+   * `address_changed_name` observations.
    */
   observations(): readonly Observation[] {
     return [...this.#observed.values()].sort(
@@ -126,7 +129,10 @@ export class Findings {
     this.add('merged_tuple', sentence, [...labels.values()]);
   }
 
-  /** Evaluates what `member` received and answered earlier, now that its first frame has revealed its own label. */
+  /**
+   * The first frame that `member` sends reveals its own cluster label. This compares that label with the labels of the
+   * frames that the member received or answered earlier.
+   */
   #compareEarlier(member: string): void {
     for (const evidence of this.#reached.get(member)?.values() ?? []) this.#compareReached(member, evidence);
     for (const evidence of this.#answered.get(member)?.values() ?? []) this.answered(member, evidence);
@@ -148,8 +154,8 @@ export class Findings {
   }
 
   /**
-   * Detects two members with one name. A restart moves a name to another address once, but two members make it
-   * alternate.
+   * Detects two members that use the same name. When a member restarts, its name moves to another address once. When
+   * two members share a name, the name alternates between their addresses.
    */
   #comparePlaces(tuple: Tuple, evidence: Evidence): void {
     const where = formatEndpoint(tuple);
@@ -188,7 +194,10 @@ export function labelName(label: LabelText): string {
   return label === null ? 'no label' : `label "${label}"`;
 }
 
-/** Stores the first evidence of each label. Returns false if a limit prevented it. */
+/**
+ * Stores `evidence` under `key`, unless there already is evidence for the same cluster label. Returns false if a size
+ * limit prevented that.
+ */
 function remember(table: Map<string, FirstSeen>, key: string, evidence: Evidence): boolean {
   const labels = table.get(key);
   if (labels === undefined) {

@@ -40,8 +40,8 @@ interface SenderOptions {
 }
 
 /**
- * Describes every captured frame as an accepted inbound frame from a peer, because a capture has no local app and each
- * label has its own ring.
+ * Creates the Sender for a captured frame. Every frame is described as inbound from a peer, because a capture has no
+ * local app. Every frame also counts as accepted, because each cluster label gets its own ring.
  */
 export function createSender({ from, label, transport, kind, moment }: SenderOptions): Sender {
   const name = from === undefined ? NOBODY : formatEndpoint(from);
@@ -72,7 +72,8 @@ export function labelText(label: Uint8Array): LabelText {
 
 interface KnownLabel {
   /**
-   * A copy of the label, which frames share. A view would keep the capture's whole chunk alive in the ring's tables.
+   * A copy of the label's bytes, shared by the frames with that label. The ring's tables keep these bytes, so a view
+   * instead of a copy would keep a whole chunk of the capture in memory.
    */
   readonly bytes: Uint8Array;
   readonly text: LabelText;

@@ -87,8 +87,8 @@ async function* decompressed(chunks: AsyncGenerator<Uint8Array>): AsyncGenerator
 }
 
 /**
- * Opening a FIFO blocks until it has a writer, and the process cannot exit meanwhile. When `signal` is aborted, this
- * function therefore unblocks itself by opening the FIFO for writing.
+ * Opening a FIFO for reading blocks until the FIFO has a writer, and the process cannot exit while it is blocked. When
+ * `signal` is aborted, this function therefore opens the FIFO for writing too, which unblocks the first call.
  */
 async function openFifo(file: string, signal: AbortSignal): Promise<Socket> {
   const write = () =>

@@ -67,8 +67,8 @@ export async function inspect(file: string, flags: InspectFlags): Promise<number
 }
 
 /**
- * Passes chunks to `take` until it returns false. Resolves with any read error instead of rejecting, because the data
- * read so far is still reported.
+ * Passes chunks to `take` until `take` returns false. On a read error, it resolves with the error instead of rejecting,
+ * so that the command can still report on the data read so far.
  */
 async function readCapture(
   file: string,
@@ -126,8 +126,8 @@ async function readKeys(files: readonly string[]): Promise<Keyring | undefined> 
 }
 
 /**
- * The maximum number of frames in the single document of `--json --frames`. `--follow` streams frames, and has no
- * limit.
+ * The maximum number of frames that `--json --frames` includes in its JSON document. With `--follow`, frames are
+ * streamed and there is no limit.
  */
 const FRAMES_IN_DOCUMENT_MAX = 10_000;
 

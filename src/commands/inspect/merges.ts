@@ -1,7 +1,8 @@
 /**
- * Detects merges that labels do not reveal. A push/pull contains every member that each side knows, so two tables with
- * no name in common come from separate groups. Groups also meet when a partition heals, or when members start at the
- * same time. It is therefore reported as a merge only if an address moved from one group to the other.
+ * Detects merges that cluster labels do not reveal. In a push/pull, each side sends a table of every member that it
+ * knows. If the two tables have no name in common, two separate groups of members have met. Groups also meet
+ * harmlessly, when a partition heals or when members start at the same time. A meeting is therefore reported as a merge
+ * only if an address moved from one group to the other.
  */
 
 import type { Tuple } from '../../core/gossip/gossip.ts';
@@ -30,7 +31,10 @@ interface Sighting {
 }
 
 interface Member extends Sighting {
-  /** All members that push/pull tables have connected to this one, including itself. They all share this array. */
+  /**
+   * This member's group: the member itself, and all members linked to it by appearing together in push/pull tables. All
+   * members of a group share the same array.
+   */
   group: Member[];
 }
 
@@ -76,7 +80,8 @@ export class Merges {
     const [asked = [], answered = []] = sides;
     const groups = groupsOf(sides.flat());
     if (groups.length < 2) return;
-    // If the capture missed the meeting itself, a later table still contains members of both groups.
+    // The capture may have missed the push/pull in which two groups met. A later table still reveals the meeting,
+    // because it contains members of both groups.
     const [one, other] = separateGroups(asked, answered) ?? groups.filter(isRing);
     if (one !== undefined && other !== undefined) this.#met(one, other, tables);
     unite(groups);
@@ -97,7 +102,8 @@ export class Merges {
   }
 
   #met(one: readonly Member[], other: readonly Member[], tables: readonly Table[]): void {
-    // If a ring's members restart at the same addresses under new names, it only looks as if two rings met.
+    // A ring's members can restart at the same addresses under new names. The old and new names then look like two
+    // rings, so require each group to have an address that the other lacks.
     if (!hasOwnPlace(one, other) || !hasOwnPlace(other, one)) return;
     const evidence = tables.map((table) => table.evidence);
     const both = `${namesText(one)} and ${namesText(other)}`;
@@ -145,8 +151,8 @@ function unite([largest = [], ...others]: readonly Member[][]): void {
 }
 
 /**
- * Returns the groups behind two tables, if both are rings with little overlap. Some overlap is allowed, because packets
- * may already have carried a few names across.
+ * Returns the two groups that the tables of a push/pull represent, if both are large enough to be rings and they barely
+ * overlap. Some overlap is allowed, because UDP gossip may already have spread a few names from one group to the other.
  */
 function separateGroups(asked: readonly Member[], answered: readonly Member[]): readonly Member[][] | undefined {
   const mine = without(asked, answered);
@@ -180,15 +186,19 @@ function handoverBetween(one: readonly Member[], other: readonly Member[]): Hand
 }
 
 /**
- * Detects a reused address within one table. When a pod gets the address of another ring's member, that ring may reach
- * the pod before the pod has joined its own ring. The pod's table then has two alive members at its address.
+ * Detects a reused address from a single push/pull table. Suppose a new pod gets the address that a member of another
+ * ring had. That other ring may reach the pod before the pod has joined its own ring. The pod's table then lists two
+ * alive members at the pod's address.
  */
 function handoverAtSender({ rows, evidence }: Table): Handover | undefined {
   const [one, other] = rows.filter((row) => row.isLiving && formatEndpoint(row) === evidence.from);
   return one && other && [sightingOf(one, evidence), sightingOf(other, evidence)];
 }
 
-/** Gossip about the old member may arrive after gossip about the new one, so the text does not imply an order. */
+/**
+ * Gossip about the address's old member may arrive after gossip about its new member. The message therefore does not
+ * say which name came first.
+ */
 function handoverText([one, other]: Handover): string {
   return `the member name at ${one.place} changed (${one.name}, ${other.name})`;
 }

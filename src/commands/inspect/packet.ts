@@ -62,12 +62,15 @@ export function readPacket(
   return { label, malformed: undefined, encrypted, exploit, messages, failures };
 }
 
-/** The decryption failures where the key is correct, but the plaintext crashes the member that decrypts it. */
+/**
+ * The decryption failures that indicate a harmful packet. The key is correct, but the plaintext would crash the member
+ * that decrypts it.
+ */
 export const HARMFUL_PLAINTEXT: ReadonlySet<string> = new Set(['padding', 'plaintext_empty']);
 
 /**
- * Whether a packet on an unknown port is definitely gossip. Either a key decrypts it, or it starts like gossip and has
- * a label or a message other than a user message.
+ * Whether a packet on an unknown port is definitely gossip. It is if a gossip key decrypts it. Otherwise it must start
+ * like gossip, and also contain either a cluster label or a message that is not a user message.
  */
 export function isSurelyGossip(bytes: Uint8Array, { label, encrypted, messages }: PacketContent): boolean {
   if (encrypted === 'opened') return true;

@@ -45,7 +45,7 @@ export interface LabelRow {
   readonly lastAt: string | null;
 }
 
-/** Packets from one sender to one receiver, or TCP exchanges between them, with one label. */
+/** A flow: the UDP packets or TCP exchanges that have the same sender, receiver and cluster label. */
 export interface FlowRow {
   readonly protocol: 'udp' | 'tcp' | 'text';
   /** Includes the port only for UDP, because a TCP client's port is ephemeral. */
@@ -132,7 +132,7 @@ export interface Evidence {
   readonly what: string;
 }
 
-/** Malformed, harmful or unreadable frames from one sender to one receiver, for one reason. */
+/** A group of malformed, harmful or unreadable frames that have the same sender, receiver and reason. */
 export interface Problem {
   readonly reason: string;
   readonly sentence: string;

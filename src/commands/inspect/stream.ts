@@ -121,7 +121,7 @@ export class Exchange implements ConnectionSink {
     return this.#sender(memberOf(this.connection, this.#advertised));
   }
 
-  /** Returns the side that was dialled. It gets the dialler's label, because responses carry none. */
+  /** Returns the side that was dialled. Responses carry no cluster label, so this side is given the dialler's label. */
   answerer(): Sender {
     return this.#sender(this.connection.answerer);
   }
@@ -177,9 +177,10 @@ export function isGossip({ transport }: StreamHeader): boolean {
 }
 
 /**
- * Returns the dialler's gossip endpoint. A dskit packet includes the sender's port. Otherwise the dialled port is
- * assumed, because the members of a ring use the same port. This can be wrong behind NAT, or if both sides are on the
- * same host.
+ * Returns the dialler's gossip endpoint. A TCP client's source port is not its gossip port. A dskit packet states the
+ * sender's gossip port. For other traffic, this assumes that the dialler gossips on the port that it dialled, because
+ * the members of a ring use the same port. That assumption can be wrong behind NAT, or if both sides are on the same
+ * host.
  */
 function memberOf({ dialler, answerer }: Connection, advertised: string): Endpoint {
   const [, address, port] = /^(.*):(\d{1,5})$/.exec(advertised) ?? [];
@@ -200,7 +201,7 @@ class StreamSide {
   failure: CodecFailure | undefined;
   hasPushPull = false;
   readonly #options: StreamOptions;
-  /** The sender, with the time of the bytes that are being read. */
+  /** The member that sends this side of the stream. Its timestamp is that of the bytes currently being read. */
   #sender: Sender;
   readonly #sealed: Collector;
   /** The size of the encrypted message, once its header has arrived. */
@@ -212,7 +213,7 @@ class StreamSide {
   readonly #rows: TableRow[] = [];
   #rowsAnnounced: number | undefined;
   #rowBytes = 0;
-  /** Set once further bytes are ignored. */
+  /** Set once this side has stopped decoding, and ignores further bytes. */
   #isOver = false;
 
   constructor(options: StreamOptions, sender: Sender) {
@@ -330,7 +331,7 @@ const TABLE_ROW_BYTES = 128;
 /** Tracks the total bytes buffered by all collectors. */
 export class CollectBudget {
   bytes = 0;
-  /** How many collections were abandoned because of the limits. */
+  /** How many collectors dropped their data because a buffer limit was reached. */
   refused = 0;
 
   /** Whether a collector that holds `held` bytes may take `more`. */

@@ -7,8 +7,9 @@ import { KubectlError, queryKubectl } from './kubectl.ts';
 import { failure } from './messages.ts';
 
 /**
- * Every later kubectl call names the context, so `kubectl config use-context` in another terminal cannot redirect a
- * running command. `context` is undefined only in a pod, where kubectl uses the service account.
+ * The cluster that a plugin command works on. The plugin resolves the context once, and passes it to every kubectl
+ * call. Running `kubectl config use-context` in another terminal therefore cannot redirect the command. `context` is
+ * undefined only in a pod, where kubectl uses the service account.
  */
 export interface Cluster extends Target {
   /** The context's default namespace. */

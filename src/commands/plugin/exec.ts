@@ -20,8 +20,9 @@ export type ExecMode = 'plain' | 'tethered' | 'terminal';
 const KILLED = 137;
 
 /**
- * Kubernetes keeps an exec'd process running after its client disconnects, so an interrupted `stage --wait` would
- * still change the stage later. Its standard input does close, and this wrapper then stops the command.
+ * Kubernetes keeps an exec'd process running after its client disconnects, so an interrupted `stage --wait` would still
+ * change the stage later. Kubernetes does close the process's standard input. This wrapper script stops the command
+ * when that happens.
  */
 const TETHER = `
   const child = child_process.spawn('ringfence', process.argv.slice(1), { stdio: ['ignore', 1, 2] });
@@ -46,7 +47,8 @@ export function execRingfence(
   mode: ExecMode,
 ): Promise<number | 'lost'> {
   const { flags, stdin, program } = MODES[mode];
-  // The remote command cannot see the user's terminal or NO_COLOR, and FORCE_COLOR applies to both stdout and stderr.
+  // The remote command cannot see the user's terminal or NO_COLOR, so the plugin sets FORCE_COLOR for it. That variable
+  // affects both stdout and stderr, so enable colour only if both streams support it.
   const hasColour = styleOf(process.stdout).hasColour && styleOf(process.stderr).hasColour;
   const command = ['env', `FORCE_COLOR=${Number(hasColour)}`, ...program, ...args];
   const child = spawnKubectlWith(

@@ -1,4 +1,7 @@
-/** `status`, `watch`, `stage` and `rejoin`: each chooses a gateway and runs that gateway's own command once. */
+/**
+ * The plugin's `status`, `watch`, `stage` and `rejoin` commands. Each chooses a gateway, and runs the matching
+ * `ringfence` command once in that gateway's pod.
+ */
 
 import { EXIT } from '../../base/process/exit.ts';
 import { styleOf } from '../../base/terminal/style.ts';
@@ -59,9 +62,9 @@ export function rejoin(flags: PluginFlags, args: readonly string[]): Promise<num
 }
 
 /**
- * Runs a command that changes a ring. Any gateway can run it, because the gateway finds the ring's nodes itself.
- * `--ring` is always passed, because the gateway would otherwise pick the ring on its own node. The command is never
- * retried, because it may already have taken effect.
+ * Runs a command that changes a ring. Any gateway can run it, because the gateway finds the ring's nodes itself. The
+ * plugin always passes `--ring`, because the gateway would otherwise pick the ring on its own node. The plugin never
+ * retries the command, because a failed attempt may already have taken effect.
  */
 async function change(
   flags: PluginFlags,
@@ -85,7 +88,8 @@ async function connect(
   flags: PluginFlags,
   args: readonly string[],
 ): Promise<{ cluster: Cluster; gateways: Gateways; first: Gateway }> {
-  // For kubectl, --token is a credential for the API server, which must not end up in a pod or in the audit log.
+  // Refuse --token instead of passing it on. A kubectl user may use that flag for an API server credential, which must
+  // not end up in a pod or in the audit log.
   const refused = ['--token', '--admin'].find((flag) => hasFlag(args, flag));
   if (refused !== undefined) {
     throw failure(`remove ${refused}: the plugin uses your kubeconfig, and the gateway's own write token`, EXIT.usage);

@@ -70,8 +70,8 @@ export class Gateways {
 
   /**
    * Returns the nodes to probe first, because a large cluster has too many gateways to probe them all. These are the
-   * nodes with pods in the ring's namespace, which is the end of a default ring name and the start of a fence name.
-   * Empty if the user may not list those pods.
+   * nodes that run pods in the ring's namespace. The namespace is taken from the end of a default ring name, or from
+   * the start of a fence name. The result is empty if the user lacks permission to list those pods.
    */
   async #likelyNodes({ ring = '', fence }: Choice): Promise<readonly string[]> {
     const namespace = fence === undefined ? ring.split('.').at(-1) : fence.split('/')[0];

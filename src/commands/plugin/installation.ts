@@ -47,7 +47,10 @@ function flagsOf({ namespace, labels }: Pod): string {
   return `-n ${namespace} --release ${labels[RELEASE_LABEL]}`;
 }
 
-/** Gateways that are not ready rank lower but are still tried, because in an emergency one may be all that responds. */
+/**
+ * A gateway that is not ready ranks lower, but is still tried. In an emergency, it may be the only gateway that
+ * responds.
+ */
 function rankOf({ ready, leaving }: Pod): number {
   if (leaving) return 2;
   return ready ? 0 : 1;
@@ -86,7 +89,8 @@ async function listPods(cluster: Cluster, scope: string): Promise<readonly Pod[]
   try {
     const json = await queryKubectl(cluster, ['get', 'pods', scope, `--selector=${GATEWAY_PODS}`, '--output=json']);
     const pods = listOf(fieldsOf(JSON.parse(json))['items']).flatMap((item) => readPod(item) ?? []);
-    // Anyone who can create a pod can copy the labels, but not the privileges.
+    // Accept only privileged pods as gateways. Anyone who can create a pod can copy a gateway's pod labels, but not its
+    // privileges.
     return pods.filter(({ isPrivileged }) => isPrivileged);
   } catch (error) {
     if (!(error instanceof KubectlError)) throw error;

@@ -12,7 +12,10 @@ import { failure } from './messages.ts';
 const OUTPUT_MAX_BYTES = 256 * 1024 * 1024;
 const STDERR_MAX_LINES = 50;
 
-/** A kubectl that takes longer than this may be waiting for a login, so its messages are shown. */
+/**
+ * If kubectl runs for longer than this, it may be waiting for the user to log in, so the plugin starts showing
+ * kubectl's messages.
+ */
 const LOGIN_PROMPT_AFTER_MS = 2_000;
 
 /** kubectl's log lines, such as `E0102 15:04:05.000000`, repeat its final error. */

@@ -22,7 +22,8 @@ async function main(argv: readonly string[]): Promise<number> {
   }
 }
 
-// By default a signal would skip the exit handlers, which stop kubectl. The exit code is the one that a shell reports.
+// By default, a signal would terminate the process without running the exit handlers that stop kubectl. Exit explicitly
+// instead, with the code that a shell reports for that signal.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
   process.once(signal, () => process.exit(128 + constants.signals[signal]));
 }

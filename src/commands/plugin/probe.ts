@@ -18,8 +18,8 @@ export const ADMIN_PORT = Number(new URL(DEFAULT_ADMIN).port);
 const OVERVIEW_PATH = '/api/v1/overview';
 
 /**
- * Runs in the gateway's pod, whose image has Node.js but no curl. It has its own timeout, because stopping kubectl
- * does not stop a process in the pod.
+ * A script that prints the overview. It runs in the gateway's pod, where Node.js is available but curl is not. The
+ * script has its own timeout, because stopping kubectl does not stop a process in the pod.
  */
 const PRINT_OVERVIEW = `
   const signal = AbortSignal.timeout(${PROBE_MAX_MS});

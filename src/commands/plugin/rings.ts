@@ -11,8 +11,8 @@ export function ringNames(overview: Overview): readonly string[] {
 }
 
 /**
- * Returns the default ring for a command without `--ring`, if there is exactly one. This needs the leader's report,
- * because other nodes may have more rings.
+ * If the installation has exactly one ring, returns it as the default for a command without `--ring`. Other nodes may
+ * have rings that this gateway lacks, so this relies on the leader's cluster-wide report.
  */
 export function onlyRing(overview: Overview): string | undefined {
   const names = ringNames(overview);

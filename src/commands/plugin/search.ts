@@ -34,7 +34,7 @@ export interface SearchResult {
   readonly found: Gateway | undefined;
   /** The gateways that answered, but were not suitable. */
   readonly unsuitable: readonly Gateway[];
-  /** The gateways ahead of `found` that failed or had not answered yet. */
+  /** The gateways that come before `found` in the order of preference, and that failed or had not answered yet. */
   readonly unresponsive: readonly Unresponsive[];
 }
 

@@ -1,6 +1,6 @@
 /**
- * Automatic stage changes of one fence. With `stage: auto` it advances towards `enforce`. While there is no leader, it
- * also moves towards its ring's target stage.
+ * Changes the stage of one fence automatically ("auto"). With `stage: auto`, the fence advances towards `enforce`.
+ * While the gateways have no leader, the fence also moves towards its ring's target stage.
  */
 
 import { type Clock, every } from '../../base/process/clock.ts';
@@ -31,8 +31,8 @@ interface AutoOptions {
   readonly clock: Clock;
   readonly on: boolean;
   /**
-   * While a manual step down is in effect, returns the stage that the fence had before that command. Auto does not
-   * advance the fence during that time.
+   * A user can lower the stage with `ringfence stage`. While that command is in effect, auto does not advance the
+   * fence, and this returns the stage that the fence had before the command.
    */
   loweredFrom(): Stage | undefined;
   settleMs(): number;
@@ -168,7 +168,10 @@ export function createAuto(options: AutoOptions): Auto {
   };
 }
 
-/** Returns a key for the step's objections. It omits their texts, whose counts and ages change constantly. */
+/**
+ * Returns a key that identifies the objections to a step. The key omits the objections' texts, because those contain
+ * counts and ages that change constantly.
+ */
 function keyOf({ to, readiness, against }: Step): string {
   const who = against.map(({ code, name, address }) => JSON.stringify([code, name, address])).sort();
   return `${to} ${readiness} ${who.join()}`;

@@ -18,8 +18,8 @@ export interface Predecessor {
   /** The `stage` setting in its configuration. */
   readonly configured: Stage | undefined;
   /**
-   * Whether its stage may differ from the ring's. If so, the new fence inherits the stage only after a manual step
-   * down.
+   * Whether the predecessor's stage may differ from the ring's. If so, the new fence inherits that stage only if a user
+   * lowered the predecessor's stage manually.
    */
   readonly isProvisional: boolean;
 }
@@ -32,15 +32,15 @@ export interface PodStart {
   /** Whether this gateway has guarded the pod before, possibly with other fences. */
   readonly wasGuarded: boolean;
   /**
-   * Whether the pod's last nftables rules were removed, because they blocked its gossip or another program took its
-   * gossip port.
+   * Whether the pod's last nftables rules were removed. The gateway removes a pod's rules if they block the pod's
+   * gossip, or if another program takes the pod's gossip port.
    */
   readonly ranWithoutRules: boolean;
   /** Whether another program took the pod's gossip port and has since released it. */
   readonly wasPortTaken: boolean;
   /**
-   * Whether the ring's name comes from the table of known apps, and there is no sign that the ring has advanced beyond
-   * `observe`.
+   * True if both conditions hold: the ring's name comes from Ringfence's table of known apps, and nothing indicates
+   * that the ring has advanced beyond `observe`.
    */
   readonly wasNotAdvanced: boolean;
   /** Whether the fence guards an extra gossip port. */
@@ -48,7 +48,8 @@ export interface PodStart {
   /** Whether the gateway saw the ring before any of its pods ran. */
   readonly isRingNew: boolean;
   /**
-   * The stage in the pod's annotation. The ring's running fences may have refused it, so the gateway requests it later.
+   * The stage in the pod's annotation. The ring's running fences may have refused to change to this stage, so the
+   * gateway requests it again later.
    */
   readonly annotatedStage: Stage | undefined;
 }
@@ -68,13 +69,16 @@ export interface StartFacts extends FenceStart {
   readonly stateFile: Pick<StateFile, 'stageOf' | 'manualStepOf' | 'ringOf'> | undefined;
   /** The stage that the ring's GossipRing has reached. */
   readonly reached?: Stage | undefined;
-  /** The stages that the first peers' fences reported. Undefined until they have been queried. */
+  /**
+   * The stages reported by the fences of the first peers that the app gossips with. Undefined until the new fence has
+   * queried them.
+   */
   readonly peerStages?: readonly Stage[] | undefined;
 }
 
 export interface FirstStage {
   readonly stage: Stage;
-  /** The stage that the source specifies. It differs from `stage` if the fence cannot run at that stage. */
+  /** The stage given by the source in `origin`. It differs from `stage` if the fence cannot run at the wanted stage. */
   readonly wanted: Stage;
   readonly origin: StageOrigin;
   /** Whether `stage` is only a placeholder until the first peers' fences have responded. */
@@ -95,9 +99,10 @@ export function predecessorOf(machine: StageMachine, { stage: configured }: Fenc
 }
 
 /**
- * Returns a fence's first stage, from the first of these sources that has one: its configuration, the fence that it
- * replaces, the state file, its first peers' fences, the GossipRing, and finally the lowest possible stage. If the
- * result has `starting` set, call this again with the peers' responses.
+ * Returns the stage at which a fence starts. The first of these sources that has a stage wins: the configuration, the
+ * fence being replaced, the state file, the fences of the app's first peers, and the GossipRing. The default is the
+ * lowest possible stage. If the result has `starting` set, query the peers' fences and call this function again with
+ * their stages.
  */
 export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {
   const { predecessor, pod, peerStages } = facts;
@@ -120,7 +125,8 @@ export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {
   }
   const peerStage = stageCompatibleWith(peerStages ?? []);
   if (peerStage !== undefined) return startAt(peerStage, 'peers');
-  // If frames are not buffered, there is no time to query the peers.
+  // The fence buffers the app's gossip while it queries the peers. If that buffering is turned off, the fence has no
+  // time to query them.
   const asksPeers = peerStages === undefined && config.adoption.strangerWaitMs > 0;
   return startAt(defaultStage(config, facts), 'default', asksPeers);
 }
@@ -138,18 +144,19 @@ function storedState({ name, label }: FenceConfig, { stateFile, pod }: StartFact
   const stored = { stage, origin: 'state_file', manualStep: stateFile.manualStepOf(name, label) } as const;
   if (pod === undefined) return stored;
   if (!pod.foundRunning || pod.ranWithoutRules) return undefined;
-  // While a gateway of an earlier release runs, a ring on an extra gossip port has no fences. Two signs show that this
-  // may have happened: this gateway has guarded the pod without this fence, or the state file lacks the pod's UID,
-  // which the earlier release drops when it rewrites the file.
+  // Earlier Ringfence releases do not fence extra gossip ports. If such a release ran on this node in the meantime, the
+  // ring on the extra port had no fences. Two signs suggest that this happened. One is that this gateway has guarded
+  // the pod without this fence. The other is that the state file lacks the pod's UID, because earlier releases drop the
+  // UID when they rewrite the file.
   const mayHaveBeenSuspended = pod.isExtraPort && (pod.wasGuarded || stateFile.ringOf(name, label).podUid !== pod.uid);
-  // If the ring is not known to have advanced, or may have run without fences, a stored stage above `observe` may date
-  // from before a rollback.
+  // A stored stage above `observe` may date from before a rollback. Ignore it if nothing shows that the ring has
+  // advanced, or if the ring may have run without fences.
   return stage !== 'observe' && (pod.wasNotAdvanced || mayHaveBeenSuspended) ? undefined : stored;
 }
 
 /**
- * Chooses a stage that is compatible with the peers' stages. Fences may be at most one stage apart. So the result is
- * the peers' lowest stage, but no more than one stage below their highest.
+ * Chooses a stage that is compatible with the peers' stages. The fences of a ring must not be more than one stage
+ * apart. The result is therefore the peers' lowest stage, raised if necessary to one stage below their highest.
  */
 function stageCompatibleWith(stages: readonly Stage[]): Stage | undefined {
   const highest = highestOf(stages);
@@ -163,8 +170,8 @@ export function areFarApart(stages: readonly Stage[]): boolean {
 
 function defaultStage({ birthStage, floor }: FenceConfig, { pod, reached, peerStages }: StartFacts): Stage {
   const annotated = pod?.annotatedStage;
-  // After another program has used the gossip port, the nftables rules must pass a test, which runs only at the lowest
-  // stage.
+  // If another program has used the gossip port, the gateway must test the pod's nftables rules again. That test runs
+  // only at the lowest stage.
   if (pod?.wasPortTaken) return (peerStages && reached) ?? annotated ?? floor;
   return reached ?? annotated ?? (pod?.isRingNew ? birthStage : undefined) ?? floor;
 }

@@ -2,27 +2,31 @@
  * Records the last manual stage change (a `ringfence stage` command), and defines the order of these records. No I/O.
  *
  * Each fence has one record. A `--fleet` command gets a higher sequence number than every command that is known to
- * precede it, and gateways forward its record (modes/leader/fleet-steps.ts). A command without `--fleet` reuses the
- * sequence number of the last `--fleet` command known to its process, and counts as later than that command.
+ * precede it. Gateways forward the records of `--fleet` commands to each other (modes/leader/fleet-steps.ts). A command
+ * without `--fleet` reuses the sequence number of the last `--fleet` command that the receiving process knows of, and
+ * counts as later than that `--fleet` command.
  *
- * If the order of two commands is unclear, the one that lowers the stage wins. If both do, the lower stage wins.
+ * If the order of two commands is unclear, the command that lowers the stage wins. If both lower it, the command with
+ * the lower stage wins.
  */
 
 import { isBelow, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 
 /**
- * `down` prevents the fence from advancing past the record's stage. `up` overrides the configured stage. `ended` no
- * longer affects the stage. Both `up` and `ended` cancel an earlier `down`.
+ * The kinds of record. A `down` record prevents the fence from advancing past the recorded stage. An `up` record
+ * overrides the configured stage. An `ended` record no longer affects the stage. Both `up` and `ended` cancel an
+ * earlier `down`.
  */
 export const STEP_KINDS = ['down', 'up', 'ended'] as const;
 
 export interface StepOrder {
-  /** The sequence number of the ring's `--fleet` commands. */
+  /** The command's position in the sequence of the ring's `--fleet` commands. */
   readonly sequence: number;
   /**
-   * When the command was issued, in milliseconds since the epoch. It is never earlier than the time of any command
-   * known then. Earlier releases order commands by this field. This release uses it only to detect that a command with
-   * a higher sequence number was issued without knowledge of this one.
+   * When the command was issued, in milliseconds since the epoch. The value is never earlier than the time of any
+   * command that the issuer knew of. Earlier Ringfence releases order commands by this field. This release orders them
+   * by `sequence`. It uses the time only to detect that a command with a higher sequence number was issued without
+   * knowledge of this one.
    */
   readonly atMs: number;
 }
@@ -39,8 +43,8 @@ export interface ManualStep extends FleetStep {
   /** The fence's stage before the command. */
   readonly from: Stage;
   /**
-   * The fence's configured target stage when the command was applied. Once the target stage changes, the command no
-   * longer overrides it.
+   * The fence's configured target stage at the time when the fence applied the command. The command overrides that
+   * target stage only until the configuration specifies a different one.
    */
   readonly goal?: Stage | undefined;
 }
@@ -71,16 +75,18 @@ export function isAfter(later: StepOrder | ManualStep, earlier: StepOrder): bool
 }
 
 /**
- * Whether a `--fleet` command for `stage` must be refused, because it was issued without knowing that `last` lowered
- * the ring's stage. Commands from earlier releases have no sequence number and cannot know, so they are not refused.
+ * Whether a `--fleet` command for `stage` must be refused. That is the case if `last` lowered the ring below `stage`,
+ * and the new command was issued without knowledge of `last`. Commands from earlier Ringfence releases have no sequence
+ * number and cannot show such knowledge, so they are never refused.
  */
 export function isSuperseded(stage: Stage, order: StepOrder, last: FleetStep | undefined): boolean {
   return order.sequence > 0 && last?.kind === 'down' && isBelow(last.stage, stage) && !isAfter(order, last);
 }
 
 /**
- * Returns the `--fleet` command that is in effect. Among concurrent commands, a step down wins, and then the lower
- * stage. The winner gets the highest order of them all, so that it also wins on every gateway that it is forwarded to.
+ * Returns the `--fleet` command that is in effect. If several commands are concurrent, a step down wins over other
+ * kinds, and a lower stage breaks any tie. The result carries the highest sequence number and time of all the commands,
+ * so that it also wins on every gateway that receives it.
  */
 export function lastFleetStep(steps: readonly (FleetStep | undefined)[]): FleetStep | undefined {
   const known = steps.filter((step) => step !== undefined);
@@ -105,8 +111,9 @@ export interface Command extends StageTransition {
 }
 
 /**
- * Returns a fence's record after it has applied a command. A command for the current stage is recorded only if it is
- * forced. In that case it renews a step down, or pins the fence at its lowest stage.
+ * Returns a fence's new record after the fence has applied a command. A command for the stage that the fence already
+ * has is recorded only if it is forced. Such a command renews an existing step down, or pins the fence if the fence is
+ * at its lowest stage.
  */
 export function afterCommand(own: ManualStep | undefined, command: Command): ManualStep | undefined {
   const { from, to, isLowest, isFleet, order, goal } = command;
@@ -117,16 +124,16 @@ export function afterCommand(own: ManualStep | undefined, command: Command): Man
 }
 
 /**
- * Returns a fence's record after its configuration or its peers have cancelled a step down. This affects only that
- * fence.
+ * A fence's configuration or its peers can cancel a manual step down. This returns the fence's record after such a
+ * cancellation, which affects no other fence.
  */
 export function endedLocally(stage: Stage, { sequence, atMs }: StepOrder): ManualStep {
   return { kind: 'ended', stage, sequence, atMs, isFleet: false, from: stage };
 }
 
 /**
- * Returns a fence's record after a stage change that was not a command. A step down stays in effect unless the fence
- * has advanced past its stage.
+ * Returns a fence's record after a stage change that no `ringfence stage` command caused. A manual step down stays in
+ * effect unless the fence has advanced past the recorded stage.
  */
 export function afterOtherChange(own: ManualStep | undefined, { from, to }: StageTransition): ManualStep | undefined {
   if (own === undefined || from === to) return own;
@@ -135,9 +142,12 @@ export function afterOtherChange(own: ManualStep | undefined, { from, to }: Stag
 }
 
 /**
- * Returns the record of a fence at `stage` that has learned of `step` and does not need to change stage for it. A step
- * up is never replayed: it only cancels a `--fleet` step down. A command that was issued at this fence alone may be
- * more recent than `step`, so only a step down to the same or a lower stage replaces it.
+ * Returns a fence's new record after the fence learns of the `--fleet` command `step`. The fence is at `stage`, and
+ * does not need to change stage for that command.
+ *
+ * The fence never replays a step up. A step up only cancels an earlier `--fleet` step down. The fence's own record may
+ * come from a command without `--fleet`, which may be more recent than `step`. `step` replaces such a record only if
+ * `step` is a step down to the same or a lower stage.
  */
 export function afterFleetStep(own: ManualStep | undefined, step: FleetStep, stage: Stage): ManualStep {
   const isLocalCommand = own !== undefined && !own.isFleet && own.kind !== 'ended';

@@ -1,4 +1,7 @@
-/** Measures how long a step has stayed safe. Both a fence's `auto` and the leader use it. No I/O. */
+/**
+ * Measures how long a stage change has stayed safe. A fence in `auto` mode uses this, and so does the leader among the
+ * gateways. No I/O.
+ */
 import type { Stage } from '../../core/policy/stage.ts';
 
 /** If two checks are further apart than this, it is unknown whether the step stayed safe in between. */
@@ -14,10 +17,10 @@ export interface Settling {
 }
 
 /**
- * Records a check that found the step safe. `before` is the result of the previous check, if that also found a step
- * safe. A long gap between checks resets the safe time. On a busy machine every gap may be long, so the safe time would
- * never grow. After a long gap, therefore, only a gap of twice that length resets it. No gap adds more than
- * CHECK_GAP_MAX_MS.
+ * Records a check that found the step safe. `before` is the result of the previous check, if that check also found a
+ * step safe. A long gap between checks resets the safe time. But on a busy machine every gap may be long, and the safe
+ * time would never grow. So after a long gap, a later gap resets the safe time only if it is more than twice as long.
+ * A single gap adds at most CHECK_GAP_MAX_MS to the safe time.
  */
 export function recordSafeCheck(before: Settling | undefined, to: Stage, nowMs: number): Settling {
   if (before?.to !== to) return { to, safeMs: 0, checkedMs: nowMs, gapMaxMs: CHECK_GAP_MAX_MS };

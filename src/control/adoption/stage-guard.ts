@@ -24,18 +24,21 @@ export type StageOrigin = (typeof STAGE_ORIGINS)[number];
 
 export interface StageRequest {
   readonly stage: Stage;
-  /** Whether to change the stage even if that is not known to be safe, or skips a stage. */
+  /** Whether to change the stage even if the change skips a stage or is not known to be safe. */
   readonly force: boolean;
   /**
-   * Where the request comes from. `ring` means the leader, which has checked the step for the whole ring, so the fence
-   * does not check it again.
+   * Where the request comes from. `ring` means the leader among the gateways. The leader has already checked the step
+   * for the whole ring, so the fence does not check it again.
    */
   readonly origin: Extract<StageOrigin, 'config' | 'api' | 'auto' | 'ring'>;
   /** The requester, for the log. */
   readonly by: string;
   /** Whether the caller has just awaited `refresh`, so that the other fences need not be queried again. */
   readonly isRefreshed?: boolean;
-  /** The position of a `--fleet` command in the order of the ring's commands. Undefined for any other request. */
+  /**
+   * A `--fleet` command changes the stage of every fence in the ring. This is its position in the sequence of the
+   * ring's stage commands. Undefined for any other request.
+   */
   readonly fleet?: StepOrder | undefined;
 }
 
@@ -43,8 +46,8 @@ export type StageAnswer =
   /** The stage is in effect in every thread. `step` shows which members a forced change cuts off. */
   | { readonly ok: true; readonly from: Stage; readonly to: Stage; readonly step: Step | undefined }
   /**
-   * The request was refused. `why` is one line. `step` contains the objections, if they are the reason. `final` means
-   * that forcing does not help.
+   * The request was refused. `why` gives the reason in one line. If objections to the step caused the refusal, `step`
+   * contains them. `final` means that forcing does not help.
    */
   | {
       readonly ok: false;
@@ -99,7 +102,10 @@ interface StageRefusal {
   readonly final: boolean;
 }
 
-/** Do not reword: earlier releases neither send nor read the code `starting`, and compare this exact text. */
+/**
+ * Do not reword: earlier Ringfence releases compare this exact text, because they neither send nor read the code
+ * `starting`.
+ */
 export const STARTING_WHY =
   'the stage is not known yet: once the app gossips, the fences of the first peers are asked; force sets it now';
 
@@ -161,11 +167,12 @@ export function verdictText({ readiness, waitMs }: Step): string {
 }
 
 /**
- * Returns why a fence in a merged ring must not be the first to enter `to` automatically, and what the user can do.
- * `command` changes the stage of the whole ring at once.
+ * In a merged ring, a fence must not be the first to enter `to` automatically. Returns that explanation and what the
+ * user can do. `command` is the command that changes the stage of the whole ring at once.
  *
- * Foreign members report the members that they can no longer reach as failed, and a fence that is still at a lower
- * stage would let those reports into the ring. Once another fence is at `to`, waiting would only prolong that state.
+ * Once a fence blocks the foreign members, they report its member as failed. Any fence that is still at a lower stage
+ * would let those reports into our ring. But if another fence is already at `to`, waiting would only prolong the
+ * problem.
  */
 export function whyManualStepNeeded(
   to: Stage,
@@ -189,8 +196,8 @@ export function foreignAddressesIn(evidence: Situation['evidence']): readonly st
 }
 
 /**
- * Whether the step would separate two Helm releases without a user's decision. They may have been joined on purpose, as
- * in a migration between charts, so neither `auto` nor the leader separates them automatically.
+ * Whether the step would separate two Helm releases without a user's decision. Someone may have joined the releases on
+ * purpose, for example to migrate between charts. So neither `auto` nor the leader separates them automatically.
  */
 export function wouldSeparateReleases(
   to: Stage | undefined,

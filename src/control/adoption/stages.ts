@@ -47,7 +47,9 @@ export interface StageChange {
 export interface StageMachineOptions {
   readonly clock: Clock;
   readonly start: { readonly stage: Stage; readonly origin: StageOrigin; readonly manualStep?: ManualStep | undefined };
-  /** Whether the stage is still unknown (starter.ts), so that `start.stage` is only a placeholder. */
+  /**
+   * Whether the fence is still determining its first stage (starter.ts). If so, `start.stage` is only a placeholder.
+   */
   readonly starting: boolean;
   readonly auto: boolean;
   /** Returns the configured target stage. It is a function because a reload can change it. */
@@ -86,30 +88,35 @@ export interface StageMachineOptions {
   apply(stage: Stage): Promise<void>;
   /** Called after a change has taken effect. */
   onChange(change: StageChange): void;
-  /** Returns the order of the last command for this ring that the process knows of. */
+  /**
+   * Stage commands for a ring are ordered. Returns the position of the last such command that this process knows of.
+   */
   lastOrder?(): StepOrder;
-  /** Stores both values for the next start. Resolves once they are written, or the write has failed. */
+  /**
+   * Stores the stage and the manual step for the fence's next start. Resolves once the write has succeeded or failed.
+   */
   persist(stage: Stage, manualStep: ManualStep | undefined): Promise<void>;
   /**
-   * Called with a one-line reason whenever auto starts waiting for something else. Undefined means that it has stopped
-   * waiting.
+   * Called whenever the reason for which `auto` is waiting changes. `text` is the new reason in one line, or undefined
+   * if `auto` has stopped waiting.
    */
   onWaitReason(text: string | undefined): void;
 }
 
 export interface OwnedStageMachine extends StageMachine {
   /**
-   * Sets the first stage and ends the startup phase. It may be called again if peers respond late. That call has an
-   * effect only while the stage is still the default, or `advancedAsSingleMember` is true.
+   * Sets the first stage and ends the startup phase. If peers respond late, the caller may call this again. A repeated
+   * call has an effect only if the stage is still the default, or if `advancedAsSingleMember` is true.
    */
   begin(stage: Stage, origin: 'peers' | 'default', by: string): Promise<void>;
   /**
-   * Moves a fence whose gossip port is unused to the stage of its ring. If the ring has advanced, an earlier manual
-   * step down no longer applies.
+   * A fence with an unused gossip port follows its ring. This moves such a fence to the ring's stage. If the ring has
+   * advanced, an earlier manual step down no longer applies.
    */
   follow(stage: Stage, by: string): Promise<void>;
   /**
-   * Whether auto has advanced as a single-member ring since startup, and no peer's fence has reported its stage since.
+   * Whether both of these hold: `auto` has advanced the fence since startup because its app was the ring's only member,
+   * and no peer's fence has reported a stage since then.
    */
   advancedAsSingleMember(): boolean;
   /** Turns auto on or off. Turning it on cancels a manual step down, unless `keepsManualStepDown` is set. */
@@ -287,7 +294,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
       if (from === 'peers') advancedAsSingleMember = false;
       if (busy || !(starting || late)) return;
       await enter({ from: stage, to, origin: from, force: false, by, step: undefined });
-      // Frames are waiting for the stage, so the write to disk is not awaited.
+      // The fence is buffering frames until the stage is known, so do not wait for the write to disk.
       void persist();
     },
     async follow(to, by) {

@@ -1,7 +1,7 @@
 /**
- * Finds the first stage of a fence that has none yet (first-stage.ts), by querying the fences of its first peers. This
- * prevents a new app in a ring at `enforce` from being cut off by its own fence. The app's first frames are buffered
- * until the stage is known.
+ * A new fence may have no stage yet (first-stage.ts). This file finds one by querying the fences of the app's first
+ * peers. Otherwise the fence could cut off its own app when the app joins a ring at `enforce`. The fence buffers the
+ * app's first frames until the stage is known.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -18,15 +18,15 @@ export const QUERIED_MAX = 8;
 export const QUERIED_FROM_DNS_MAX = 6;
 
 /**
- * The stage is decided after this fraction of the time that frames may wait, so that it takes effect before the first
- * frame times out.
+ * A buffered frame may wait only for a limited time. The fence decides its stage after this fraction of that time, so
+ * that the stage takes effect before the first frame times out.
  */
 const DECIDE_AT_FRACTION = 0.9;
 
 /**
- * If no fence responds in time, the same peers are queried again at this interval, for 10 minutes. Otherwise a fence
- * that fell back to its lowest stage in a ring at `enforce` would stay cut off, and would never see gossip that lets it
- * advance.
+ * If no peer's fence responds in time, our fence falls back to its lowest stage. In a ring at `enforce` its app is then
+ * cut off, and the fence never sees gossip that would let it advance. So the fence queries the same peers again at this
+ * interval, for 10 minutes.
  */
 export const RETRY_INTERVAL_MS = 5_000;
 export const RETRIES_MAX = 120;
@@ -35,7 +35,10 @@ interface StarterOptions {
   readonly clock: Clock;
   /** The longest time that a frame may wait. */
   readonly waitMs: number;
-  /** Whether the app was gossiping before the fence started. If so, its ring suspects it while its frames wait. */
+  /**
+   * Whether the app was gossiping before the fence started. If so, the other members suspect the app while the fence
+   * buffers its frames.
+   */
   readonly foundRunning: boolean;
   /** The fence's first stage, given the stages that peers have reported. */
   choose(peerStages: readonly Stage[]): Pick<FirstStage, 'stage' | 'wanted'>;
@@ -57,9 +60,9 @@ interface StarterOptions {
 
 export interface Starter {
   /**
-   * Records that a frame of the peer at `address` is waiting. `reached` means that a single forged datagram could not
-   * have caused the wait. The timeout starts with the first frame that has `reached` set or belongs to an allowed
-   * address.
+   * Records that the fence is buffering a frame for the peer at `address`. `reached` means that a single forged
+   * datagram cannot account for the frame. The timeout for deciding the stage starts with the first frame that has
+   * `reached` set or belongs to an allowed address.
    */
   noteWaitingFrame(peer: { readonly address: string; readonly reached: boolean }): void;
   /** Called when the sources may list more addresses. */
@@ -76,8 +79,8 @@ export function createStarter(options: StarterOptions): Starter {
   const { clock } = options;
   const asked = new Set<string>();
   /**
-   * Addresses that have only sent datagrams. Those can be forged, so these addresses are queried last, in the retries
-   * after startup.
+   * Addresses that have only sent datagrams. Datagrams can be forged, so the fence queries these addresses last, in the
+   * retries after startup.
    */
   const unverifiedSenders = new Set<string>();
   /** The responses received so far, for each batch of queries. */
@@ -133,8 +136,8 @@ export function createStarter(options: StarterOptions): Starter {
   };
   return {
     noteWaitingFrame({ address, reached }) {
-      // This datagram could be forged, and the app may not be running yet. If it started the timeout, no time would be
-      // left for the real peers.
+      // This datagram could be forged, and the app may not be running yet. If the datagram started the timeout for
+      // deciding the stage, no time would be left to query the real peers.
       if (over || (!reached && !options.mayQuery(address))) return;
       cancel ??= clock.after(options.waitMs * DECIDE_AT_FRACTION, decide);
       if (!reached && unverifiedSenders.size < QUERIED_MAX) unverifiedSenders.add(address);

@@ -30,7 +30,7 @@ export const RETRY_MS = 30_000;
  */
 export const WRITE_WAIT_MS = 1_000;
 
-/** The suffix with which an unreadable file is renamed before it is replaced. */
+/** Before Ringfence replaces an unreadable state file, it renames the old file with this suffix. */
 const UNREADABLE_SUFFIX = '.unread';
 
 interface StateFileOptions {
@@ -41,7 +41,7 @@ interface StateFileOptions {
 }
 
 export interface StateFile {
-  /** Returns the label that the file had for a fence at startup. */
+  /** Returns the cluster label that the state file contained for this fence at startup. */
   labelOf(fence: string): Uint8Array | undefined;
   /**
    * Returns the last stored stage of a fence that was in the file at startup. Undefined for any other fence, or if the
@@ -51,8 +51,8 @@ export interface StateFile {
   /** Returns the manual stage change that was stored with the result of `stageOf`. */
   manualStepOf(fence: string, label: Uint8Array): ManualStep | undefined;
   /**
-   * Returns the ring data that the file had for this fence at startup, however old, with its times converted to
-   * `clock`. Empty if the label differs.
+   * Returns the ring data that the state file contained for this fence at startup, however old the data is. Its times
+   * are converted to `clock`. The result is empty if the stored cluster label differs from `label`.
    */
   ringOf(fence: string, label: Uint8Array): RingMemory;
   /**
@@ -223,8 +223,8 @@ async function renameUnreadable(file: string): Promise<void> {
 }
 
 /**
- * A unique ID for temporary files. During an update two gateways write the same files, and since each runs in a
- * container, they may have the same process ID.
+ * A unique ID for the names of temporary files. The process ID is not unique enough: during a rolling update two
+ * gateways write the same files, and each runs in its own container, so they may have the same process ID.
  */
 const WRITER = randomUUID();
 
@@ -289,8 +289,8 @@ const VERSION = 2;
 export const STATE_FILE_MAX_BYTES = 4 * 1024 * 1024;
 
 /**
- * The space for the ring data of all fences, divided equally among them. It fits about 20,000 addresses, and the most
- * recent are kept.
+ * The bytes available for ring data, divided equally among all fences. This is enough for about 20,000 addresses. If
+ * there are more, the most recent ones are kept.
  */
 const RINGS_MAX_BYTES = 3 * 1024 * 1024;
 
@@ -311,8 +311,8 @@ export interface RingMemory {
   /** Whether the app has ever listened on its gossip port. Undefined while it may still be starting. */
   readonly appPort?: 'used' | 'unused' | undefined;
   /**
-   * At a gateway: the pod that `appPort` refers to. The name is not enough, because a StatefulSet reuses it for the
-   * next pod.
+   * The UID of the pod that `appPort` refers to. Only a gateway sets it. The pod name is not enough, because a
+   * StatefulSet reuses the name for the next pod.
    */
   readonly podUid?: string | undefined;
   /** The label that the fence has learned from its app. */
@@ -430,7 +430,8 @@ function readEntry(value: unknown): (Omit<Entry, 'ring' | 'manualStep'> & { read
 }
 
 /**
- * Reads `manualStep`. If that is missing or incomplete, `heldFrom` is read as a local step down whose order is unknown.
+ * Reads `manualStep`. If that field is missing or incomplete, falls back to the older field `heldFrom`. `heldFrom`
+ * counts as a step down at this fence alone, with an unknown position among the ring's commands.
  */
 function readManualStep(entry: Record<string, unknown>, entryStage: Stage): ManualStep | undefined {
   const stageIn = (value: unknown) => STAGES.find((name) => name === value);

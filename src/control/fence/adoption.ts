@@ -54,7 +54,7 @@ export interface FenceAdoption {
   watchPeers(): Promise<void>;
   /** Queries the fences of a few listed peers for their stages. Has a timeout and never rejects. */
   peerStages(): Promise<readonly Stage[]>;
-  /** Runs `Fleet.recheck`, and updates the evidence with the responses. */
+  /** Queries the other members' fences again (`Fleet.recheck`), and updates the evidence with their responses. */
   recheckFences(): Promise<boolean>;
   /** Returns the listed addresses that have no alive member. */
   missing(): readonly MissingMember[];
@@ -159,8 +159,8 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     lastGossipMs: () => (guardsOutbound(fence.config) ? gossip?.heardMs() : undefined),
     expected: () => expected().filter((address) => !evidence.isIdle(address)),
     isReady() {
-      // The fence cannot recognise gossip that has another label, or TLS that it does not terminate. In those cases,
-      // seeing no gossip proves nothing.
+      // The fence cannot recognise gossip if the gossip has another label, or uses TLS that the fence does not
+      // terminate. In those cases, seeing no gossip proves nothing.
       const situation = evidence.situation();
       return ready.sinceMs() > 0 && !hasOtherLabel(situation) && situation.tlsWithoutCertificates?.() !== true;
     },
@@ -169,8 +169,8 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
   const logPeerChanges = createPeerChangeLogger(fence, evidence);
   const starter = fence.firstStage.starting ? startFromPeers(fence, machine, admission, probes.fleet, own) : undefined;
   /**
-   * The number of pending lookups for each address. `answered` releases all buffered frames of the address, so it is
-   * called only after the last lookup.
+   * The number of pending lookups for each address. `answered` releases all buffered frames of an address, so the fence
+   * calls it only when the last lookup for that address has finished.
    */
   const pendingLookups = new Map<string, number>();
   return {
@@ -213,8 +213,8 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
       void ready.poll(mayAdvanceAlone || loneApp.isQuiet());
       loneApp.tick();
       if (machine.advancedAsSingleMember()) {
-        // The app may just have been slow to join a ring that is at another stage, so its first peers' fences are still
-        // queried.
+        // The app may only have been slow to join, and its ring may be at another stage. So the fence still queries the
+        // fences of the app's first peers.
         const dialled = context.peers
           .records(clock.now())
           .filter(({ lastSentMs, address }) => lastSentMs > 0 && !own.has(address));
@@ -378,8 +378,8 @@ function startFromPeers(
 }
 
 /**
- * Returns a function that logs stale destinations, and peers that stopped sending our label. Such a peer stays in the
- * list until it sends the label again, so polling misses none.
+ * Returns a function that logs two kinds of peers: stale destinations, and peers that stopped sending our label. A peer
+ * of the second kind stays in its list until it sends the label again, so polling misses none of them.
  */
 function createPeerChangeLogger(fence: FenceParts, evidence: FenceEvidence): () => void {
   const { name } = fence.config;

@@ -1,11 +1,10 @@
 /**
- * In listen mode, requests the app's member table while no gossip reaches the fence. The app may have no peers, or it
- * may advertise a port that bypasses the fence (gossip/advertised-port.ts). In both cases no table would ever pass
- * through the fence.
+ * Detects an app that advertises the wrong port (gossip/advertised-port.ts). In listen mode, the app must advertise the
+ * fence's address and port, or gossip bypasses the fence. An app without peers looks the same, because no member table
+ * passes through the fence in either case.
  *
- * In listen mode, the app must advertise the fence's address and port. The fence detects the mistake by requesting the
- * app's member list after a minute without gossip. It cannot do so if the app advertises a NAT address, if inspection
- * is off, or if gossip is encrypted and the fence has no keys.
+ * So after a minute without gossip, the fence requests the app's member table. This check does not work if the app
+ * advertises a NAT address, if inspection is off, or if gossip is encrypted and the fence has no keys.
  */
 
 import type { AdvertisedPort } from '../../core/gossip/advertised-port.ts';

@@ -24,9 +24,9 @@ export function keyringInUse(context: FenceContext): Keyring | undefined {
 }
 
 /**
- * Calls `send` for each address at which the app may listen, and returns the first result that is not undefined. It
- * tries the address family of the contact first, and then the other, because an app may dial in a family in which it
- * does not listen. Rejects if the network namespace has disappeared.
+ * Calls `send` for each address at which the app may listen, and returns the first result that is not undefined. An app
+ * may dial in one address family and listen only in the other. So this tries the family of the given peer address
+ * first, and then the other family. Rejects if the app's network namespace has disappeared.
  */
 export async function sendToApp<Answer>(
   { config: { mode }, context, env: { clock, network }, tls }: Pick<FenceParts, 'config' | 'context' | 'env' | 'tls'>,

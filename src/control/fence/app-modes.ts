@@ -28,8 +28,8 @@ import type { FenceParts, LearnedModes } from './parts.ts';
 
 const NO_LABEL = new Uint8Array(0);
 /**
- * The label for testing whether the app verifies labels. An app that rejects it writes it to its log once, so the text
- * explains itself.
+ * The fence sends this wrong label to test whether the app verifies labels. An app that verifies them logs the rejected
+ * label once, so the label's text explains itself to anyone who reads that log.
  */
 const WRONG_LABEL = new TextEncoder().encode('ringfence-checks-once-that-labels-are-verified');
 
@@ -90,10 +90,10 @@ export class AppLabelWatch implements LearnedModes {
   }
 
   /**
-   * Called when the app does not respond to a peer's join. An app that joins no peer sends nothing, so its label has to
-   * be guessed. The candidates are the ring's label, no label, the label of the peer's app, and any label with which
-   * this app failed to join that peer. Without a gateway there is no roster of the peers' labels, so only the first two
-   * can be found.
+   * Called when the app does not respond to a peer's join. An app that joins no peer sends nothing, so the fence has to
+   * guess the app's label. There are four candidates: the ring's label, no label, the label of the peer's app, and any
+   * label with which this app failed to join that peer. Only a gateway has a list of the peers' labels, so without a
+   * gateway the fence can find only the first two.
    */
   noteUnansweredJoin(contact: Contact): void {
     const { config, ring } = this.#fence;
@@ -120,8 +120,8 @@ export class AppLabelWatch implements LearnedModes {
 
   async #learn(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void> {
     if (!this.#isUnexpected(label)) return;
-    // Only dskit can set a label without verifying it. Such an app responds to a ping with any label, so a label sent
-    // by another process in its network namespace is mistaken for the app's.
+    // Only a dskit app can set a label without verifying it. Such an app responds to a ping with any label. So if
+    // another process in the app's network namespace sends a label, the fence mistakes that label for the app's.
     const takesAny =
       label.length > 0 && contact.transport === 'dskit' && (await this.#respondsToLabel(WRONG_LABEL, contact));
     const learned = learnedAt(this.#fence.context.snapshot().settings.stage, label, this.#learned);

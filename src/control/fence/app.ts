@@ -68,8 +68,8 @@ export class FenceApp implements App {
     if (contact === undefined) return false;
     return this.#dedupe('', async () => {
       const answer = await this.table(contact).catch(() => undefined);
-      // A table with more rows than the exploit filter allows is ignored here. The fence must see that table in real
-      // gossip, where it is recorded as an objection to `accept`.
+      // Ignore a table that has more rows than the exploit filter allows. The fence must see such a table in real
+      // gossip instead, because only then does it record an objection to `accept`.
       if (answer?.outcome !== 'table' || answer.rows.length > tls.streams.limits.pushPullNodes) return false;
       inspection.gossip?.appTable({ ...contact, atMs: env.clock.now() }, answer.rows);
       return true;
@@ -77,9 +77,10 @@ export class FenceApp implements App {
   }
 
   /**
-   * Refreshes the view if it has an alive member that is not on the allowlist and that gossip has stopped mentioning.
-   * No frame reports the death of an app's last peer, or of a foreign member that the fence has removed. Without this
-   * check, such a member would look like a merge for an hour.
+   * Refreshes the fence's view of the members if the view may be stale. That is the case if it shows an alive member
+   * that is not on the allowlist, and gossip has stopped mentioning that member. Gossip does not report the death of an
+   * app's last peer, or of a foreign member that the fence has removed. Without this check, such a member would look
+   * like a merge for an hour.
    */
   recheck(): void {
     const nowMs = this.#fence.env.clock.now();
@@ -91,9 +92,9 @@ export class FenceApp implements App {
   }
 
   /**
-   * If the app was running before its fence, requests its member table once, because its next push/pull may be minutes
-   * later. Until a table has been read, no step is safe, and no member is stripped for having the name of another
-   * ring's pod.
+   * If the app was running before its fence started, requests the app's member table once. The app's next push/pull may
+   * be minutes away, and the fence needs a table for two things: to judge any step safe, and to strip a member that has
+   * the name of another ring's pod.
    */
   start(): void {
     if (this.#fence.env.foundRunning === true) this.#awaitFirstTable(FIRST_TABLE.checksMax);
@@ -113,8 +114,8 @@ export class FenceApp implements App {
   }
 
   /**
-   * Returns how to contact the app. Undefined until the app's own frames have shown its transport, label and
-   * encryption, because a wrong guess would put an error in its log.
+   * Returns how to contact the app. Returns undefined until the app's own frames have shown its transport, label and
+   * encryption, because a wrong guess would put an error in the app's log.
    */
   #contact(): AppContact | undefined {
     const { context, inspection, labelModes } = this.#fence;

@@ -1,10 +1,11 @@
 /**
- * Probes an address whose member may be cut off (identity/cut-off.ts). The address may belong to a foreign member, so
- * this sends as few probes as possible, and never a member's name.
+ * Probes an address to find out whether the member there is cut off (identity/cut-off.ts). The address may belong to a
+ * foreign member, so the fence sends as few probes as possible, and never reveals a member's name.
  *
- * It first queries the fence at the address. If there is none, it pings the address once as the app's gossip leaves our
- * fence, and once as the app would send it without a fence. A member that responds only to the second ping is cut off.
- * Its member table, read with an empty push/pull, shows which ring it belongs to.
+ * Our fence first queries the fence at the address. If there is none, it sends two pings. The first looks like the
+ * app's gossip after it has passed our fence. The second looks like the app's gossip without a fence. A member that
+ * responds only to the second ping is cut off. Our fence then reads that member's table with an empty push/pull, to
+ * learn which ring the member belongs to.
  */
 
 import { addressText } from '../../core/gossip/gossip.ts';
@@ -92,9 +93,9 @@ export async function examine(
 }
 
 /**
- * Whether one of our fences appears to be behind the address, which may be a load balancer's. A fence whose app is cut
- * off pings the addresses that its app dials, with and without the label. Through a load balancer, those pings are the
- * only sign of that fence.
+ * Whether one of our fences appears to be behind the address, which may belong to a load balancer. When an app is cut
+ * off, its fence pings the addresses that the app dials, with and without the label. If the pings come through a load
+ * balancer, they are the only sign of that fence.
  */
 function hidesOurFence({ inspection: { gossip }, config, context }: FenceParts, suspicion: AddressFacts): boolean {
   const { address, isAdmitted, hasAliveMember, refusal } = suspicion;

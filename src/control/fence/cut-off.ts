@@ -19,8 +19,8 @@ import { examine, stageGapTo } from './cut-off-probes.ts';
 import type { FenceParts } from './parts.ts';
 
 /**
- * The maximum number of addresses that are probed among those that an isolated app dials. They most likely all fail for
- * the same reason.
+ * An isolated app may dial many addresses, and they most likely all fail for the same reason. The fence probes at most
+ * this many of them.
  */
 const DIALLED_MAX = 4;
 
@@ -30,8 +30,8 @@ export function composeCutOffWatch(
   vetoed: () => readonly VetoedJoin[],
 ): CutOffWatch {
   /**
-   * For each address, the member that one of the ring's fences was seen to guard there. An entry is kept for as long as
-   * gossip has the member at that address.
+   * Maps an address to a member's name, if one of the ring's fences was seen running for that member at that address.
+   * An entry stays for as long as gossip lists the member at the address.
    */
   let guarded = new Map<string, string>();
   return new CutOffWatch({
@@ -76,9 +76,10 @@ export function reportedCutOffs(fence: FenceParts, adoption: FenceAdoption, watc
 }
 
 /**
- * A member without a fence can join a ring at `label`, but it discards our labelled frames, so both sides soon declare
- * each other dead. Its fence may start before the member is reported as cut off, and neither app joins again. This
- * function therefore records the lost member as a failed join, which is retried once the member has a fence.
+ * A member without a fence can join a ring at `label`, but it discards our labelled frames. So that member and our app
+ * soon declare each other dead, and neither joins again. The member's fence may start before anything reports the
+ * member as cut off. This function therefore records the lost member as a failed join, so that the join is retried once
+ * the member has a fence.
  */
 function rememberUnfencedLosses(fence: FenceParts, adoption: FenceAdoption, evidence: readonly Evidence[]): void {
   if (adoption.identity.labelMode() !== 'own') return;
@@ -123,8 +124,9 @@ function snapshotOf(
   const rejections = fence.rejections.rejections(REJECTION_ROWS_MAX);
   const recentlyDialled = (): readonly { readonly address: string }[] => {
     const sentTo = traffic().filter(({ lastSentMs }) => isRecent(lastSentMs));
-    // If a remembered member's kernel fallback drops our pings, its address appears to have been reassigned. The app's
-    // joins to that address are then rejected as `peer_changed`, and never leave the fence.
+    // A remembered member's fence may be down, and its kernel fallback (the nftables rules that take over from the
+    // fence) may drop our pings. The member's address then appears to have been reassigned. So our fence rejects the
+    // app's joins to that address as `peer_changed`, and never sends them.
     const withheld = rejections.filter(({ reason, lastMs }) => reason === 'peer_changed' && isRecent(lastMs));
     return [...sentTo, ...withheld.map(({ peer }) => peer)];
   };
@@ -143,8 +145,8 @@ function snapshotOf(
       const isOtherPod = pod?.rings.includes(ringIdOf(fence.config)) === false;
       const hasNoMember = adoption.evidence.isSpare(address) || adoption.evidence.isIdle(address);
       if (own.has(address) || hasOtherLabel || isOtherPod || hasNoMember) return undefined;
-      // An idle app takes no part in the ring, so its fence cannot cut a member off, unless it rejects the app's own
-      // join.
+      // An idle app takes no part in the ring. So its fence can cut a member off in only one way: by rejecting the
+      // app's own join.
       if (refusal?.direction !== 'outbound' && adoption.unusedPort.hasNoListener()) return undefined;
       // If gossip cannot be read, the only sign of life is that frames are being forwarded and the rejections have
       // stopped.

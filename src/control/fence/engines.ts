@@ -25,9 +25,9 @@ export interface EngineChoice {
 
 export interface Engines {
   /**
-   * Starts the engine thread early, so that it loads while the configuration in `file` is read and validated. Resolves
-   * before the thread is ready. Does nothing if the file cannot be read or has no transparent fence. `choose` starts
-   * the thread if this did not.
+   * Starts the engine thread early, so that the thread loads while the process reads and validates the configuration in
+   * `file`. Resolves before the thread is ready. Does nothing if `file` cannot be read or configures no transparent
+   * fence. In that case, `choose` starts the thread when it is needed.
    */
   prepare(file: string): Promise<void>;
   /**
@@ -69,7 +69,8 @@ export function createEngines(): Engines {
   return {
     async prepare(file) {
       const text = textOf(file);
-      // A guess is enough: an unneeded thread only costs memory, and `choose` starts a missing one.
+      // Guessing whether the configuration has a transparent fence is enough. An unneeded thread only costs memory, and
+      // `choose` starts the thread if it is missing.
       if (text === undefined || !TRANSPARENT.test(text)) return;
       // A failure is reported when the fence starts.
       void load(await engine());
@@ -109,7 +110,7 @@ async function chooseTransparent(
   const { createTransparentPath, hostOptions } = await import('../../proxy/transparent/transparent.ts');
   const { kind: _kind, kernelPath: _kernelPath, whenDown, dscpMarks, host, ...settings } = mode;
   const ports = { ...settings, ...(host && (await hostOptions(host.user))) };
-  // A pod does not opt in to a gateway's fence, so at `observe` that fence must never cut the pod off.
+  // A gateway fences a pod without the pod opting in. So at `observe`, a gateway's fence must never cut the pod off.
   const hold = { whenDown, dscpMarks, opensAtObserve: whenDown !== 'closed' || network !== OWN_NETWORK };
   const why = 'transparent mode always uses the Linux engine';
   return {

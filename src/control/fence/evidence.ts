@@ -127,8 +127,8 @@ export interface FenceEvidence extends AdoptionEvidence {
   targets(): readonly Evidence[];
   /**
    * Returns the members to ping with the label. At `observe` there are none, because the next step does not depend on
-   * pings. At higher stages, these are the allowed members that are not dead and have not left. A member is included
-   * only after its fence has been queried, and not if its app is known to drop the ping.
+   * pings. At higher stages, they are the allowed members that have neither died nor left. Two kinds are left out: a
+   * member is skipped until its fence has been queried, and if its app is known to drop the ping.
    */
   pingTargets(): readonly ProbeTarget[];
   /**
@@ -137,13 +137,19 @@ export interface FenceEvidence extends AdoptionEvidence {
    */
   firstBlocker(): string | undefined;
   /**
-   * Returns the addresses of members that are no longer listed, and must send the label again before their grace period
-   * ends.
+   * A member that is no longer listed stays allowed for a grace period. Returns the addresses of such members that must
+   * send the label again before that period ends.
    */
   leaversNeedingLabelProof(): ReadonlySet<string>;
-  /** Returns the addresses that the kernel fallback allows while the fence is down, and those that it must block. */
+  /**
+   * Returns which addresses the kernel fallback allows and which it must block. The kernel fallback is the set of
+   * nftables rules that forward gossip while the fence is down.
+   */
   knownAddresses(): KnownAddresses;
-  /** Whether a listed address belongs to a dual-stack member that gossips at its other address. */
+  /**
+   * A dual-stack member is listed with two addresses, but gossips at only one. Returns whether `address` is the unused
+   * one.
+   */
   isSpare(address: string): boolean;
   /** Whether a listed address belongs to an idle pod. */
   isIdle(address: string): boolean;
@@ -184,8 +190,8 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
     return last;
   };
   /**
-   * While the fence is resting (scan-throttle.ts), the last scan is recent enough for choosing which members to probe.
-   * Status requests and stage changes always get fresh evidence.
+   * The fence may be resting, which means that it scans its tables less often (scan-throttle.ts). The last scan is then
+   * recent enough for choosing which members to probe. Status requests and stage changes always get fresh evidence.
    */
   const cachedSnapshot = (): EvidenceSnapshot =>
     currentSnapshot(parts.isResting?.() ? RESTING_SCAN_INTERVAL_MS : FRESH_MS);
@@ -256,7 +262,8 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
     pingTargets() {
       if (parts.stage() === 'observe') return [];
       const { situation } = cachedSnapshot();
-      // Pings are only needed to check the fence's own steps, and a fence whose port is unused checks none.
+      // The fence needs pings only to check its own steps. If its gossip port is unused, it follows the ring and checks
+      // no steps.
       if (situation.followedStages !== undefined) return [];
       // An app gossips at only one address of a dual-stack pod. A ping to the other would be refused, and the pod's
       // fence would report its app as down.
@@ -308,8 +315,8 @@ function targetOf({ name, address, port }: Evidence): Target {
 }
 
 /**
- * Stores rejections. It protects from eviction the rows of the members in the last snapshot, and of their second
- * addresses.
+ * Stores rejections. Some rows are protected from eviction: those for the addresses of the members in the last
+ * snapshot, including any second address of a member.
  */
 class MemberRejections {
   readonly #parts: EvidenceParts;
@@ -453,8 +460,8 @@ function takeSnapshot(
 }
 
 /**
- * Returns a function that gives the time at which the counter was last seen to grow, or 0 if never. Noticing growth
- * late is safe, because the eviction then blocks steps for longer.
+ * `count` reads an eviction counter. Returns a function that gives the time at which the counter was last seen to grow,
+ * or 0 if never. Noticing growth late is safe: the eviction then seems more recent, and blocks steps for longer.
  */
 function watchGrowth(count: () => number, now: () => number): () => number {
   let known = count();

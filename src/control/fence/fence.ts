@@ -206,9 +206,9 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   }
 
   /**
-   * Applies `next`, or returns why its stage cannot be entered now. The allowlist settings are always applied, and
-   * applied first, because the stage change is checked against them. With `onlyCheck`, the remaining settings stay
-   * unchanged even if they could be applied.
+   * Applies the configuration `next`, or returns why the fence cannot enter its stage now. The stage change is checked
+   * against the allowlist, so the allowlist settings are always applied first. With `onlyCheck`, all other settings
+   * stay unchanged, even if they could be applied.
    */
   async reconfigure(next: FenceConfig, { onlyCheck = false } = {}): Promise<string | undefined> {
     const { admission, machine } = this.adoption;
@@ -344,7 +344,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
         this.adoption.loneApp.isQuiet() ||
         this.path.isBlocked?.() === true,
       // A pending warning becomes active when its grace period ends, and no event signals that. So pending warnings
-      // count as unhealthy too. Passing a negative grace period includes them.
+      // count as unhealthy too.
       isHealthy: () =>
         isRingHealthy(this.adoption.evidence.situation()) &&
         gossip?.warnings(now(), { includePending: true }).length === 0 &&
@@ -382,8 +382,8 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   }
 
   /**
-   * Logs a failed outbound connection. The fence has already accepted the app's side of it, so the app itself only sees
-   * a reset or a read timeout.
+   * Logs a failed outbound connection. By this time the fence has already accepted the connection from the app, so the
+   * app itself sees only a reset or a read timeout.
    */
   #noteFailedDial(dial: FailedDial): void {
     const message = `cannot connect to ${formatEndpoint(dial.peer)} for the app: ${escapeText(dial.cause, CAUSE_BYTES)}`;

@@ -1,7 +1,7 @@
 /**
- * Verifies who has an address. This file checks whether the member that gossip lists at an address is still there,
- * whether a member from before the fence's restart is there, and which members belong to another ring. Members are
- * pinged by name, because memberlist ignores a ping for any other name.
+ * Verifies who has an address. It answers three questions. Is the member that gossip lists at the address still there?
+ * Is a member from before the fence's restart there? Which members belong to another ring? The fence pings a member by
+ * name, because memberlist ignores a ping for any other name.
  */
 
 import { lacksListing } from '../../core/policy/admission.ts';
@@ -51,8 +51,8 @@ export interface FenceIdentity {
   /** Whether the app's frames carry the label when they leave the fence (`own`) or not (`none`). */
   labelMode(): LabelMode;
   /**
-   * Whether another member at the address proves now that it is ours: it responds to a ping with the ring's label, or
-   * has a fence of the ring.
+   * Probes whether the member at the address is ours. Either of two results proves it: the member responds to a ping
+   * with the ring's label, or it has one of the ring's fences.
    */
   probeOwnership(address: string): Promise<boolean>;
   start(): void;
@@ -75,14 +75,14 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   const round = () => (isStopped ? undefined : probes.pinger.round(labelMode()));
   const hasFenceOfRing = async (address: string) => {
     if (adminPort === 0 || isStopped) return false;
-    // The API server lists a new pod only seconds after it starts. Until then, only a gateway of this installation can
-    // confirm the address. The confirmation allows the address until the API server lists the pod, or for up to a
-    // minute. If the pod is deleted before it is listed, or the gateway has not seen the deletion yet, the next owner
-    // of the address is allowed for that time.
+    // The API server lists a new pod only some seconds after the pod starts. Until then, only a gateway of this
+    // Ringfence installation can confirm the pod's address. The fence allows a confirmed address until the API server
+    // lists the pod, for at most a minute. This leaves a gap: the pod may be deleted before it is listed, or the
+    // gateway may not have seen the deletion yet. The fence then allows the next owner of the address for that time.
     const isUnlisted = lacksListing(context.admission(), address);
     const roster = isUnlisted ? fence.ring.leader.fencesAt(address) : undefined;
-    // The leader's list of fences keeps a deleted pod's fence for some seconds, so the list counts only for an address
-    // at which no earlier pod is known. At any other address, the new pod's own fence must respond on the admin port.
+    // The leader's list of fences keeps a deleted pod's fence for some seconds. So trust that list only if no earlier
+    // pod is known at the address. Otherwise the new pod's own fence must respond on the admin port.
     if (fencesOfRing(roster, fence.config).length > 0 && pods?.at(new Set([address])).length === 0) return true;
     const fences = fencesOfRing(await probes.queryAdmin(address), fence.config);
     return fences.some(({ installation }) => !isUnlisted || installation === fence.config.installation);
@@ -104,8 +104,8 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     share,
     times,
   });
-  // Gossip may have listed another ring's pod before the API server did. Such a pod responds to its name, but that does
-  // not make it a member.
+  // Gossip may have listed another ring's pod before the API server did. Such a pod responds to a ping with its name,
+  // but that does not make it our member.
   const isOtherPod = ({ name = '', address, port }: ProbeTarget) =>
     gossip?.isOtherPod({ name, address, port }, context.now());
   const probeIdentity: IdentityProbe = (address, members, isPatient) =>
@@ -135,7 +135,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
           fleet: probes.fleet,
           members: evidence.targets,
           now: context.now,
-          // There are no secondary checks, because they only recognise members of this ring.
+          // This probe is for foreign members. Secondary checks only recognise members of our own ring, so it has none.
           probeIdentity: createIdentityProbe({ clock, round, secondaryChecks: [] }),
         });
   const missing = watchMissingMembers({
@@ -160,8 +160,8 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     round,
     members: () =>
       gossip?.members(context.now()).flatMap((member) => {
-        // Frames are counted by source address, which a member may share or may not advertise. Its pings contain its
-        // name, so they count too.
+        // The fence counts frames by source address. But a member may share that address, or send from an address that
+        // it does not advertise. A member's pings contain its name, so they also count as hearing from it.
         const lastHeardMs = Math.max(member.lastHeardMs ?? 0, gossip.pingedMs(member.name));
         return member.app ? [] : { ...member, lastHeardMs };
       }) ?? [],
@@ -190,8 +190,8 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
 
 interface KnownMembers {
   /**
-   * Resolves once the allowlist includes `peer`, a member or fence has confirmed it, or both lookups have failed. Never
-   * rejects.
+   * Looks `peer` up in two ways: in the allowlist's sources, and by probing the member or fence at its address.
+   * Resolves once either lookup has confirmed the peer, or both have failed. Never rejects.
    */
   lookUp(peer: UnclearPeer): Promise<void>;
   /** Returns the members that gossip lists at `address`. If there are none, returns those stored before the restart. */
@@ -201,8 +201,8 @@ interface KnownMembers {
 }
 
 /**
- * Tracks members that are not on the allowlist: those stored before the restart, and those that another member or fence
- * confirms.
+ * Tracks members that are not on the allowlist: those stored before the restart, and those that a probe of their
+ * address confirms.
  */
 function composeKnownMembers(
   fence: FenceParts,

@@ -37,7 +37,8 @@ import { appPortOf, createOwnAddresses } from './own-addresses.ts';
  */
 const QUARANTINE_SYNC_MS = 1_000;
 /**
- * Merge findings are computed only once per this many checks, because that scans every table: 17 ms for 10,000 members.
+ * Computing merge findings scans every table, which takes 17 ms for 10,000 members. So the fence computes them only
+ * once per this many checks of the quarantine rules.
  */
 const SYNCS_PER_FINDINGS_CHECK = 3;
 
@@ -56,9 +57,12 @@ export interface FenceInspection {
   /** Which peers can decrypt each other's gossip. Undefined while inspection is off. */
   readonly seals: Seals | undefined;
   readonly keys: Pick<GossipKeys, 'count' | 'problem'>;
-  /** Whether no key decrypts the ring's gossip. Undefined without keys, and while inspection is off. */
+  /**
+   * Whether none of the fence's keys decrypts the ring's gossip. Undefined if the fence has no keys, or if inspection
+   * is off.
+   */
   keysMismatch(): boolean | undefined;
-  /** Returns a peer whose gossip the keys decrypt, if they do not decrypt the app's. */
+  /** The fence's keys may fail on the app's gossip but work on a peer's. In that case, returns such a peer. */
   peerWithFittingKey(): string | undefined;
   /**
    * Starts keeping the keys and the quarantine rules up to date. Calls `onChange` when the engine thread must be
@@ -130,8 +134,8 @@ export function composeInspection(options: InspectionOptions): FenceInspection {
         inspected?.fit.keysChanged();
         onChange();
       });
-      // Update the rules as soon as the pods change, because a new pod may have the name of one of the app's members,
-      // and that member must not be stripped.
+      // A new pod may have the same name as one of the app's members, and the fence must not strip that member. So
+      // update the quarantine rules as soon as the pods change.
       stopWatching ??= options.pods?.watch(() => quarantine.sync() && onChange());
       let syncs = 0;
       stopSyncing ??= every(clock, QUARANTINE_SYNC_MS, () => {
@@ -170,8 +174,9 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
     proven: sentOwnLabelRecently,
     isLocal: (address, port) => port === own.port && own.has(address),
     isAppPort: appPortOf(mode, network, now),
-    // No setting can route two kinds of traffic through the fence: the app's outbound connections in listen mode, and
-    // traffic that stays inside the network namespace. So neither is reported.
+    // Two kinds of traffic bypass the fence whatever the settings are: the app's outbound connections in listen mode,
+    // and traffic that stays inside the network namespace. A user cannot fix that, so neither kind is reported as
+    // unfenced.
     isUnfenced: (address, port) =>
       mode.kind === 'transparent' && port !== mode.port && !mode.peerPorts.includes(port) && !own.has(address),
     quarantining: () => isQuarantining(options) && mayChange(),
@@ -213,7 +218,8 @@ function decrypterOf(keys: GossipKeys, fit: KeyFit, options: InspectionOptions):
     const keyring = keys.keyring() ?? first;
     const opened = open(keyring, sealed, sealLabelOf(source, options));
     if (opened.ok && !isFromPeer(source)) {
-      // A new keyring does not know yet which key the ring uses, so pings would be encrypted with the first key.
+      // A new keyring does not know yet which key the ring uses. Confirm the key that worked, or the fence would
+      // encrypt its pings with the first key.
       noteSealOfMember(keys.confirm(opened.value.key));
     }
     if (opened.ok || opened.reason === 'no_key') fit.note(source, opened.ok);
@@ -221,19 +227,22 @@ function decrypterOf(keys: GossipKeys, fit: KeyFit, options: InspectionOptions):
   };
 }
 
-/** Returns the label that the frame's sender would have used as associated data. */
+/**
+ * memberlist uses the cluster label as associated data when it encrypts a frame. Returns the label that this frame's
+ * sender would have used.
+ */
 function sealLabelOf(source: FrameSource, { config, replacedLabel }: InspectionOptions): Uint8Array {
   const appLabel = replacedLabel();
   // For a response, `source.label` is the label of the request, which the fence has replaced.
   if (source.answer && appLabel !== undefined) return isFromPeer(source) ? config.label : appLabel;
-  // A member that sets the label natively uses it for encryption even when the frame has no label header: in responses,
-  // and behind a fence that strips the header.
+  // An app that sets the label itself also uses that label for encryption, even if the frame has no label header. The
+  // header is absent in responses, and behind a fence that strips it.
   return source.label.length > 0 ? source.label : config.label;
 }
 
 /**
- * Keeps the quarantine set in sync with the gossip view's rules. The set is undefined without a view, and while there
- * is nothing to strip.
+ * Keeps the quarantine set in sync with the quarantine rules of the gossip view. The set is undefined if there is no
+ * gossip view, or nothing to strip.
  */
 function keepQuarantineCurrent(gossip: GossipView | undefined, options: InspectionOptions) {
   let rules: QuarantineRules | undefined;
@@ -268,8 +277,9 @@ function createInspector(
   const treated = (source: FrameSource, isEncrypted: boolean) =>
     asAppTreats(source, isEncrypted, appDemands(), isAdmitted);
   const budget = { ...STREAM_BUDGET, sealedBytes: ENCRYPTED_BUFFER_MAX_BYTES };
-  // Joining members send their tables to an idle pod too. The fence ignores those tables, because no later gossip would
-  // update them, and members that die would look alive and foreign.
+  // Joining members also send their tables to an idle pod (a pod that never opens its gossip port). The idle pod's
+  // fence ignores those tables. No later gossip would update them, so members that die would still look alive, and
+  // would be taken for foreign members.
   const isUndelivered = (source: FrameSource) =>
     source.direction === 'inbound' && !source.answer && isOwnGossip(source) && hasNoListener();
   return {

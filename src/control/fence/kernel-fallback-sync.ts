@@ -1,4 +1,7 @@
-/** Keeps up to date the addresses that the kernel fallback allows while the fence is down. */
+/**
+ * The kernel fallback is the set of nftables rules that forward gossip while the fence is down. This file keeps its
+ * list of allowed addresses up to date.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import type { KnownAddresses } from '../../proxy/contract.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
@@ -28,8 +31,8 @@ export function createKernelFallbackSync(
     const known = evidence.knownAddresses();
     const isBlocked = fence.path.isBlocked?.() === true;
     hasHadMembers ||= known.members.length > 0;
-    // A blocked fence sees no gossip, and would eventually forget its members, so keep the last list. It can learn of
-    // new members only from the app's table.
+    // While gossip is blocked, the fence sees none and would eventually forget its members. So keep the last list of
+    // members. The fence can then learn of new members only from the app's member table.
     if (hasHadMembers && !isBlocked) seen = known.members;
     if (isBlocked && fence.context.now() >= tableDueMs) {
       tableDueMs = fence.context.now() + TABLE_EVERY_MS;

@@ -1,6 +1,6 @@
 /**
- * Opens and closes the kernel path of one fence. While the path is open, the fence sees only a sample of the gossip, so
- * it polls the app for its members.
+ * Opens and closes one fence's kernel path, which lets connections between members bypass the fence. While the path is
+ * open, the fence sees only a sample of the gossip, so it polls the app for its members.
  */
 
 import { readStripped } from '../../core/policy/counters.ts';
@@ -72,8 +72,8 @@ export class KernelPath {
     const isOpen = this.#why === undefined;
     if (isOpen !== (rules.current.isKernelPathOpen ?? false)) void this.#fence.setRules({ isKernelPathOpen: isOpen });
     this.#tableDueMs = isOpen ? tableMs + Math.min(TABLE_EVERY_MS, windowMs / 2) : 0;
-    // Read one more table after the path closes. While it was open, the fence saw only a sample of gossip, so a member
-    // whose join it missed would appear to be split off.
+    // Read one more member table after the path closes. While the path was open, the fence saw only a sample of gossip
+    // and may have missed a member's join. That member would appear to be split off.
     const isDue = isOpen ? nowMs > this.#tableDueMs : this.#hasMissedGossip;
     this.#hasMissedGossip ||= isOpen;
     if (isDue) void this.#readTable();

@@ -1,8 +1,8 @@
 /**
- * Computes the addresses for the kernel fallback, which filters gossip while a fence is down. It allows the addresses
- * that DNS or the API server lists, plus `members`: the alive members from gossip that are on the allowlist or have
- * sent the ring's label. It blocks `foreigners`: the listed addresses that the fence knows to belong to a foreign
- * member.
+ * Computes the addresses for the kernel fallback (the nftables rules that forward gossip while a fence is down). The
+ * fallback allows the addresses that DNS or the API server lists. It also allows `members`, the alive members from
+ * gossip that are on the allowlist or have sent the ring's label. It blocks `foreigners`, the listed addresses that the
+ * fence knows to be foreign.
  */
 
 import type { PeerRecord } from '../../core/gossip/peers.ts';
@@ -25,7 +25,7 @@ export function knownAddresses(
   const members = addressesOf(evidence.filter(isMember));
   const showedForeignLabel = records.filter(({ lastOwnMs, lastForeignMs }) => lastForeignMs > lastOwnMs);
   const listed = new Set(evidence.filter(({ admitted }) => admitted).map(({ address }) => address));
-  // Never block an alive member's address, because the evidence against it may concern a previous owner.
+  // Never block an alive member's address. The evidence that the address is foreign may be about its previous owner.
   for (const address of members) listed.delete(address);
   const foreigners = addressesOf([...evidence.filter(isBlocked), ...showedForeignLabel]);
   return { members, foreigners: foreigners.filter((address) => listed.has(address)) };

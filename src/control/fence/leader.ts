@@ -29,8 +29,8 @@ export interface RingLeader {
   /** When the leader collected what `fencesAt` returns. */
   gatheredMs(): number;
   /**
-   * The labels that the apps at the address were found to use, and the labels of joins from the ring's pods that their
-   * fences rejected.
+   * Returns two kinds of labels. First, the labels that the apps at the address are known to use. Second, the labels on
+   * joins that came from the ring's pods and that the fences at the address rejected.
    */
   appLabelsAt(address: string): readonly Uint8Array[];
   /** The gateways on the nodes that have pods of the ring. The list is kept while the leader is down. */

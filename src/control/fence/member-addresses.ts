@@ -23,8 +23,8 @@ import type { FenceState } from './state.ts';
 const SENDER_VALID_MS = 600_000;
 
 /**
- * An alive member whose advertised address differs from its listed one, because of a host port, NAT or a second
- * interface.
+ * An alive member that advertises a different address than DNS or the API server lists for it. The cause is a host
+ * port, NAT or a second interface.
  */
 export interface MemberBehindNat extends Tuple {
   readonly listedAddress: string;
@@ -36,7 +36,9 @@ export interface MemberBehindNat extends Tuple {
 }
 
 export class MemberAddresses {
-  /** The listed addresses that no live member has under any of its addresses. */
+  /**
+   * The listed addresses that belong to no alive member, even when all known addresses of each member are considered.
+   */
   readonly missing: readonly MissingMember[];
   readonly behindNat: readonly MemberBehindNat[];
   /** The other members that advertise a wrong address. */
@@ -69,9 +71,9 @@ export class MemberAddresses {
   }
 
   /**
-   * Whether the member or instance with this name is known to have the address, and either is this fence's app or also
-   * has an allowed address. If so, the address does not indicate another ring. Both the name and the address must
-   * match.
+   * Whether there is a harmless explanation for this name appearing at this address, so that it does not indicate
+   * another ring. Two conditions must hold. First, the member or instance with this name is known to have the address.
+   * Second, it is this fence's app, or it also has an allowed address.
    */
   explains(name: string, address: string): boolean {
     if (this.isApp(name, address)) return true;
@@ -137,8 +139,8 @@ export function membersBehindNat(
     const member = name === undefined ? undefined : gossip.member(name);
     if (member === undefined || !isAliveOrSuspect(member) || isHostLocal(member.address)) return [];
     const isConfirmed = formatEndpoint(member) === advertises;
-    // If the sender has a listed address of its own, its traffic is only masqueraded to this address, and another
-    // member may still be missing here.
+    // The sender may have a listed address of its own. Its traffic is then only masqueraded to `listedAddress`, and the
+    // member that belongs at `listedAddress` may still be missing.
     const isSender = sender !== undefined && tupleKey(sender) === tupleKey(member) && !listed.has(member.address);
     if (!isConfirmed && !isSender) return [];
     return { name: member.name, address: member.address, port: member.port, listedAddress, isConfirmed };

@@ -36,8 +36,8 @@ export function mergeWarningsOf(fence: FenceState, nowMs: number): readonly Merg
       return addresses.explains(name, ip) && (broughtBy === undefined || isUnusable || confirmed.has(name));
     }
     if (addresses.explains(name, ip) || isHostLocal(ip) || wrongIds.has(JSON.stringify([key, name]))) return true;
-    // A member overwrites its own entry with every heartbeat. So if an instance has the ID of a member that is verified
-    // as ours, and keeps its address beyond the grace period, the address is that member's.
+    // A member overwrites its own dskit instance with every heartbeat. This instance has kept its address beyond the
+    // grace period. So if it has the ID of a member that is verified as ours, the address belongs to that member.
     return fromOtherRing !== true && addresses.isVerifiedMemberId(name);
   };
   return gossip.warnings(nowMs, { skips: isExplained });

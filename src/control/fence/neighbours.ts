@@ -13,8 +13,8 @@ export function composeNeighbours(fence: FenceParts, { own }: FenceAdoption): Ne
   const { now, admission } = fence.context;
   const { port } = own;
   if (pods === undefined || hasAddress === undefined || gossip === undefined) return undefined;
-  // The other ring met the app while the app had no fence, so its members are probed the way the unfenced app would
-  // contact them.
+  // The other ring met the app while the app had no fence. So probe that ring's members the way the app would contact
+  // them without a fence.
   const bare = () => unfencedConnection(fence, fence.app.transport() ?? 'native');
   return new Neighbours({
     ring: fence.config.cluster,

@@ -31,9 +31,9 @@ export function createOwnAddresses(
 }
 
 /**
- * In listen mode, returns a predicate that matches the app's own listening address and port. Undefined if the app
- * cannot be reached except through its fence. An app on this machine may listen on all local addresses, whichever one
- * the fence dials.
+ * For listen mode. Returns a predicate that matches the address and port on which the app itself listens. Returns
+ * undefined if the app is reachable only through its fence. An app on this machine may listen on all local addresses,
+ * not only on the one that the fence dials.
  */
 export function appPortOf(
   mode: ListenMode | TransparentMode,
@@ -48,8 +48,8 @@ export function appPortOf(
 }
 
 /**
- * Returns the addresses at which to try a transparent fence's app, which may listen on only one of them. They are the
- * namespace's addresses in the family of `peer`, without loopback and link-local ones.
+ * Returns the addresses at which a transparent fence tries to reach its app. The app may listen on only one of them.
+ * They are the network namespace's addresses in the same family as `peer`, except loopback and link-local addresses.
  */
 export function appAddressesFor(peer: string, network: Network): readonly string[] {
   const family = peer.includes(':') ? 'IPv6' : 'IPv4';

@@ -24,8 +24,8 @@ export const REST_FACTOR = 3;
 export const REQUEST_ROUNDS = 12;
 
 /**
- * A step that the leader wants may be blocked on another node for days. So after the first `period`, all members are
- * probed only during the first `asking` milliseconds of each period.
+ * The leader may want a step that another node blocks for days. So the fence probes all members continuously only for
+ * the first `period`. After that, it probes them all only during the first `asking` milliseconds of each period.
  */
 export const WAITING_MS = { period: 20 * 60_000, asking: 2 * 60_000 } as const;
 
@@ -64,8 +64,8 @@ export class Pace {
   readonly #sources: PaceSources;
   #request: { readonly from: Stage; readonly untilMs: number } | undefined;
   /**
-   * The total time spent waiting for the step from this stage. It accumulates, so that frequent pod restarts do not
-   * restart the first `WAITING_MS.period` each time.
+   * The total time spent waiting for the step from this stage. Pod restarts can interrupt the wait. The total survives
+   * such interruptions, so that the first `WAITING_MS.period` does not start again each time.
    */
   #awaited: { readonly from: Stage; readonly totalMs: number; readonly checkedMs: number } | undefined;
 
@@ -84,7 +84,10 @@ export class Pace {
   readonly responseTtlMs = (): number =>
     answerLifeMs(this.intervalMs()) + (REST_FACTOR + 2) * this.#sources.members() * this.#sources.probeIntervalMs;
 
-  /** How many members to probe in the round that starts now, in addition to those whose known facts have changed. */
+  /**
+   * How many members to probe in the round that starts now. A member is probed in addition to this quota if the known
+   * facts about it have changed.
+   */
   readonly quota = (): number =>
     this.#needsAll()
       ? Number.POSITIVE_INFINITY

@@ -33,7 +33,10 @@ export interface FenceRing {
   readonly discovery: Discovery;
   readonly answers: SharedAnswers;
   readonly leader: RingLeader;
-  /** Returns the order of the last `ringfence stage` command for this ring that the process knows of. */
+  /**
+   * The `ringfence stage` commands for a ring are ordered. Returns the position of the last such command that this
+   * process knows of.
+   */
   lastOrder(): StepOrder;
 }
 
@@ -62,8 +65,8 @@ export interface FenceEnv {
   /** The network namespace of the app. */
   readonly network: Network;
   /**
-   * Whether the API server lists the address for a member of any ring. If so, the fence there is queried for its label
-   * even if the address is not allowed.
+   * Whether the API server lists the address for a member of any ring. If so, our fence asks the fence at that address
+   * for its label, even if the address is not allowed.
    */
   readonly isPod?: (address: string) => boolean;
   readonly podAt?: GatewayState['podAt'];
@@ -79,7 +82,7 @@ export interface FenceEnv {
   readonly starts?: ReadonlyMap<string, FenceStart>;
 }
 
-/** The transport for contacting the app, and an address whose family is tried first. */
+/** How to contact the app: the transport, and an address. The fence tries the IP family of that address first. */
 export type AppContact = Omit<Contact, 'atMs'>;
 
 /** The app behind a fence (app.ts). */
@@ -102,7 +105,7 @@ export interface App {
 
 /** The label that a fence has learned from its app (app-modes.ts). */
 export interface LearnedModes {
-  /** Undefined until the app has revealed its label, and if the fence does not learn labels. */
+  /** Undefined until the app has revealed its label. Always undefined if the fence does not learn labels. */
   readonly learned: LearnedLabel | undefined;
   /**
    * Returns the label modes (which frames carry the label) for a configuration. The result is the identical object
@@ -118,7 +121,10 @@ export interface LearnedModes {
   verifyLabel(label: Uint8Array, contact: AppContact): Promise<void>;
 }
 
-/** The interface of a fence for its components. `path` does not exist yet while they are being created. */
+/**
+ * The view of a fence that its components get. `path` does not exist yet while the fence is still creating the
+ * components.
+ */
 export interface FenceParts {
   readonly ring: FenceRing;
   readonly env: FenceEnv;

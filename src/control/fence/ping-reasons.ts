@@ -7,7 +7,8 @@ import type { Situation } from '../adoption/readiness/situation.ts';
  * fingerprint changes.
  */
 export function reasonsToPing({ address, changedMs, fence }: Evidence, { stage, marks, evidence }: Situation): string {
-  // The kernel fallback needs the member's DSCP marks, and a ping response carries one. If most members lack marks, the
+  // The kernel fallback (the nftables rules that forward gossip while the fence is down) recognises a member by the
+  // DSCP marks on its packets. A ping makes the member send a marked response. But if most members lack marks, the
   // network is clearing them, and a ping would not help.
   const lacksMarks = marks?.unmarked.has(address) === true && marks.unmarked.size < evidence.length / 2;
   return [stage, changedMs, fence?.outcome === 'fence' && fence.stage, lacksMarks].join();
@@ -17,8 +18,8 @@ export function reasonsToPing({ address, changedMs, fence }: Evidence, { stage, 
 const PROOF_RENEWED_AFTER = 0.5;
 
 /**
- * Whether the member should be pinged because its last labelled frame is getting old. That matters if the label is the
- * only proof that the member is ours, or will soon be the only reason to allow it.
+ * Whether the fence should ping the member because the member's last labelled frame is getting old. That matters in two
+ * cases: the label is the only proof that the member is ours, or it will soon be the only reason to allow the member.
  */
 export function isProofExpiring(
   { ownMs, probe, fence, leaving }: Evidence,

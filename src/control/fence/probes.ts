@@ -11,8 +11,9 @@ import type { Pace } from './pace.ts';
 import type { FenceParts } from './parts.ts';
 
 /**
- * The maximum age of a shared response, as a fraction of the interval. It is below 1, so that the next fence to probe
- * the member sends a new request.
+ * The fences of a ring in one process share their probe responses. This is the maximum age of a shared response, as a
+ * fraction of the probe interval. It is below 1, so that the first fence to probe the member in the next interval sends
+ * a new request.
  */
 const SHARED_MAX_AGE_FRACTION = 0.8;
 
@@ -96,8 +97,9 @@ export function createProbes(
     stageSinceMs,
     ask: queryAdmin,
     leader: ring.leader,
-    // If a NetworkPolicy blocks the admin port, the app's frames stay buffered until the queries time out, and its ring
-    // starts to suspect it. Right after installation no other fence could respond anyway, so use the short timeout.
+    // If a NetworkPolicy blocks the admin port, the fence buffers the app's frames until its queries time out, and the
+    // other members start to suspect the app. Right after installation no other fence could respond anyway, so use the
+    // short timeout then.
     isHurried: () => fence.env.foundRunning === true && ring.leader.isNew(),
     share,
     shareFresh: ring.answers.recent(settingsKey, () => Math.min(RECHECK.freshMs, clock.now() - stageSinceMs())),

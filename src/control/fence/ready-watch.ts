@@ -5,8 +5,8 @@
 import type { FenceParts } from './parts.ts';
 
 /**
- * How long the result of a check stays valid. A longer gap means that the process was frozen, and that downtime may not
- * have been reported yet.
+ * How long the result of a check stays valid. A longer gap between checks means that the process was frozen, and the
+ * data path may not have reported that downtime yet.
  */
 export const CHECK_VALID_MS = 10_000;
 

@@ -22,8 +22,8 @@ export function admissionSettings({
 }
 
 /**
- * Returns the stage change that `next` requires, if any. Either it specifies a different stage than `before`, or its
- * label modes rule out the current stage.
+ * Returns the stage change that the configuration `next` requires, if any. There are two reasons for a change: `next`
+ * specifies a different stage than `before`, or the label modes of `next` rule out the current stage.
  */
 function stageRequestFor(next: FenceConfig, before: FenceConfig, machine: StageMachine): StageRequest | undefined {
   const isNamed = next.stage !== before.stage && next.stage !== undefined;
@@ -35,8 +35,8 @@ function stageRequestFor(next: FenceConfig, before: FenceConfig, machine: StageM
 }
 
 /**
- * If a configured stage is refused, it is requested again later. This class prevents that retry from undoing a manual
- * step down that was issued in between.
+ * If the fence refuses a configured stage, that stage is requested again later. In the meantime, someone may have
+ * lowered the stage manually. This class prevents the retry from undoing that step down.
  */
 export class PendingStage {
   #pending: { readonly stage: Stage; readonly manualStep: ManualStep | undefined } | undefined;

@@ -1,7 +1,8 @@
 /**
- * Repairs what happened to an app in the seconds before its fence started: a failed join (identity/join-retries.ts), or
- * another ring's members in its table (identity/foreign-removal.ts). On request it also joins the halves of a split
- * ring (identity/rejoin.ts). This file connects those modules to the app, its peers and the fence's view of the ring.
+ * Repairs two things that can happen to an app in the seconds before its fence starts. Its join may have failed
+ * (identity/join-retries.ts), or another ring's members may have entered its member table
+ * (identity/foreign-removal.ts). On request, the fence also joins the halves of a split ring (identity/rejoin.ts). This
+ * file connects those modules to the app, the app's peers and the fence's view of the ring.
  */
 
 import type { Contact } from '../../core/gossip/open-joins.ts';
@@ -86,8 +87,8 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
         watch().noteJoined(address);
       },
       all(nowMs) {
-        // Keep the join open for as long as the member is cut off, which may be days. A member that lost its fence was
-        // already in the ring, and will not join again automatically.
+        // Keep the failed join pending for as long as the member is cut off, which may be days. A member that lost its
+        // fence was already in the ring, and will not join again automatically.
         for (const { address, hasLastingProof } of cutOffs())
           openJoins.renew(address, nowMs, hasLastingProof ? fence.app.transport() : undefined);
         return openJoins.all(nowMs);
@@ -110,8 +111,8 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   const removal = createForeignRemoval({
     clock,
     async toApp(contact, rows) {
-      // The app's own push/pulls would reveal its foreign instances too, but for minutes they may go only to dead and
-      // foreign members.
+      // Record the app's dskit instances from this response. The app's own push/pulls would also reveal any foreign
+      // instances, but for minutes the app may push/pull only with dead and foreign members.
       const answer = await toApp(contact, rows);
       if (answer.outcome === 'table') gossip.appInstances(answer.instances ?? [], context.now());
       return answer;

@@ -48,7 +48,10 @@ export interface FenceState {
   };
   /** Which frames carry the label: the configured label modes, combined with those learned from the app. */
   readonly labelModes: AppModes;
-  /** `learned` is undefined until the app has revealed its label, and if the fence does not learn labels. */
+  /**
+   * `learned` is undefined until the app has revealed its label. It is always undefined if the fence does not learn
+   * labels.
+   */
   readonly app: { readonly learned: LearnedLabel | undefined };
   readonly context: Pick<FenceContext, 'now' | 'admission'> & {
     readonly peers: Pick<PeerTable, 'records' | 'evictions'>;
@@ -66,9 +69,12 @@ export interface FenceState {
     /** Which peers can decrypt each other's gossip. Undefined while inspection is off. */
     readonly seals: Pick<Seals, 'peers' | 'evictions'> | undefined;
     readonly keys: Pick<GossipKeys, 'count' | 'problem'>;
-    /** Whether no key decrypts the ring's gossip. Undefined without keys, and while inspection is off. */
+    /**
+     * Whether none of the fence's keys decrypts the ring's gossip. Undefined if the fence has no keys, or if inspection
+     * is off.
+     */
     keysMismatch(): boolean | undefined;
-    /** Returns a peer whose gossip the keys decrypt, if they do not decrypt the app's. */
+    /** The fence's keys may fail on the app's gossip but work on a peer's. In that case, returns such a peer. */
     peerWithFittingKey(): string | undefined;
     /** Counts of the frames that were forwarded without being read. Undefined while inspection is off. */
     skipped(): InspectionSkipped | undefined;
@@ -88,8 +94,8 @@ export interface FenceState {
     /** The members that a fence is cutting off from the ring. This can include the app itself. */
     cutOffs(): readonly CutOff[];
     /**
-     * Queries again the members' fences whose last reported stage differs from ours. Resolves to whether it queried
-     * any. Never rejects.
+     * Repeats the query to each member's fence that last reported a different stage than ours. Resolves to whether
+     * there was such a fence. Never rejects.
      */
     recheckFences(): Promise<boolean>;
     /** When a member was last known to be cut off, or 0 if never. */
@@ -138,9 +144,10 @@ export function guardsOutbound({ mode }: FenceConfig): boolean {
 }
 
 /**
- * Returns the label that a sidecar proposes for its ring, in hex: its app's label, or the ring's name if the app sets
- * none. Null until the app has revealed its label. Undefined if the fence makes no proposal. That includes a fence with
- * `admit.cidrs`, because only a list of members can keep two rings with a copied label apart.
+ * Returns the label that a sidecar proposes for its ring, in hex. That is the app's label, or the ring's name if the
+ * app sets no label. Returns null until the app has revealed its label, and undefined if the fence makes no proposal. A
+ * fence with `admit.cidrs` makes none: two rings may have copied the same label, and only a list of members can then
+ * keep them apart.
  */
 export function wantedLabelOf({ config, app: { learned } }: FenceState): string | null | undefined {
   const { takesAppLabel, learnedModes, sources, cidrs, cluster } = config;
@@ -150,8 +157,8 @@ export function wantedLabelOf({ config, app: { learned } }: FenceState): string 
 }
 
 /**
- * Returns the address and port that the app advertises, unless it advertises the address that is listed for it. Other
- * fences use this to recognise the member.
+ * Returns the address and port that the app advertises, if that address differs from the one that DNS or the API server
+ * lists for the app. Other fences use the result to recognise the member.
  */
 export function natEndpointOf({ inspection: { gossip }, adoption }: FenceState): { readonly advertises?: string } {
   const app = gossip?.member(gossip.app() ?? '');

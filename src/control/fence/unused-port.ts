@@ -20,7 +20,10 @@ import type { FenceParts } from './parts.ts';
  */
 export const START_WITHIN_MS = 30_000;
 
-/** Stage changes from these origins apply to the whole ring, but the other fences may report them a little later. */
+/**
+ * A stage change from one of these origins applies to the whole ring, but the other fences may report their new stage a
+ * little later.
+ */
 const RING_WIDE_ORIGINS: readonly StageOrigin[] = ['api', 'ring', 'config'];
 
 export interface UnusedPortFence extends Pick<FenceParts, 'log'> {
@@ -41,8 +44,8 @@ export class UnusedPort {
   #wasUnused = false;
 
   /**
-   * `before` is the ring data from the state file. Earlier releases did not store `appPort`, so a stored app label also
-   * counts as evidence that the port was used.
+   * `before` is the ring data from the state file. Earlier Ringfence releases did not store `appPort`, so a stored app
+   * label also counts as evidence that the port was used.
    */
   constructor(fence: UnusedPortFence, machine: Machine, fleet: Pick<Fleet, 'gossipingStages'>, before: RingMemory) {
     this.#fence = fence;
@@ -105,7 +108,8 @@ export class UnusedPort {
     if (stages.length === 0 || config.stage !== undefined) return undefined;
     const isRecent = env.clock.now() - this.#machine.sinceMs() < answerLifeMs(config.adoption.probeIntervalMs);
     if (isRecent && RING_WIDE_ORIGINS.includes(this.#machine.origin())) return undefined;
-    // While the ring's fences are at two stages, either is fine. Preferring one would undo the leader's steps.
+    // If the ring's fences are at two different stages, this fence may stay at either one. Preferring one of them would
+    // undo the leader's steps.
     if (!this.#machine.starting() && stages.includes(this.#machine.stage())) return undefined;
     return nearestPossible(lowestOf([...stages, config.ownStage]) as Stage, config);
   }

@@ -35,11 +35,11 @@ export interface AddressOwnersOptions {
   /** When the address last sent our label, or 0 if never. */
   ownLabelMs(address: string): number;
   /**
-   * Whether the allowlist includes the address without relying on the grace period, and DNS has responded since
-   * `sinceMs`.
+   * Whether both of these hold: DNS has responded since `sinceMs`, and the address is on the allowlist in its own
+   * right, not just for the grace period after it left DNS.
    */
   isAllowlisted(address: string, sinceMs: number): boolean;
-  /** Called with all addresses whose owner may have changed. */
+  /** Called with every address that may have a new owner. */
   onChange(changed: readonly string[]): void;
 }
 
@@ -72,9 +72,9 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
 
   /** `isKnown` is whether a member or an idle pod is known at the address. */
   const applyOutcome = (address: string, found: IdentityOutcome, isKnown: boolean, askedMs: number): void => {
-    // If no response arrives in time, the address counts as having a new owner. That is the safer error: a member gets
-    // a missed broadcast with the next push/pull, but a merge is permanent. If the fence cannot probe at all, the state
-    // of the address stays as it was.
+    // If no response arrives in time, assume that the address has a new owner. That is the safer mistake: a member that
+    // misses a broadcast catches up with the next push/pull, but a merge is permanent. If the fence cannot probe at
+    // all, the state of the address does not change.
     if (found === 'unable' && !silent.has(address)) return;
     // While nothing accepts connections at the address, it may still be reassigned, so the timer restarts.
     const sinceMs = found === 'nobody' ? clock.now() : (silent.get(address) ?? askedMs);
@@ -105,17 +105,17 @@ interface ForeignMemberWatchOptions {
   readonly fleet: Pick<Fleet, 'queryNewMembers' | 'guarded'>;
   members(): Parameters<Fleet['queryNewMembers']>[0];
   /**
-   * The probe that pings a suspect by name. It must have no secondary checks, because one of our fences at the address
-   * would confirm our own member instead of the suspect.
+   * The probe that pings a suspected foreign member by name. It must have no secondary checks. Those would find one of
+   * our fences at the address, and so confirm our own member instead of the suspected one.
    */
   readonly probeIdentity: IdentityProbe;
   now(): number;
 }
 
 /**
- * Pings by name the members that look foreign in gossip (gossip/merge/foreign-members.ts), and queries the fences of
- * new members for the member that they guard. The responses can raise a merge alarm. The returned function runs one
- * round, never two concurrently, and never rejects.
+ * Returns a function that runs one round of checks for foreign members. A round pings by name each member that looks
+ * foreign in gossip (gossip/merge/foreign-members.ts). It also asks the fence of each new member which app that fence
+ * runs for. The responses can raise a merge alarm. Rounds never overlap, and the function never rejects.
  */
 export function createForeignMemberWatch({
   gossip,

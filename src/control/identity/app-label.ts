@@ -10,14 +10,14 @@ import type { Contact } from '../../core/gossip/open-joins.ts';
 import { hexOf } from '../../core/protocol/codec/text.ts';
 
 /**
- * How long to wait before retrying a label that the app did not respond to. Each such ping adds a line to the app's
- * log.
+ * If the app did not respond to a ping with some label, the fence waits this long before it tries that label again.
+ * Each such ping adds a line to the app's log.
  */
 export const REFUSED_MS = 5_000;
 const REFUSED_MAX = 16;
 /**
- * The maximum number of running or queued trials. Another process in the app's namespace could suggest any number of
- * labels.
+ * The maximum number of running or queued trials. A trial pings the app to test a label. Another process in the app's
+ * network namespace could suggest any number of labels.
  */
 export const TRIALS_MAX = 8;
 

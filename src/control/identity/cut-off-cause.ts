@@ -10,12 +10,14 @@ import { LIMITED_REASONS, type RejectReason } from '../../core/policy/reason.ts'
 import type { Stage } from '../../core/policy/stage.ts';
 
 export type Cause =
-  /** The member has no fence, and does not support the label that fences add to gossip at stages above `endsAt`. */
+  /**
+   * At stages above `endsAt`, fences add the label to gossip. The member has no fence, and does not support that label.
+   */
   | { readonly code: 'unfenced'; readonly endsAt: Stage }
   | { readonly code: 'stages_apart'; readonly lower: Stage; readonly higher: Stage }
   /**
-   * A fence rejects frames from or to `address`. `isTold` is set if that is the other member's fence, which has
-   * reported the rejection.
+   * A fence rejects frames from or to `address`. `isTold` is set if the other member's fence rejects them and has
+   * reported that to us.
    */
   | { readonly code: 'refused'; readonly reason: RejectReason; readonly address: string; readonly isTold?: true }
   /**
@@ -62,11 +64,11 @@ export interface AddressFacts {
   readonly hasLostJoin: boolean;
   /** Whether the fence refuses to retry that join, because it might merge two rings. */
   readonly isVetoed: boolean;
-  /** The member that a fence of this ring was last seen to guard there. */
+  /** The member that a fence of this ring was last seen running for at the address. */
   readonly guarded: string | undefined;
   /**
-   * The member name expected for the pod that is listed there: the pod's name, with the prefix and suffix that our own
-   * app adds to its pod's name.
+   * The member name that we expect at the address. It is the name of the pod that is listed there, plus the prefix and
+   * suffix that our own app adds to its own pod name.
    */
   readonly podName: string | undefined;
   /** Whether the ring's members are named after their pods, judging by our own app. */
@@ -83,16 +85,16 @@ export type Reply = 'answers' | 'rebuffs' | 'hangs' | 'absent';
 export interface ExaminationResult {
   /** `none` means that the host is up, and refuses connections to the admin port. */
   readonly fence: 'ours' | 'foreign' | 'none' | 'unknown';
-  /** The member that our fence there guards. */
+  /** If one of our ring's fences is at the address: the name of that fence's app. */
   readonly member?: string | undefined;
-  /** The diagnosis that follows from that fence's response alone. */
+  /** The diagnosis that follows from the response of the fence at the address, without any ping. */
   readonly reportedCause?: Pick<Diagnosis, 'cause' | 'isApp'> | undefined;
   /** The result of a ping that looks like the app's gossip after it has left the fence. Undefined if none was sent. */
   readonly reply?: Reply;
   /** Whether the member responds to a ping with a label that only this ring uses. */
   readonly takesLabel?: boolean;
   /**
-   * A summary of the member's table, if the member responds to what the app would send without a fence.
+   * A summary of the member's table. Set only if the member responds to what our app would send without a fence.
    * `hasUnknownMembers` means that the table has an alive member that is not known to be ours.
    */
   readonly unfencedTable?: {
@@ -103,8 +105,9 @@ export interface ExaminationResult {
 }
 
 /**
- * An app that exits when its join fails is rarely running when it is probed. Rejections that span this long count as
- * evidence that it keeps restarting. Kubernetes starts such an app three times in 30 s.
+ * Some apps exit when their join fails, so they are rarely running when the fence probes them. If the rejections span
+ * this long, they count as evidence that such an app keeps restarting. Kubernetes starts a crashing container three
+ * times in 30 s.
  */
 const REPEATED_MS = 25_000;
 /** Slightly more than the longest backoff between two container restarts in Kubernetes. */
@@ -136,8 +139,8 @@ function ownershipConfidence(
   const { writer, hasUnknownMembers } = unfencedTable;
   if (writer !== undefined && (writer === guarded || instanceIds(writer).some((id) => id === podName)))
     return hasUnknownMembers ? 'likely' : 'proven';
-  // A different name at a previous member's address means that the address was reassigned, unless the new member has
-  // tried to join our ring.
+  // One of our members had this address before, and a member with a different name has it now. That means that the
+  // address was reassigned, unless the new member has tried to join our ring.
   const isNewOwner = guarded !== undefined && refusal?.direction !== 'inbound' && !hasAliveMember && !hasLostJoin;
   const fits = isListed ? writer !== undefined && !areNamedAsPods && !isNewOwner : isLoadBalancer;
   return fits && !hasUnknownMembers ? 'likely' : undefined;
@@ -155,7 +158,8 @@ function causeOf(
     return { cause: { code: 'unfenced', endsAt: unfencedTable.endsAt }, isApp: false };
   if (hasAliveMember) return undefined;
   if (fence === 'none' && reply === 'hangs' && shouldHaveFence(suspicion)) {
-    // The kernel fallback knows only the members from before its fence went down, so it drops a new member's gossip.
+    // While a fence is down, its kernel fallback (nftables rules) forwards only the gossip of members that the fence
+    // already knew. So it drops a new member's gossip.
     const isNewcomer = isAppIsolated && guarded === undefined;
     return { cause: { code: 'fence_away', ...(isNewcomer && { address }) }, isApp: isNewcomer };
   }

@@ -1,6 +1,6 @@
 /**
- * A cut-off is the result of the last examination, which is several seconds old. This file updates it for reports with
- * the fence's current facts, without sending probes. Repairs use only the examination's result. No I/O.
+ * A cut-off describes the last examination of an address, so it is several seconds old. For reports, this file updates
+ * the cut-off with the fence's current facts, without sending probes. Repairs do not use the updated version. No I/O.
  */
 
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
@@ -11,7 +11,7 @@ import type { Cause } from './cut-off-cause.ts';
 export interface CurrentFacts {
   /** The stage of our own fence. */
   readonly stage: Stage;
-  /** Whether readable gossip shows a member there as alive. */
+  /** Whether the fence can read the gossip, and the gossip shows an alive member at the address. */
   readonly isAlive: boolean;
   readonly hasFence: boolean;
   /** Whether frames were recently rejected because another cluster used the address. */
@@ -19,8 +19,8 @@ export interface CurrentFacts {
 }
 
 /**
- * Returns the updated cut-off, or undefined if the member is back. If only the cause has ended, the result is a lost
- * join.
+ * Returns the updated cut-off, or undefined if the member is back in the ring. If the cause has ended but the member is
+ * not back, the new cause is `join_lost`.
  */
 export function currentCutOff(cutOff: CutOff, facts: CurrentFacts): CutOff | undefined {
   const cause: Cause = hasEnded(cutOff.cause, facts)

@@ -28,8 +28,8 @@ export const CUT_OFF_MS = {
   /** How long examinations must keep identifying a fence as the cause before the cut-off is reported. */
   confirmAfter: 15_000,
   /**
-   * Used instead of `confirmAfter` if the member is only likely to be ours. It is also how long proof of ownership must
-   * last before it counts. By then a stale address list has usually been updated.
+   * Used instead of `confirmAfter` if the member is only likely to be ours. Proof that a member is ours must also hold
+   * for this long before it counts as lasting. Within this time, a stale address list is usually updated.
    */
   confirmUnprovenAfter: 29_000,
   /**
@@ -50,12 +50,15 @@ export const CUT_OFF_MS = {
 } as const;
 
 const EXAMINED_AT_ONCE = 4;
-/** The maximum number of tracked addresses that no source lists. Any rejected peer can add one. */
+/**
+ * The maximum number of tracked addresses that neither DNS nor the API server lists. Any rejected peer can add such an
+ * address.
+ */
 const UNLISTED_MAX = 256;
 
 /**
- * Reasons that do not indicate a cut-off. They mean that the peer is gone, disconnected or is not a member, or they
- * concern a third address.
+ * Rejection reasons that do not indicate a cut-off. Most mean that the peer is gone, has disconnected or is not a
+ * member. The others are about a third address, not about the peer.
  */
 const UNRELATED_REASONS: ReadonlySet<RejectReason> = new Set([
   'peer_changed',
@@ -70,13 +73,13 @@ const UNRELATED_REASONS: ReadonlySet<RejectReason> = new Set([
 
 export interface CutOff extends Omit<Diagnosis, 'ours'> {
   readonly address: string;
-  /** Whether there has been continuous proof for CUT_OFF_MS.confirmUnprovenAfter that the same member is ours. */
+  /** Whether the same member has been continuously proven to be ours for CUT_OFF_MS.confirmUnprovenAfter. */
   readonly hasLastingProof: boolean;
 }
 
 /** A snapshot of the fence's view of the ring. */
 export interface RingSnapshot {
-  /** The addresses whose members are missing or failing. */
+  /** The addresses at which a member is missing or failing. */
   readonly failing: readonly string[];
   readonly rejections: readonly (Omit<RejectedSpan, 'firstMs'> &
     Pick<Rejection, 'peer' | 'kind'> & { wouldRejectAt: unknown })[];
@@ -236,8 +239,8 @@ export class CutOffWatch {
 }
 
 /**
- * Caches the member table. If a different member sent it, the address was reassigned, and the previous member's cut-off
- * and rejections are discarded.
+ * Caches the member table that was read from the address. If a different member sent the previous table, the address
+ * has been reassigned. The previous member's cut-off and rejections are then discarded.
  */
 function noteTable(tracked: TrackedAddress, bare: Table, atMs: number): void {
   const { table, refusal } = tracked;

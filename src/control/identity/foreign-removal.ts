@@ -1,6 +1,6 @@
 /**
- * If the app accepted other rings' pods before it had a fence, this marks them as left in the app's member table. The
- * fence already cuts them off, but dskit would keep listing them for up to two minutes.
+ * An app may have accepted other rings' pods as members before it had a fence. This file marks those members as left in
+ * the app's member table. The fence already blocks them, but dskit would keep listing them for up to two minutes.
  */
 
 import { type Clock, untilMultiple } from '../../base/process/clock.ts';
@@ -11,9 +11,9 @@ import type { PushPullAnswer } from '../probe/push-pull.ts';
 
 const POLL_INTERVAL_MS = 1_000;
 /**
- * A member must count as foreign in two of the app's tables that are this far apart. The reason is that one of our pods
- * can get the address of another ring's pod with the same name, and then looks foreign until the API server lists its
- * new address.
+ * A member is removed only if it looks foreign in two readings of the app's member table that are this far apart. One
+ * reading is not enough: one of our pods can get the address of another ring's pod that has the same name. Our pod then
+ * looks foreign until the API server lists its new address.
  */
 export const CERTAIN_AFTER_MS = 10_000;
 
@@ -24,8 +24,8 @@ export interface ForeignRemovalOptions {
   isOtherPod(member: Tuple): boolean;
   toApp(contact: Contact, rows: readonly PushPullNode[]): Promise<PushPullAnswer>;
   /**
-   * Called with the foreign members in each of the app's tables, at least CERTAIN_AFTER_MS before they are marked as
-   * left.
+   * Called with the foreign members each time this module reads the app's member table. The first call comes at least
+   * CERTAIN_AFTER_MS before those members are marked as left.
    */
   onFound(members: readonly Tuple[]): void;
   onRemoved(members: readonly Tuple[]): void;
@@ -54,7 +54,7 @@ export function createForeignRemoval(options: ForeignRemovalOptions): ForeignRem
     seen = new Set(foreignRows.map(keyOf));
     options.onFound(foreignRows.map((row) => tupleOf(row.Name, row)));
     if (certain.length === 0 || isStopped) return;
-    // The incarnation number is left unchanged, so that the member could refute this.
+    // Keep the incarnation number unchanged, so that the member can still refute the claim that it has left.
     const left = certain.map((row) => ({ ...row, State: NODE_STATE.left }));
     const answer = await options.toApp(contact, left);
     if (answer.outcome === 'table') options.onRemoved(certain.map((row) => tupleOf(row.Name, row)));

@@ -1,7 +1,7 @@
 /**
- * Detects that members have never found each other. Such apps exchange nothing that a fence could read. Their fences
- * cannot ping them either, because only gossip reveals which transport an app uses. So each fence reports when its own
- * app is isolated, and two such reports prove the problem.
+ * Detects members that have never found each other. Such apps exchange nothing that a fence could read. The fences
+ * cannot ping the apps either, because only gossip reveals which transport an app uses. So each fence reports when its
+ * own app is isolated. Two such reports prove that the apps have not met.
  */
 
 /**
@@ -49,7 +49,7 @@ export class IsolationWatch {
     return this.#sinceMs !== undefined && this.#sources.now() - this.#sinceMs >= ISOLATED_AFTER_MS;
   }
 
-  /** Returns the listed addresses whose apps are isolated too. Empty unless our app is isolated. */
+  /** Returns the listed addresses at which the app is isolated too. Empty unless our own app is isolated. */
   unmet(): readonly string[] {
     return this.isIsolated() ? this.#sources.expected().filter(this.#sources.isIsolatedAt) : [];
   }

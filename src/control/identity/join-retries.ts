@@ -1,8 +1,9 @@
 /**
  * Retries a join that failed because one of the two members had no fence yet (gossip/open-joins.ts). Once the peer is
- * proven to belong to this ring, the fence introduces the app and the peer to each other with push/pulls. Each receives
- * only the other's own row, not its table or state, so nothing foreign can be transferred. They learn the rest through
- * their own gossip, which passes through their fences.
+ * proven to belong to this ring, the fence introduces the app and the peer to each other with push/pulls. Each side
+ * receives only the row that describes the other member, and no member table or app state. So the introduction cannot
+ * transfer anything foreign. The two members learn the rest through their own gossip, which passes through their
+ * fences.
  */
 
 import { Backoff } from '../../base/process/backoff.ts';
@@ -45,8 +46,8 @@ export interface JoinRetriesOptions {
    */
   probeOwnership(address: string): Promise<boolean>;
   /**
-   * Returns the name of the member that was found to be cut off at the address. That member needs no other proof, as
-   * long as it is still the one that responds there.
+   * If a member was found to be cut off at the address, returns its name. The retry needs no other proof that this
+   * member is ours, as long as the same member still responds at the address.
    */
   cutOffAt?(address: string): string | undefined;
   /** Returns the current facts. */
@@ -59,7 +60,10 @@ export interface JoinRetriesOptions {
   onJoined(name: string, address: string): void;
 }
 
-/** A join retry that is on hold, because it would spread the entry in `veto` to the other side. */
+/**
+ * A join that the fence does not retry for now. `veto` names a member or instance that the join would spread to the
+ * other side.
+ */
 export interface VetoedJoin {
   /** The peer's address. */
   readonly address: string;
@@ -69,7 +73,8 @@ export interface VetoedJoin {
 export interface JoinRetries {
   vetoed(): readonly VetoedJoin[];
   /**
-   * The addresses of members whose join cannot be retried, because gossip is encrypted and the fence lacks the keys.
+   * The addresses of members with a failed join that the fence cannot retry, because gossip is encrypted and the fence
+   * lacks the keys.
    */
   withoutKeys(): readonly string[];
   start(): void;
@@ -114,7 +119,8 @@ export function createJoinRetries(options: JoinRetriesOptions): JoinRetries {
     if (attempt.outcome !== 'unproven') attempt.tries++;
     attempt.dueMs = clock.now() + (attempt.tries < QUICK_TRIES ? attempt.backoff.next() : SLOW_PAUSE_MS);
     if (attempt.outcome === 'joined') joins.close(join.address);
-    // A veto may last until a user acts, so keep the join from expiring.
+    // A veto blocks the retry, possibly until a user acts. Renew the failed join so that it does not expire in the
+    // meantime.
     if (typeof attempt.outcome !== 'string') joins.renew(join.address, clock.now());
   };
   const poll = () => {
@@ -179,8 +185,8 @@ async function introduce(options: JoinRetriesOptions, join: OpenJoin, wereRowsSe
 function vetoAgainst(options: JoinRetriesOptions, join: OpenJoin, ofApp: Table, ofPeer: Table): Veto | undefined {
   const facts = options.facts();
   const quarantine = options.quarantine();
-  // A member that ran without a fence may have learned of another ring's members. Its fence cuts those members off, so
-  // they are declared dead within a minute. The join waits until then.
+  // A member that ran without a fence may have learned of another ring's members. Its fence now blocks those foreign
+  // members, so it declares them dead within a minute. The retry waits until then.
   const disallowed = [...ofPeer.rows, ...ofApp.rows].find(
     (row) => isAlive(row) && !facts.isAdmitted(addressText(row.Addr)),
   );
@@ -195,8 +201,8 @@ function vetoAgainst(options: JoinRetriesOptions, join: OpenJoin, ofApp: Table, 
 }
 
 /**
- * Returns the row of the member that sent the table. Undefined if there is none, or while a previous owner of its
- * address is still listed as alive there.
+ * Returns the row that describes the table's sender. Returns undefined if there is no such row, or if the table still
+ * lists a previous owner of the sender's address as alive.
  */
 export function senderRowOf(rows: Rows, port: number, isAt: (address: string) => boolean): PushPullNode | undefined {
   const there = rows.filter((row) => isAlive(row) && row.Port === port && isAt(addressText(row.Addr)));
@@ -208,8 +214,8 @@ function knows(rows: Rows, { Name, Addr }: PushPullNode): boolean {
 }
 
 /**
- * Returns the rows that list the member as not alive. A member that restarted under its old name must receive them,
- * because it is only accepted again once it has refuted them.
+ * Returns the rows that list the member as not alive. A member that restarted under its old name must receive these
+ * rows, because its peers accept it again only after it has refuted them.
  */
 export function accusations(rows: Rows, { Name }: PushPullNode): Rows {
   return rows.filter((row) => row.Name === Name && !isAlive(row));

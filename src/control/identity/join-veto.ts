@@ -42,7 +42,7 @@ export interface JoinFacts {
   readonly ownershipOf: OwnershipOf;
   /** Whether a source lists the address now. */
   isListed(address: string): boolean;
-  /** Whether a member of this ring may have the address. That does not prove who has it. */
+  /** Whether the address is on the allowlist or is our own app's. That does not prove who has the address now. */
   isAdmitted(address: string): boolean;
 }
 
@@ -65,10 +65,10 @@ export function vetoOf(standing: Ownership): 'foreign' | 'misnamed' | undefined 
 }
 
 /**
- * Returns the veto against an automatic join retry, if any. Such a veto keeps one of our members out, and no user is
- * present to override it. So this function ignores entries that may be stale entries of our own, and entries that the
- * ring already has. Foreign entries on the app's side do not block the join if that side is the larger one. `here` is
- * the app's half, and `otherLabel` is `OpenJoin.otherLabel`.
+ * Returns the veto against an automatic join retry, if any. Such a veto keeps one of our members out of the ring, and
+ * no user is present to override it. So this function is lenient. It ignores a member or instance if that may be a
+ * stale entry of our own, or if the ring already has it. It also ignores foreign entries in the app's half if that half
+ * is the larger one. `here` is the app's half, and `otherLabel` is `OpenJoin.otherLabel`.
  */
 export function vetoOfLateJoin(
   here: RingHalf,
@@ -79,8 +79,8 @@ export function vetoOfLateJoin(
   const codeOf = (name: string, address: string | undefined, hasOwnName = false) => {
     const standing = facts.ownershipOf(name, address);
     if (standing.is !== 'foreign' || standing.by !== 'label' || standing.isMisnamed) return vetoOf(standing);
-    // Our own pods can appear under another label too: during an update that changes the label, and in the gossip of a
-    // ring that they met before they had fences.
+    // Our own pods can also appear under another label, in two cases. One is a rolling update that changes the label.
+    // The other is the gossip of a ring that our pods met before they had fences.
     const mayBeOurs = hasOwnName || facts.isListed(address as string) || hexOf(standing.label) === otherLabel;
     return mayBeOurs ? undefined : vetoOf(standing);
   };
@@ -88,8 +88,8 @@ export function vetoOfLateJoin(
   const ours = [here, there].flatMap(oursIn);
   const ids = new Set(ours.flatMap(({ name }) => instanceIds(name)));
   const addresses = new Set<string | undefined>(ours.map(({ address }) => address));
-  // admit.names is meant for member names. If our own members' instances do not match it, it cannot be used to classify
-  // other instances.
+  // admit.names describes member names, and instance IDs may look different. If the instances of our own members do not
+  // match admit.names, do not use that setting to classify other instances.
   const namesFitInstances = ![here, there].some(({ instances }) =>
     instances?.some(({ id, ip }) => (ids.has(id) || addresses.has(ip)) && codeOf(id, ip) === 'misnamed'),
   );
@@ -108,8 +108,8 @@ export function vetoOfLateJoin(
   const ofApp = vetoesIn(here);
   const ofPeer = vetoesIn(there);
   const isAppInRing = oursIn(here).length > oursIn(there).length;
-  // An instance stays in a hash ring until someone forgets it, so a foreign instance in the ring would block a lone
-  // app's join permanently.
+  // An instance stays in a hash ring until someone forgets it. If the ring's foreign instances counted here, they would
+  // permanently block an app that is alone from joining the ring.
   const isAppJoining = here.members.length === 1 && oursIn(there).length > 1;
   const brought = isAppJoining ? ofPeer.filter(({ key }) => key === undefined) : ofPeer;
   return firstNew(brought, ofApp) ?? (isAppInRing ? undefined : firstNew(ofApp, ofPeer));

@@ -17,8 +17,8 @@ import type { PingRound } from '../probe/prober.ts';
  */
 export const SPLIT_AFTER_MS = 15_000;
 /**
- * Used instead of SPLIT_AFTER_MS for a member that has announced its leave. Such a member responds until its process
- * exits, for which Kubernetes allows 30 s by default.
+ * Used instead of SPLIT_AFTER_MS for a member that has announced that it is leaving. Such a member still responds until
+ * its process exits, and by default Kubernetes gives the process 30 s to exit.
  */
 export const SPLIT_AFTER_LEAVE_MS = 60_000;
 /** The minimum delay between two pings of an address. It is tripled after an unanswered ping. */
@@ -28,10 +28,10 @@ const SMALL_RING = 100;
 const PINGED_AT_ONCE = 32;
 
 export interface MissingMember {
-  /** Undefined if neither gossip nor its fence has provided a name. */
+  /** The member's name. Undefined if neither gossip nor the fence at the address has provided one. */
   readonly name: string | undefined;
   readonly address: string;
-  /** Whether it is running, and has been outside of the ring for longer than a start or a leave takes. */
+  /** Whether the member is running, and has been outside the ring for longer than it takes to start or to leave. */
   readonly isApart: boolean;
 }
 
@@ -68,8 +68,8 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
 
   const ping = async (pings: PingRound, row: Evidence, entry: Watched, pauseMs: number) => {
     const nowMs = clock.now();
-    // A departed member's address may be reassigned while DNS still lists it. So during that time, ping by name: any
-    // other member at the address ignores such a ping.
+    // A departed member's address may be reassigned while DNS still lists it. During that time, ping the departed
+    // member by name, because any other member at the address ignores such a ping.
     const mayBeRecycled = nowMs - entry.missingSinceMs < DNS_AGE_MS && guardedMember(row) === undefined;
     const { address, port } = row;
     // Any owner of the address would respond to a ping that has neither a name nor a label.
@@ -121,7 +121,7 @@ export function missingAmong(evidence: readonly Evidence[]): Evidence[] {
   return [...new Map(rows.map((row) => [row.address, row])).values()];
 }
 
-/** Returns the name of the member that a fence of this ring guards at the address. */
+/** If one of this ring's fences is at the address, returns the name of that fence's app. */
 function guardedMember({ name, fence }: Evidence): string | undefined {
   if (fence?.outcome === 'fence') return name;
   return fence?.outcome === 'unknown' ? fence.member : undefined;

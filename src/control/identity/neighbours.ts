@@ -1,10 +1,10 @@
 /**
- * Identifies members and dskit instances that belong to other rings' pods, but are not named after those pods. It
- * requires two proofs: the member responds to its name at an address, and the gateway on that node confirms that the
- * other ring's pod has the address, according to the results of the network plugin. The API server alone is not enough,
- * because it lists old addresses after a power cut.
+ * Identifies members and dskit instances that belong to other rings' pods, but are not named after those pods. That
+ * requires two proofs. First, the member responds to a ping with its name at some address. Second, the gateway on the
+ * pod's node confirms from the network plugin's results that the other ring's pod has that address. The API server
+ * alone is not enough, because it lists old addresses after a power cut.
  *
- * An instance that is not named after its pod cannot be identified once no running member has its name.
+ * If an instance is not named after its pod, it can be identified only while a running member has the same name.
  */
 
 import { Backoff } from '../../base/process/backoff.ts';
@@ -20,8 +20,8 @@ import type { PushPullAnswer } from '../probe/push-pull.ts';
 import { senderRowOf } from './join-retries.ts';
 
 /**
- * How many pods are probed in one round, and from how many of them the whole state is requested. A state can be several
- * megabytes.
+ * `pods` is the number of pods that one round probes. `tables` is how many of those pods are asked for their whole
+ * state, which can be several megabytes.
  */
 const PROBED_MAX = { pods: 16, tables: 2 } as const;
 /** The maximum number of tracked pods. It equals the largest supported ring. */
@@ -70,7 +70,7 @@ export interface NeighboursOptions {
 /** Another ring's pod at its current address. */
 interface Neighbour extends PodAddress {
   readonly pod: DirectoryPod;
-  /** The names of its member and the ids of its instances. */
+  /** The names of the pod's member, and the IDs of the pod's dskit instances. */
   readonly names: Set<string>;
   readonly backoff: Backoff;
   dueMs: number;
@@ -214,8 +214,9 @@ export class Neighbours {
     const met = named.find(({ name, address }) => present.has(placeOf(name, address)));
     if (met !== undefined && !this.#places.includes(placeOf(met.name, met.address)))
       this.#options.onForeignMemberSeen(met);
-    // After a reboot, the other ring still has instances at its pods' previous addresses. Those addresses may be ours
-    // by now, so a previous address counts as foreign only until the app has dropped the instance.
+    // After a reboot, the other ring still has instances at its pods' previous addresses. Those addresses may belong to
+    // our pods by now. So a previous address counts as foreign only until our app has dropped the instance at that
+    // address.
     const previous = placesAt(({ pod }) =>
       this.#options.hasSeenForeignMember() ? pod.addresses.map(({ address }) => address) : [],
     );
@@ -231,8 +232,8 @@ function hasStopped({ latestTimestamp }: Instance, wallMs: number): boolean {
 }
 
 /**
- * Returns the names that our gossip had at the address before `byMs`. Two releases can use the same names, and our own
- * dead member must not be attributed to the address's new owner.
+ * Returns the names that our gossip listed at the address before `byMs`. Two Helm releases can use the same member
+ * names, so our own dead member could otherwise be attributed to the pod that has the address now.
  */
 function namedBefore({ members, instances }: Unexplained, address: string, byMs: number): readonly string[] {
   return [

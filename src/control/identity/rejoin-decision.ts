@@ -20,8 +20,9 @@ export interface RejoinFacts extends JoinFacts {
 }
 
 /**
- * Returns the escaped reason why `here` and `there` must not be joined, or undefined if they may be. `others` are
- * further parts of the split ring, whose members may own an instance.
+ * Returns the escaped reason why the halves `here` and `there` must not be joined, or undefined if they may be. A ring
+ * can split into more than two parts, and `others` are the remaining parts. An instance may belong to a member in one
+ * of them.
  */
 export function refusalOfRejoin(
   here: RingHalf,

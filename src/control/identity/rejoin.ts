@@ -18,14 +18,17 @@ import { refusalOfRejoin } from './rejoin-decision.ts';
 const READ_AT_ONCE = 4;
 const PROVEN_AT_ONCE = 16;
 /**
- * How long members have to prove that they are ours. A dskit member reveals the label only when its fence pings us
- * (missing-members.ts).
+ * How long the rejoin waits for proof that the members are ours. A dskit member reveals the label only when its fence
+ * pings us (missing-members.ts).
  */
 export const PROOF_WAIT_MS = 12_000;
-/** How many times the halves are sent each other's members. PAUSE_MS is the time that they get to process them. */
+/**
+ * How many times the fence sends each half the members of the other half. After each attempt, the halves get PAUSE_MS
+ * to process them.
+ */
 const TRIES = 10;
 const PAUSE_MS = 500;
-/** After this time, no further half is read or joined. */
+/** The time limit for a rejoin. After it, the fence does not read or join any further half. */
 export const REJOIN_MS = 40_000;
 
 type Rows = readonly PushPullNode[];
@@ -44,8 +47,8 @@ export interface RejoinOptions {
    */
   hasOwnershipProofSince(member: Tuple, sinceMs: number): Promise<boolean>;
   /**
-   * Resolves to the reason why the stage of the fence at the address is incompatible with ours, if it is. Never
-   * rejects.
+   * Checks the stage of the fence at the address. Resolves to the reason why that stage is incompatible with ours, or
+   * to undefined. Never rejects.
    */
   stageConflict(address: string): Promise<string | undefined>;
   isLocal(address: string): boolean;
@@ -116,9 +119,8 @@ async function readHalves({ clock, toPeer }: RejoinOptions, addresses: readonly 
 }
 
 /**
- * Returns the keys of the members that are proven to be ours. A proof counts only if it is newer than the tables, and
- * the tables are read again before a join. This ensures that the proof did not come from a previous owner of the
- * address.
+ * Returns the keys of the members that are proven to be ours. A proof must not come from a previous owner of the
+ * address. So it counts only if it is newer than the member tables, and the fence reads the tables again before a join.
  */
 async function verifyMembers(
   options: RejoinOptions,
@@ -185,8 +187,8 @@ async function join(
         "the join was started, but the halves of the ring do not list all of each other's members yet; run the command again",
       );
     }
-    // Send each accusation only to the accused member. If its whole half received it, they could declare the member
-    // dead before it refutes the accusation.
+    // An accusation is a row that lists a member as not alive. Send each accusation only to the accused member. If the
+    // other members of its half received the accusation, they could declare the member dead before it has refuted it.
     const accused = [
       ...forApp.map((row) => ({ row, charges: accusations(here.rows, row) })),
       ...forPeer.map((row) => ({ row, charges: accusations(there.rows, row) })),

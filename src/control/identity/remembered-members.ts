@@ -13,7 +13,10 @@ import type { RingMemory } from '../adoption/state-file.ts';
 /** How often to check whether members have joined or left. If they have, the file is written immediately. */
 export const CHECK_INTERVAL_MS = 10_000;
 
-/** Even without a change, the file is written after this fraction of the window, to keep its timestamps recent. */
+/**
+ * Even without a change, the fence writes the state file after this fraction of memory.window, to keep the stored
+ * timestamps recent.
+ */
 const WRITE_AFTER = 0.1;
 
 export interface RememberedMembersOptions {
@@ -23,8 +26,8 @@ export interface RememberedMembersOptions {
   readonly before: RingMemory;
   currentFacts(): Pick<RememberSources, 'evidence' | 'isShared' | 'ownMs'>;
   /**
-   * Whether DNS has responded since startup. Until then, members are allowed based on the stored data, which is not new
-   * evidence.
+   * Whether DNS has responded since startup. Until then, the fence allows members because the state file lists them.
+   * Being allowed for that reason is not new evidence about a member.
    */
   answered(): boolean;
   /**
@@ -35,7 +38,7 @@ export interface RememberedMembersOptions {
   transport(): RingMemory['transport'];
   app(): RingMemory['app'];
   appPort(): RingMemory['appPort'];
-  /** The joins in `before` are restored into this. Undefined while inspection is off. */
+  /** The store of indirect joins. At startup it receives the joins in `before`. Undefined while inspection is off. */
   readonly joins?: Pick<IndirectJoins, 'all' | 'add'> | undefined;
   save(ring: RingMemory): void;
 }

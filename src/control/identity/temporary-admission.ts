@@ -14,8 +14,8 @@ import { createSingleFlight } from '../probe/shared-answers.ts';
 import type { RememberedMembers } from './remembered-members.ts';
 
 /**
- * How long a stored member is allowed if the fence could not ping it, or was too starved of CPU to receive the
- * response. A ping may succeed shortly afterwards.
+ * The fence may be unable to ping a member from the state file, or too starved of CPU to receive the response. It then
+ * allows the member for this long, because a ping may succeed shortly afterwards.
  */
 const UNVERIFIED_TTL_MS = 5_000;
 /** How often expired entries are removed. */
@@ -67,7 +67,10 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
   const share = createSingleFlight<boolean>();
   let cancel: (() => void) | undefined;
 
-  /** Whether DNS alone decides. It does once its response can no longer come from a stale cache. */
+  /**
+   * Whether DNS alone decides if an address is allowed. That is so once a DNS response can no longer come from a stale
+   * cache.
+   */
   const hasDns = (sinceMs: number): boolean => {
     const answeredMs = options.answeredMs();
     return answeredMs !== undefined && clock.now() - Math.max(sinceMs, answeredMs) >= DNS_AGE_MS;
@@ -101,7 +104,7 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
     );
     if (outcome === 'answered') {
       rememberedMembers.confirm(address);
-      // Half a window, so that the member is pinged again before its stored entry expires.
+      // Allow the member for half of memory.window, so that the fence pings it again before its stored entry expires.
       admit(address, windowMs / 2);
     } else if (members.length > 0 && (outcome === 'unable' || outcome === 'late')) admit(address, UNVERIFIED_TTL_MS);
     else return false;
@@ -138,9 +141,9 @@ interface LabelCheckOptions {
 }
 
 /**
- * Returns a function that checks whether a ping to the address is answered with our label, as a fence of our ring would
- * add it. A restarted fence without DNS has no other way to recognise members. An unsolicited labelled datagram proves
- * nothing, because its source can be forged, but a response to our ping does.
+ * Returns a function that pings an address and checks whether the response carries our label. A fence of our ring would
+ * add that label. A restarted fence without DNS has no other way to recognise members. An unsolicited labelled datagram
+ * is no proof, because its source address can be forged. A response to our own ping is proof.
  */
 export function createLabelCheck(options: LabelCheckOptions): (address: string) => Promise<boolean> {
   return async (address) => {

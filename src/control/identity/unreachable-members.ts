@@ -9,7 +9,10 @@ import { isAliveOrSuspect, type MemberView } from '../../core/gossip/members.ts'
 import type { Endpoint, FailedDial } from '../../proxy/contract.ts';
 import type { PingRound } from '../probe/prober.ts';
 
-/** How long connections must have failed, and for how much of that time the member must have been running. */
+/**
+ * The thresholds for reporting a member. Connections to it must have been failing for `failingMs`, and it must have
+ * been running for `runningMs` of that time.
+ */
 export const UNREACHABLE_AFTER = { failingMs: 30_000, runningMs: 15_000 } as const;
 /** The delay between two pings of one member. */
 const PING_EVERY_MS = 10_000;

@@ -1,8 +1,9 @@
 /**
- * Queries the admin APIs at the members' addresses, to learn which member each fence guards and which stage it is at.
+ * Queries the admin APIs at the members' addresses, to learn each fence's stage and the name of its app.
  *
- * The queries need no token. They go to members, and to peers that only lack a DNS entry so far. A response is not
- * trusted if it has another cluster label, or another member name than gossip has for that address.
+ * The queries need no token. They go to members, and to peers that would be allowed except that DNS does not list them
+ * yet. Our fence does not trust a response that has another cluster label, or that names a different member than gossip
+ * lists at that address.
  */
 
 import { type IncomingMessage, request } from 'node:http';
@@ -29,8 +30,8 @@ export const STARTUP_QUERIES_MAX = 8;
 export const STARTUP_WAIT_MS = 2_000;
 
 /**
- * Used instead of STARTUP_WAIT_MS if the leader has reported the ring's stages. The fences' own responses are more
- * recent, but a NetworkPolicy may block them.
+ * Used instead of STARTUP_WAIT_MS if the leader has reported the ring's stages. Direct responses from the other fences
+ * are more recent than the leader's report, but a NetworkPolicy may block them.
  */
 export const STARTUP_WAIT_WITH_LEADER_MS = 200;
 
@@ -53,8 +54,8 @@ type Member = Pick<Evidence, 'address'> & Partial<Pick<Evidence, 'name' | 'state
 interface FleetOptions {
   readonly clock: Clock;
   /**
-   * `intervalMs` is how long a round takes. `quota` is how many addresses a round queries in addition to those whose
-   * facts have changed. `responseTtlMs` is how long a response stays valid (fence/pace.ts).
+   * `intervalMs` is how long a round takes. A round queries every address for which the known facts have changed, plus
+   * `quota` other addresses. `responseTtlMs` is how long a response stays valid (fence/pace.ts).
    */
   intervalMs(): number;
   quota(): number;
@@ -71,8 +72,8 @@ interface FleetOptions {
   /** Queries the admin API at an address. Has a timeout and never rejects. */
   ask(address: string): Promise<AdminAnswer>;
   /**
-   * The data that the leader has collected. It replaces the periodic queries, and is the fallback for an unreachable
-   * fence.
+   * What the leader has collected about the ring's fences. This data replaces the periodic queries. Our fence also
+   * falls back to it when it cannot reach another fence.
    */
   readonly leader?: {
     stages(): readonly Stage[];
@@ -99,42 +100,42 @@ interface FleetOptions {
 
 export interface Fleet {
   /**
-   * Returns the last response from the fence of member `name` at `address`. Undefined if it has not been queried within
-   * `responseTtlMs`, or is no longer a target.
+   * Returns the last response from the fence of member `name` at `address`. Returns undefined if that fence has not
+   * been queried within `responseTtlMs`, or if the address is no longer a target.
    */
   report(address: string, name: string | undefined): FenceReport | undefined;
   /** Whether a query to `address` has completed, however long ago. False once the address is no longer a target. */
   asked(address: string): boolean;
   /**
-   * For a starting fence: resolves within STARTUP_WAIT_MS to the stages of our ring's fences at `addresses`, excluding
-   * those that are starting themselves. It queries the first STARTUP_QUERIES_MAX allowed addresses, and does not check
-   * member names. `onAnswer` receives each address's stages as they arrive, for callers that cannot wait for the
-   * slowest.
+   * A starting fence uses this to learn the stages of our ring's fences at `addresses`. It queries the first
+   * STARTUP_QUERIES_MAX allowed addresses, and resolves within STARTUP_WAIT_MS. It does not check member names, and it
+   * omits fences that are starting themselves. `onAnswer` receives each address's stages as they arrive, for callers
+   * that cannot wait for the slowest response.
    */
   queryStages(addresses: readonly string[], onAnswer?: (stages: readonly Stage[]) => void): Promise<readonly Stage[]>;
   /**
-   * Queries up to FLEET_IN_FLIGHT_MAX addresses that have not been queried yet, or not since a member became alive
-   * there. Resolves once they have responded. Never rejects.
+   * Queries up to FLEET_IN_FLIGHT_MAX new addresses. An address is new if it has never been queried, or if a member has
+   * become alive there since the last query. Resolves once the addresses have responded. Never rejects.
    */
   queryNewMembers(members: readonly Member[]): Promise<void>;
   /** Whether a fence of the ring at `address` last reported that its app is isolated. */
   isIsolatedAt(address: string): boolean;
   /**
-   * The stages of the ring's fences that have our label, know their stage, and whose gossip port is in use. Each stage
-   * is listed once.
+   * The stages of the ring's other fences, each listed once. A fence counts only if it has our label, knows its stage,
+   * and has a gossip port that is in use.
    */
   gossipingStages(): readonly Stage[];
-  /** The members that the fences guard, according to their last responses. */
+  /** The apps of the other fences, according to each fence's last response. */
   guarded(): readonly Guarded[];
   /**
-   * Queries again every address at which a fence responded, or whose result is older than two rounds. Resolves when
-   * done, or after REFRESH_WAIT_MS. Never rejects.
+   * Queries an address again if a fence responded there, or if the last result for the address is older than two
+   * rounds. Resolves when all queries are done, or after REFRESH_WAIT_MS. Never rejects.
    */
   refresh(): Promise<void>;
   /**
-   * Refreshes the data before the status is shown. It queries the addresses that last reported a different stage than
-   * ours, or no fence. So it sends nothing if all of the ring's fences are at one stage. Resolves within RECHECK.waitMs
-   * to whether it queried any address. Never rejects.
+   * Refreshes the data before the status is shown. It queries an address if the last response showed no fence there, or
+   * a fence at a different stage than ours. So it sends nothing if every member has a fence at our stage. Resolves
+   * within RECHECK.waitMs to whether it queried any address. Never rejects.
    */
   recheck(): Promise<boolean>;
   start(): void;
@@ -178,7 +179,10 @@ export function createFleet(options: FleetOptions): Fleet {
   const stageIn = (answer: AdminAnswer | undefined): Stage | undefined =>
     fencesOfRing(answer, ring()).find((one) => !one.starting && (one.member !== null || one.isUnused))?.stage;
 
-  /** Whether the response has a different stage than ours, and may predate a step that both fences took. */
+  /**
+   * Our fence and the other fence may both have taken a step since the query. Returns whether the response shows a
+   * different stage than ours and is old enough for that to be the reason.
+   */
   const isOutdated = ({ askedMs }: DatedAnswer, stage: Stage): boolean =>
     stage !== options.stage() && askedMs < options.stageSinceMs() + STEP_SPREAD_MS;
 
@@ -210,7 +214,8 @@ export function createFleet(options: FleetOptions): Fleet {
   const store = (address: string, { answer, askedMs }: DatedAnswer): void => {
     const before = answers.get(address);
     if (!isDeepStrictEqual(answer, before?.answer)) options.onChange?.();
-    // Fences take their steps together. If this one has left our stage, the others may have too, so query them all.
+    // Fences take their steps together. If the responding fence has left our stage, the other fences may have too, so
+    // query them all.
     if (stageIn(before?.answer) === options.stage() && (stageIn(answer) ?? options.stage()) !== options.stage())
       turns.reset();
     const late = answer.outcome === 'unknown' && answer.problem === 'timeout';
@@ -228,7 +233,7 @@ export function createFleet(options: FleetOptions): Fleet {
   };
 
   /**
-   * An address whose last result was an error is skipped, because nothing is concluded from that result, and the query
+   * Skip an address if its last query ended in an error. Our fence concludes nothing from an error, and another query
    * may hang.
    */
   const needsRecheck = ({ answer, askedMs }: Answered): boolean => {
@@ -387,9 +392,9 @@ export interface AnsweredFence {
   readonly cluster?: string | undefined;
   /** The label's bytes in hex. */
   readonly label: string;
-  /** The label that it proposes for its ring (`wantedLabelOf` in fence/state.ts). */
+  /** The label that the fence proposes for its ring (`wantedLabelOf` in fence/state.ts). */
   readonly wantedLabel?: string | null | undefined;
-  /** For a sidecar: whether all of its peers have at some point had its label. */
+  /** Only for a sidecar: whether, at some point, all of its peers had the same label as this fence. */
   readonly isLabelConfirmed?: boolean | undefined;
   /**
    * The ID of the gateway installation that runs the fence. It distinguishes rings with the same name in different
@@ -407,7 +412,10 @@ export interface AnsweredFence {
   readonly isAppAlone?: boolean | undefined;
   /** Whether its app has never opened the gossip port (fence/unused-port.ts). */
   readonly isUnused?: boolean | undefined;
-  /** The rejections by which the fence is cutting off its own app (if `isApp` is set) or the member at `address`. */
+  /**
+   * The rejections with which the fence is cutting off a member. That member is the fence's own app if `isApp` is set,
+   * and otherwise the member at `address`.
+   */
   readonly refusals?: readonly { readonly address: string; readonly reason: RejectReason; readonly isApp: boolean }[];
 }
 
@@ -490,12 +498,13 @@ function isHexLabel(value: unknown): value is string {
 }
 
 /**
- * Whether the fence belongs to `ring`. A matching ring name is enough, which also works while the label changes. A
- * matching label covers a fence that has another name for the ring, but only if no other ring shares the label.
+ * Whether the fence belongs to `ring`. A matching ring name is enough, even while the ring's label is changing. The
+ * fence may know the ring by another name, so a matching label also counts, but only if no other ring shares that
+ * label.
  */
 export function isOfRing({ cluster, label }: AnsweredFence, ring: OwnRing): boolean {
-  // A sidecar has no leader to warn it that another ring has copied its label, so it cannot rely on a label taken from
-  // its app.
+  // A sidecar may take its label from its app. Another ring may have copied that label, and a sidecar has no leader to
+  // warn it. So it cannot rely on such a label.
   const goesByLabel = !ring.isLabelShared && !ring.takesAppLabel;
   return cluster === ringIdOf(ring) || (goesByLabel && label === Buffer.from(ring.label).toString('hex'));
 }
@@ -537,8 +546,8 @@ function fenceOf(
 }
 
 /**
- * Returns the members in one response, each with its ring's label, or undefined for our ring. If one of our fences and
- * a foreign fence report the same member, it counts as ours.
+ * Returns the members in one response. Each comes with its ring's label, which is undefined for our own ring. If one of
+ * our fences and a foreign fence report the same member, the member counts as ours.
  */
 function guardedBy(
   fences: readonly AnsweredFence[],
@@ -571,9 +580,9 @@ interface AdminClientOptions {
 }
 
 /**
- * Returns a function that queries the admin API at one address (a string without a zone), and never rejects. Any owner
- * of the address may respond, so time, bytes and headers are limited, redirects are not followed, and no secret is
- * sent.
+ * Returns a function that queries the admin API at one address, and never rejects. The address must have no IPv6 zone.
+ * Whoever has the address may respond. So the client limits time, bytes and headers, follows no redirects, and sends no
+ * secret.
  */
 export function createAdminClient({
   network,

@@ -16,13 +16,13 @@ export const ANSWER_WAIT_MS = DEFAULT_LOOKUP_TIMES.unableMs;
  */
 export const MEMBER_WAIT_MS = 1_700;
 /**
- * The extra time for a member that has accepted the connection. Together with MEMBER_WAIT_MS, it is less than the time
- * for which push/pulls and broadcasts are buffered.
+ * The extra time for a member that has accepted the connection. The fence buffers push/pulls and broadcasts while it
+ * waits. This value plus MEMBER_WAIT_MS is less than the time limit for that buffering.
  */
 export const SLOW_WAIT_MS = 7_000;
 /**
- * The delay before the secondary checks start while waiting for a slow member. A member is often slow because its
- * machine is busy, and more probes would slow it further.
+ * While the probe waits for a slow member, it delays the secondary checks by this long. A member is often slow because
+ * its machine is busy, and more probes would slow it further.
  */
 const PATIENT_STEP_MS = 1_500;
 /** The maximum number of members that are pinged at one address. */
@@ -40,7 +40,8 @@ export type IdentityOutcome = PingResult['outcome'] | 'nobody' | 'late';
 export interface IdentityProbeOptions {
   readonly clock: Clock;
   /**
-   * Opens a round of pings, which are labelled if the app's own frames are. Undefined while pinging is not possible.
+   * Opens a round of pings. The pings carry the label if the app's own frames do. Returns undefined while pinging is
+   * not possible.
    */
   round(): PingRound | undefined;
   /** Other ways to confirm that one of our members has the address, the cheapest first. They never reject. */
@@ -51,8 +52,8 @@ export interface IdentityProbeOptions {
    */
   readonly share?: Share | undefined;
   /**
-   * The timeouts for probes without `isPatient`. A probe with `isPatient` does not use them, because frames wait for it
-   * however short `limits.strangerWait` is.
+   * The timeouts for probes without `isPatient`. A probe with `isPatient` does not need them: the fence buffers frames
+   * until such a probe ends, however short `limits.strangerWait` is.
    */
   readonly times?: LookupTimes;
 }
@@ -107,9 +108,10 @@ export function createIdentityProbe({
 }
 
 /**
- * Pings the members, and then runs `others` in order. Each check starts when the previous one has failed or has taken
- * `nextCheckMs`, and the first success wins. The members' pings have their own timeout and are always awaited.
- * Abandoning them early would turn "nothing is there" into "could not probe", which allows a remembered address.
+ * Pings the members, and then runs the checks in `others` in order. Each check starts when the previous one has failed
+ * or has taken `nextCheckMs`. The first success wins. Without a success, the function always waits for the members'
+ * pings, which have their own timeout. Abandoning those pings early would turn "nothing is there" into "could not
+ * probe", and the fence allows an address from the state file if it could not probe.
  */
 function firstAnswer(
   clock: Clock,
@@ -163,14 +165,14 @@ function firstAnswer(
 function outcomeOfPing({ outcome, because }: PingResult & { readonly because?: string }): IdentityOutcome {
   if (because === 'late') return 'late';
   if (because === 'absent') return 'nobody';
-  // A peer that encrypts with an unknown key may be a member that received the ring's new key before we did. Any other
-  // peer with that key could not read our gossip anyway.
+  // A peer that encrypts with an unknown key may be a member that received the ring's new key before we did, so the
+  // result is inconclusive. If the peer is not a member, it cannot read our gossip anyway.
   return because === 'sealed' ? 'unable' : outcome;
 }
 
 /**
- * Combines several outcomes. One response is enough. Without any, a probe that could not be sent makes the others'
- * silence inconclusive.
+ * Combines the outcomes of several probes. One response is enough. If there is no response and one probe could not be
+ * sent, the silence after the other probes is inconclusive.
  */
 function outcomeOf(outcomes: readonly (IdentityOutcome | undefined)[]): IdentityOutcome | undefined {
   return (['answered', 'unable', 'late', 'nobody', 'silent'] as const).find((outcome) => outcomes.includes(outcome));

@@ -32,7 +32,10 @@ export interface MemberStreamOptions {
   readonly transport: MemberTransport;
   /** Undefined without TLS. */
   readonly tls: TlsTerms | undefined;
-  /** The source address, used only for peers in the same address family. If undefined, the system chooses. */
+  /**
+   * The source address for the connection. It applies only to peers in the same address family. If it is undefined, the
+   * operating system chooses.
+   */
   readonly localAddress: string | undefined;
 }
 

@@ -85,8 +85,8 @@ export function createPinger(options: PingerOptions): Pinger {
         },
       });
       const stream = { clock, network, frames, transport, tls: streams.tls, localAddress };
-      // If gossip provided a name, the fence can read the gossip. Without a name, the ring may use encryption for which
-      // we have no keys.
+      // If the member's name came from gossip, the fence can evidently read the gossip. Without a name, the ring may be
+      // encrypted with keys that the fence does not have.
       const mayAsk = ({ name, port }: ProbeTarget) =>
         port > 0 && (keyring !== undefined || sealed === false || name !== undefined);
       const datagrams = transport === 'native' && streams.tls === undefined;
@@ -103,8 +103,9 @@ export function createPinger(options: PingerOptions): Pinger {
 type OpenSocket = (family: 4 | 6, from: string | undefined) => DatagramSocket;
 
 /**
- * Opens each socket on the same port as the previous one, if that port is free. A member's fence keeps a record and two
- * flows for each source port that pings it, so a new port in each round would fill its tables.
+ * Returns a function that opens each socket on the same port as the previous socket, if that port is free. The pinged
+ * member's fence keeps a record and two flows for each source port. A new port in each round would fill that fence's
+ * tables.
  */
 function keepPorts(network: Network): OpenSocket {
   const ports = { 4: 0, 6: 0 };
@@ -152,8 +153,8 @@ export function detectTransport(counterBuffers: readonly ArrayBufferLike[]): Rin
 }
 
 /**
- * Returns the other labels that a response may carry. The response to a UDP ping passes through the fence's own data
- * path, which may put the app's label on it.
+ * Returns the labels, besides the ring's, that a response may carry. The response to a UDP ping passes through our
+ * fence's own data path, and the data path may put the app's label on it.
  */
 function otherOwnLabels(context: PingerOptions['context']): readonly Uint8Array[] {
   const { app, settings } = context.snapshot();
@@ -324,7 +325,7 @@ function createPacketPings(options: PacketPingsOptions): PacketPings {
     ping(target) {
       const key = `${target.address} ${target.port}`;
       const family = isIPv6(target.address) ? 6 : 4;
-      // A family whose socket failed is not tried again in this round.
+      // If the socket for an address family has failed, do not open it again in this round.
       const socket = sockets.has(family) || closed ? sockets.get(family) : open(family);
       if (socket === undefined || waiting.has(key)) return Promise.resolve(UNABLE);
       return new Promise((resolve) => {
@@ -399,9 +400,9 @@ export function pingAs(
 }
 
 /**
- * A ping that waits for a slow member opens another connection if the previous one has not completed its handshake
- * within this time. The kernel retransmits a lost SYN only after a second, so two losses would make an alive member
- * look absent.
+ * When a ping waits for a slow member and the TCP handshake has not completed within this time, the fence opens another
+ * connection. The kernel retransmits a lost SYN only after a second, so without this, two lost SYNs would make an alive
+ * member look absent.
  */
 const REDIAL_MS = 400;
 
@@ -438,8 +439,8 @@ function pingStream(
     };
     const giveUp = (wasResponsive: boolean) => settle(wasResponsive ? (isThere ? SILENT : ABSENT) : LATE);
     let cancel = responseTimeout(clock, waitMs, (wasResponsive) => {
-      // A member that is pinged with another name closes the connection immediately. So a connection that stays open
-      // indicates a slow member.
+      // A member closes the connection immediately if the ping has another member's name. So a connection that stays
+      // open indicates a slow member.
       if (isThere && slowMs > 0) cancel = responseTimeout(clock, slowMs, giveUp);
       else if (redial === undefined) giveUp(wasResponsive);
       else void redial.then(settle);
@@ -471,8 +472,9 @@ function pingStream(
 }
 
 /**
- * Errors that originate on this machine (file descriptors, memory, permissions, routes), and so are no evidence about
- * the member. A certificate name mismatch is included, because the app may expect a different name than we do.
+ * These errors originate on this machine (file descriptors, memory, permissions, routes), so they are no evidence about
+ * the member. The list also includes a certificate name mismatch, because our app may expect a different name than the
+ * fence does.
  */
 const LOCAL_ERRORS: ReadonlySet<string> = new Set([
   'EMFILE',
@@ -511,9 +513,9 @@ const LATE_MS = 250;
 const RENEWALS_MAX = 3;
 
 /**
- * Calls `onOver` once `waitMs` have passed during which this process was responsive, so that our own delay is not
- * mistaken for the peer's silence. `wasResponsive` is false if the timer fired late on every attempt, in which case
- * silence means nothing. Returns a function that cancels the wait.
+ * Waits for a peer's response without mistaking our own delay for the peer's silence. Calls `onOver` once this process
+ * has been responsive for `waitMs`. If the timer fires late, the wait is repeated. If it fires late on every attempt,
+ * `wasResponsive` is false and the silence means nothing. Returns a function that cancels the wait.
  */
 export function responseTimeout(clock: Clock, waitMs: number, onOver: (wasResponsive: boolean) => void): () => void {
   let renewals = 0;

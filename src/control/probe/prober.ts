@@ -30,8 +30,8 @@ export interface ProbeTarget extends Partial<Pick<Candidate, 'known' | 'isDue'>>
   /** Whether the member's fence is known to accept the label by now. If so, unanswered pings cause no backoff. */
   readonly promising?: boolean;
   /**
-   * Whether the member must prove in this round that it sends the label. Outside of its regular turn it gets only a UDP
-   * ping, because only UDP responses carry a label.
+   * Whether the member must prove in this round that it sends the label. If this round is not the member's regular
+   * turn, it gets only a UDP ping, because only UDP responses carry a label.
    */
   readonly needsProof?: boolean;
   /** The size of an extra, padded UDP ping, which tests whether fragments arrive. */
@@ -40,7 +40,10 @@ export interface ProbeTarget extends Partial<Pick<Candidate, 'known' | 'isDue'>>
 
 /** The outcome of one ping. */
 export type PingResult =
-  /** `label` is undefined if it is not visible: on TCP, and if the response passed through the fence's own rules. */
+  /**
+   * `label` is undefined if the fence cannot see the response's label. That is so on TCP, and if the response passed
+   * through the fence's own rules.
+   */
   | { readonly outcome: 'answered'; readonly label: 'own' | 'none' | undefined }
   /**
    * No valid response arrived in time. `absent`: nothing accepted the connection. `sealed`: none of our keys decrypts
@@ -58,8 +61,8 @@ export interface PingRound {
   /** Undefined if the transport does not use UDP. */
   readonly packet: ((target: ProbeTarget) => Promise<PingResult>) | undefined;
   /**
-   * `waitMs` is the timeout from dialling to the response, and its default is long enough for a slow member. `slowMs`
-   * extends it if the connection was accepted.
+   * `waitMs` is the timeout from dialling to the response. Its default is long enough for a slow member. If the member
+   * has accepted the connection, the timeout is extended by `slowMs`.
    */
   stream(target: ProbeTarget, waitMs?: number, slowMs?: number): Promise<PingResult>;
   /** Must be called after the last ping has ended. */
@@ -77,8 +80,8 @@ export interface Pinger {
 interface ProberOptions {
   readonly clock: Clock;
   /**
-   * `intervalMs` is how long a round takes, unless thousands of members time out. `quota` is how many members a round
-   * pings in addition to those whose facts have changed (fence/pace.ts).
+   * `intervalMs` is how long a round takes, unless thousands of members time out. A round pings every member for which
+   * the known facts have changed, plus `quota` other members (fence/pace.ts).
    */
   intervalMs(): number;
   quota(): number;
@@ -106,8 +109,8 @@ export interface Prober {
    */
   report(target: ProbeTarget): ProbeReport | undefined;
   /**
-   * Pings again the members whose last ping is older than two rounds, or just those at the addresses in `only`.
-   * Resolves when done, or after REFRESH_WAIT_MS. Never rejects.
+   * Pings a member again if its last ping is older than two rounds. If `only` is given, pings just the members at those
+   * addresses. Resolves when all pings are done, or after REFRESH_WAIT_MS. Never rejects.
    */
   refresh(only?: ReadonlySet<string>): Promise<void>;
   start(): void;
@@ -159,7 +162,7 @@ export function createProber({
   let entries = new Map<string, Entry>();
   let round: PingRound | undefined;
   const turns = new ProbeRotation();
-  /** The keys of the members whose turn is in this round. */
+  /** The keys of the members that have their turn in this round. */
   let chosen: ReadonlySet<string> = new Set();
 
   const mayAsk = (entry: Entry): boolean =>
@@ -301,7 +304,7 @@ interface Given {
   readonly names: Set<string | undefined>;
 }
 
-/** Returns one target for each address and port. If several members share them, the target has no name. */
+/** Returns one target for each pair of address and port. If several members share a pair, its target has no name. */
 function distinct(targets: readonly ProbeTarget[]): readonly Given[] {
   const byKey = new Map<string, Given>();
   for (const target of targets) {

@@ -69,8 +69,9 @@ export function pushPull(
 }
 
 /**
- * Returns a function that consumes the response in chunks, and returns the outcome once it is known. The user state is
- * always read to its end, because a member merges the request only after it has sent its whole response.
+ * Returns a function that consumes the response in chunks, and returns the outcome once it is known. A member merges
+ * the rows that we sent only after it has sent its whole response. So the function always reads the user state to its
+ * end.
  */
 function createAnswerReader(options: PushPullOptions): (chunk: Buffer) => PushPullAnswer | undefined {
   const { label, seal, limits, transport, readsInstances } = options;

@@ -4,8 +4,8 @@
  */
 
 /**
- * For how many consecutive rounds a member is probed after a change, until it gives the expected response. A fence that
- * has just started knows neither its stage nor its member.
+ * After a change, the fence probes a member in up to this many consecutive rounds, until the member gives the expected
+ * response. One probe may not be enough: a fence that has just started knows neither its stage nor its app's name.
  */
 export const TRIES = 3;
 
@@ -47,12 +47,15 @@ export class ProbeRotation {
     if (turn !== undefined) turn.isUnasked = true;
   }
 
-  /** Returns the keys of the members that have changed or are due, and of `quota` others. */
+  /**
+   * Returns the keys of the members to probe in this round: those that have changed or are due, plus `quota` other
+   * members.
+   */
   next(candidates: readonly Candidate[], quota: number): ReadonlySet<string> {
     const before = this.#turns;
     const round = ++this.#round;
-    // Members with unexpected responses are usually waiting for the same event, such as a stage change. So when one
-    // recovers, probe the others again.
+    // Members with unexpected responses are usually waiting for the same event, such as a stage change. So when one of
+    // them gives the expected response, probe the others again.
     const hasOneRecovered = candidates.some(({ key, isAsExpected }) => {
       const last = before.get(key);
       return isAsExpected && last?.isAsExpected === false && last.triesLeft === 0;
@@ -71,7 +74,8 @@ export class ProbeRotation {
       else resting.push(turn);
     }
     resting.sort((a, b) => a.round - b.round);
-    // An unexpected response may be blocking a step, so half of the quota goes to those members.
+    // An unexpected response may be blocking a step. So half of the quota goes to the members that gave such a
+    // response.
     const preferred = resting.filter(({ isAsExpected }) => !isAsExpected).slice(0, quota / 2);
     for (const turn of [...new Set([...preferred, ...resting])].slice(0, quota)) turn.round = round;
     return new Set([...this.#turns].flatMap(([key, turn]) => (turn.round === round ? key : [])));

@@ -12,7 +12,10 @@ export const ROUND_TARGETS_MAX = 10_000;
 const GROUP_MS = 500;
 const GROUP_MAX = 10;
 
-/** The minimum time between visits. If there are too many targets for that, several visits start at once. */
+/**
+ * The minimum time between visits. If there are too many targets to visit one by one at this pace, several visits start
+ * at once.
+ */
 const STEP_MIN_MS = 20;
 
 /** The longest delay before `begin` is called again while there are no targets. */
@@ -28,8 +31,8 @@ interface RoundsOptions<T> {
   readonly canPostponeRound?: ((sinceMs: number) => boolean) | undefined;
   readonly inFlightMax: number;
   /**
-   * Returns the targets of the round that starts now. An empty array skips the round and retries within IDLE_MS.
-   * Undefined skips it and retries after half an interval.
+   * Returns the targets of the round that starts now. An empty array skips the round, and `begin` is called again
+   * within IDLE_MS. Undefined also skips the round, and `begin` is called again after half an interval.
    */
   begin(): readonly T[] | undefined;
   /** Must have its own timeout. */

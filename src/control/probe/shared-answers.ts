@@ -1,6 +1,6 @@
 /**
- * Shares probe results among the fences of one ring in one process. A gateway may run dozens of them, and each would
- * otherwise send the same probes to every member.
+ * Shares probe results among the fences of one ring in one process. A gateway may run dozens of such fences, and each
+ * would otherwise send the same probes to every member.
  */
 import type { Clock } from '../../base/process/clock.ts';
 
@@ -18,8 +18,8 @@ const KEPT_MAX = 20_000;
 
 export interface SharedAnswers {
   /**
-   * For periodic probes. It reuses another fence's result if that is younger than `ageMs`, and that fence probes with
-   * the same settings (`settingsKey`).
+   * Returns the `Share` for periodic probes. It reuses another fence's result under two conditions: the result is
+   * younger than `ageMs`, and the other fence probes with the same settings (`settingsKey`).
    */
   recent(settingsKey: string, ageMs: () => number): Share;
   /** For probes that need a fresh result (`createPacedShare`). */
@@ -70,22 +70,25 @@ export function createSingleFlight<Answer>(): (key: string, ask: () => Promise<A
 /** A response is slow if it takes this much longer than the fastest response to the same request. */
 const SLOW_ANSWER_MS = 50;
 /**
- * The highest latency that is attributed to distance: two intercontinental round trips. A response above it counts as
- * slow even if the member has never responded faster.
+ * The highest latency that distance can explain: two intercontinental round trips. A response that takes longer counts
+ * as slow, even if the member has never responded faster.
  */
 const DISTANCE_MAX_MS = 700;
-/** The pause after a slow response, as a multiple of its extra delay. */
+/**
+ * After a slow response, the fence pauses before it repeats the request. The pause is this multiple of the extra time
+ * that the response took.
+ */
 const PAUSE_FACTOR = 4;
 /**
- * The longest pause. A pause also delays a member's refutation of a suspicion, which must arrive within memberlist's
- * suspicion timeout of four seconds or more.
+ * The longest pause. A pause can also delay the message with which a suspected member refutes the suspicion. That
+ * message must arrive within memberlist's suspicion timeout, which is four seconds or more.
  */
 export const PAUSE_MAX_MS = 1_000;
 
 /**
- * Deduplicates concurrent requests, and pauses before repeating a request whose last response was slow. Slow responses
- * indicate a shortage of CPU, and back-to-back requests would use up the rest. A distant member is always slow, so only
- * the time above its fastest response counts.
+ * Deduplicates concurrent requests, and pauses before it repeats a request that last got a slow response. Slow
+ * responses indicate a shortage of CPU, and back-to-back requests would use up the remaining CPU. A distant member is
+ * always slow, so only the time above that member's fastest response counts.
  */
 export function createPacedShare(clock: Clock): Share {
   const once = createSingleFlight<unknown>();
@@ -106,7 +109,8 @@ export function createPacedShare(clock: Clock): Share {
       const answer = await ask();
       const tookMs = clock.now() - askedMs;
       const fastestMs = Math.min(tookMs, fastest.get(key) ?? DISTANCE_MAX_MS);
-      // A request can fail immediately however distant the member is, so failures do not count as the fastest time.
+      // A request can fail immediately, however distant the member is. So a failure does not count towards the fastest
+      // response time.
       if (isReply?.(answer) ?? true) keep(fastest, key, fastestMs);
       const delayMs = tookMs - fastestMs;
       if (delayMs > SLOW_ANSWER_MS) pause(key, Math.min(PAUSE_FACTOR * delayMs, PAUSE_MAX_MS));

@@ -69,8 +69,8 @@ export function suspectInstancesOf(fence: FenceState, memberAddresses = new Memb
     const isApp = ip !== undefined && memberAddresses.isApp(id, ip);
     if (standing.is === 'foreign' && !isApp) return [{ ...found, kind: 'foreign', label: standing.label }];
     if (wrong.has(instance)) return [{ ...found, kind: 'wrong_address' }];
-    // Quarantine may remove an instance at an address that is not allowed, even if that is the app's second address. So
-    // it is still reported.
+    // Quarantine may remove an instance at an address that is not allowed, even if that address is the app's second
+    // one. So such an instance is still reported.
     const isAppElsewhere = isApp && ip !== gossip.appAddress();
     const isExplained = ip !== undefined && (isHostLocal(ip) || (memberAddresses.explains(id, ip) && !isAppElsewhere));
     const isOutside = standing.is === 'outside' && (standing.isMisnamed || !isExplained);
@@ -91,9 +91,9 @@ export function hasWrongAppKey({ inspection }: FenceState): boolean {
 }
 
 /**
- * Returns the addresses of expected members that cannot exchange encrypted gossip with the app. Another ring has a
- * different key too, so an address counts only if it is listed or sends this ring's label. A member that is alive in
- * the ring has recovered, and is excluded.
+ * Returns the addresses of expected members that cannot exchange encrypted gossip with the app. Members of another ring
+ * also have a different key, so an address counts only if it is listed or sends this ring's label. A member that is
+ * alive in the ring has recovered, and is excluded.
  */
 export function otherKeysOf(fence: FenceState): string[] {
   const { inspection, adoption, context } = fence;
@@ -109,9 +109,9 @@ export function otherKeysOf(fence: FenceState): string[] {
 }
 
 /**
- * Returns the alive members of unknown ownership that another ring lists too, each with that ring's escaped label. They
- * raise no alarm, because it is unknown which ring had them first. `claims` maps a member's `tupleKey` to the foreign
- * label.
+ * Returns the disputed members, each with the other ring's escaped label. A member is disputed if it is alive, its
+ * ownership is unknown, and another ring lists it too. Such a member raises no alarm, because it is unknown which ring
+ * had it first. `claims` maps a member's `tupleKey` to the foreign label.
  */
 export function disputedAmong(
   members: readonly ClassifiedMember[],
@@ -132,7 +132,7 @@ interface Suspicions {
   readonly disputed: ReadonlyMap<ClassifiedMember, string>;
 }
 
-/** Returns how many members and instances the verdict "Foreign members may be in" lists. */
+/** Returns the number of members and instances that are listed under the verdict "Foreign members may be in". */
 export function countSuspects({ members, warnings, disputed }: Suspicions): number {
   const guarded = members.filter(isBehindOtherFence);
   const doubted = [...guarded, ...disputed.keys()].map(({ member }) => member);

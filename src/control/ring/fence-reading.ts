@@ -21,11 +21,11 @@ export interface FenceReading {
   readonly config: FenceConfig;
   /** The name of its app in gossip. */
   readonly app: string | undefined;
-  /** Whether it reached its app the last time that it tried. Undefined before the first try. */
+  /** Whether the fence reached its app on the last attempt. Undefined before the first attempt. */
   readonly isAppUp: boolean | undefined;
   /** Whether its app has never opened the gossip port, and the fence is within one stage of its ring. */
   readonly isIdle: boolean;
-  /** Whether it knows another fence of the ring whose app gossips. */
+  /** Whether the fence knows of another fence in the ring that has a gossiping app. */
   readonly knowsGossipingFence: boolean;
   /** The gossip port at which other members reach its app. */
   readonly port: number;
@@ -49,15 +49,15 @@ export interface FenceReading {
   readonly safeStages: readonly Stage[];
   readonly admission: Admission;
   readonly inspects: boolean;
-  /** Whether it has gossip keys, and none of them decrypts the ring's gossip. */
+  /** Whether the fence has gossip keys, but none of them decrypts the ring's gossip. */
   readonly hasWrongKeys: boolean;
-  /** Whether those keys decrypt a peer's gossip, so that the app's own key is the wrong one. */
+  /** Whether the fence's keys decrypt a peer's gossip but not the app's. That means that the app has the wrong key. */
   readonly hasWrongAppKey: boolean;
   /** Set if its app advertises a port that bypasses the fence. */
   readonly bypass: Bypass | undefined;
   /** Whether it has seen a full member table recently. */
   readonly knowsMembers: boolean;
-  /** What it needs in order to read a member table, if waiting does not help. */
+  /** What the fence needs in order to read a member table. Set only if waiting does not help. */
   readonly whyUnreadable: string | undefined;
   /**
    * Whether any rules define which members belong to the ring. Without them, another ring can be recognised only by its

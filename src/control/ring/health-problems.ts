@@ -17,7 +17,7 @@ import type { UnreachableMember } from '../identity/unreachable-members.ts';
 import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
 import { isStale, type ListedHashRing, type ListedInstance, withoutMember } from './orphans.ts';
 
-/** An instance that has no member, and whose heartbeat is overdue. Its strings are not escaped. */
+/** A dskit instance that has no member and has missed its heartbeat. Its strings are not escaped. */
 export interface Orphan extends ListedInstance {
   readonly ring: ListedHashRing;
   /** How long it has had neither a member nor a heartbeat. */
@@ -66,7 +66,10 @@ export function orphansOf({ inspection: { gossip }, adoption, context, env }: Fe
 }
 
 export interface HealthProblems {
-  /** The listed addresses whose apps are isolated, like the fence's own app. */
+  /**
+   * The listed addresses at which the app is isolated, as this fence's own app is. An isolated app receives no gossip
+   * from any member.
+   */
   readonly unmet: readonly string[];
   /** The members from which TCP connections arrive, but no UDP packets. */
   readonly withoutDatagrams: readonly { readonly name: string; readonly address: string }[];
@@ -94,8 +97,9 @@ export function healthProblemsOf(fence: FenceState, nowMs: number): HealthProble
 }
 
 /**
- * Detects that the app advertises a wrong address. An address that the app does not have may still reach it through
- * NAT. So it counts as wrong only if the acks of all members are lost, or the app is split from its ring.
+ * Detects that the app advertises a wrong address. Because of NAT, the app may be reachable at an address that it does
+ * not have. So such an address counts as wrong only if the acks of all members are lost, or if the app is split from
+ * its ring.
  */
 function ownWrongAddress(
   { inspection: { gossip }, adoption }: FenceState,
@@ -110,7 +114,8 @@ function ownWrongAddress(
     ? others.some(({ address }) => !isHostLocal(address))
     : !adoption.own.has(advertised) &&
       (lacksAcks || (!others.some(isAliveOrSuspect) && adoption.missing().some(({ isApart }) => isApart)));
-  // If another host advertises the app's address too, the app is also reported, but only if the address is not allowed.
+  // Another host may advertise the same address as our app. Our app is then reported as well, but only if the address
+  // is not on the allowlist.
   const isShared =
     ofOthers.some((other) => other.advertised === advertised) && gossip?.member(name)?.outside === 'address';
   if (isShared) return [{ name: gossip?.wrongAddresses.appName() ?? name, advertised, sendsFrom: [] }];
@@ -118,8 +123,8 @@ function ownWrongAddress(
 }
 
 /**
- * Returns an excerpt of the other protocol that the app sends to its peers' gossip port, if no gossip has ever been
- * seen. Only outbound connections count, because anyone can connect to the app.
+ * The app may send some other protocol than gossip to its peers' gossip port. If so, and the fence has never seen
+ * gossip, returns an excerpt of that traffic. Only outbound connections count, because anyone can connect to the app.
  */
 export function otherProtocolOf({
   inspection: { gossip },

@@ -51,8 +51,8 @@ export function classifiedMembers(fence: FenceState, addresses = new MemberAddre
 }
 
 /**
- * Returns the ownership to show in reports. `standing` considers only the advertised address, as the allowlist does.
- * This function also considers the member's other addresses.
+ * Returns the ownership to show in reports. The given ownership, `standing`, is based only on the member's advertised
+ * address, like the allowlist. This function also considers the member's other addresses.
  */
 function reportedOwnership(member: MemberView, standing: Ownership, addresses: MemberAddresses): Ownership {
   const { isStripped, isMisnamed } = standing;
@@ -63,14 +63,14 @@ function reportedOwnership(member: MemberView, standing: Ownership, addresses: M
 }
 
 /**
- * The maximum number of fences per ring whose members are read. They all have nearly the same view, and a gateway may
- * have a hundred fences with a thousand members each.
+ * The maximum number of fences per ring that are read to list the members. All fences of a ring have nearly the same
+ * view, and a gateway may have a hundred fences with a thousand members each.
  */
 export const INFORMED_FENCES_MAX = 3;
 
 /**
- * Returns the fences with the most complete view. Those that see foreign members come first, so that no merge is
- * missed. Fences whose app is down are a last resort, because their view is stale.
+ * Returns the fences with the most complete view. Fences that see foreign members come first, so that no merge is
+ * missed. If a fence's app is down, the fence's view is stale, so that fence is a last resort.
  */
 export function informedFences(fences: readonly FenceState[]): FenceState[] {
   const inspecting = fences.filter(({ inspection }) => inspection.gossip !== undefined);
@@ -92,8 +92,8 @@ function countAliveForeignMembers({ inspection: { gossip }, context }: FenceStat
 }
 
 /**
- * Merges the lists, with one entry per member. If fences disagree, evidence against a member takes precedence, then
- * evidence for it.
+ * Merges the fences' lists into one, with one entry per member. If fences disagree about a member, evidence that it is
+ * not ours takes precedence. Evidence that it is ours comes next.
  */
 export function mergeMembers(lists: readonly (readonly ClassifiedMember[])[]): readonly ClassifiedMember[] {
   if (lists.length === 1) return lists.flat();
@@ -117,7 +117,8 @@ function weightOf({ standing, member }: ClassifiedMember): number {
       return 3;
     case 'own':
       if (member.outside !== undefined) return 4;
-      // Only other fences can see the label that a member's own fence adds, so their evidence ranks higher.
+      // A member's own fence adds the label to outgoing gossip, so only other fences can see that label. Their evidence
+      // therefore ranks higher.
       return standing.by === 'app' ? 1 : 2;
     case 'unknown':
       return standing.why === 'other_fence' ? 4 : 0;
@@ -136,7 +137,8 @@ export function isPresent({ member, standing }: ClassifiedMember): boolean {
 }
 
 /**
- * Whether another ring's fence responds at a current member's address, although the proof for a merge alarm is missing.
+ * Whether another ring's fence responds at a current member's address, while the evidence is not strong enough to raise
+ * a merge alarm.
  */
 export function isBehindOtherFence(judged: ClassifiedMember): boolean {
   return isPresent(judged) && judged.belongs !== 'foreign' && hasForeignFence(judged.shown);

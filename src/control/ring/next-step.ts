@@ -16,7 +16,9 @@ export interface RingStep {
   readonly to: Stage;
   /** The worst verdict of any fence. */
   readonly readiness: Readiness;
-  /** How many fences have yet to take the step. `safe` counts those for which the step is safe. */
+  /**
+   * `fences` is the number of fences that have not taken the step yet. `safe` is how many of them can take it safely.
+   */
   readonly fences: number;
   readonly safe: number;
   /** The objections without duplicates. Those that would cut a member off come first. */
@@ -28,11 +30,17 @@ export interface RingStep {
   readonly againstTotal: number;
   /** The longest expected wait. Set only if every fence just needs more time. */
   readonly waitMs?: number | undefined;
-  /** A note about the risk of the step if DSCP marks do not arrive. It does not block the step. */
+  /**
+   * A note about the risk of the step if the DSCP marks that fences set on their gossip do not arrive. The note does
+   * not block the step.
+   */
   readonly marksNote: string | undefined;
   /** The other remarks on the step. */
   readonly notes: readonly string[];
-  /** Whether all of these fences advance automatically. `waitsFor` is what the first of them is waiting for. */
+  /**
+   * Whether all fences that have not taken the step yet advance automatically. `waitsFor` is what the first of those
+   * fences is waiting for.
+   */
   readonly auto: boolean;
   readonly waitsFor: string | undefined;
 }

@@ -1,13 +1,13 @@
 /**
- * Finds the hash ring instances that have no member, and helps to build the app's request that forgets one. Both the
- * fences and `ringfence check` use this. No I/O.
+ * Finds the hash ring instances that have no member. It also helps to build the request that tells the app to forget
+ * such an instance. Both the fences and `ringfence check` use this. No I/O.
  */
 
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import type { HashRingRow } from '../../core/gossip/hash-ring-table.ts';
 import { encodeText } from '../../core/protocol/codec/text.ts';
 
-/** An instance of a hash ring that has not left. */
+/** An instance that is registered in a hash ring and has not left it. */
 export interface ListedInstance {
   readonly id: string;
   /** Undefined if the instance has a host name. */
@@ -22,7 +22,10 @@ export interface ListedHashRing {
   /** Its key in dskit's store. */
   readonly key: string;
   readonly instances: readonly ListedInstance[];
-  /** The entries of the table of known hash rings that may describe this one. Empty for an unknown key. */
+  /**
+   * Ringfence has a table of known hash rings. These are the entries that may describe this hash ring. Empty if the key
+   * is unknown.
+   */
   readonly rows: readonly HashRingRow[];
 }
 
@@ -33,8 +36,8 @@ export interface RingPod {
 }
 
 /**
- * dskit's default heartbeat timeout. Heartbeats may be configured to be less frequent or off, so their age counts only
- * for an instance without a member.
+ * dskit's default heartbeat timeout. A user may have made heartbeats less frequent or turned them off. So a heartbeat's
+ * age counts only for an instance that has no member.
  */
 const HEARTBEAT_TIMEOUT_S = 60;
 /** How long a restart may take, in seconds. */
@@ -62,9 +65,9 @@ export function withoutMember<Instance extends ListedInstance>(
 }
 
 /**
- * Returns for how many seconds an instance without a member may still come back, or be forgotten automatically by the
- * app. The result is infinite if a pod with the instance's name exists, and 0 if waiting will not help. `pods` is empty
- * if the pods are unknown.
+ * An instance without a member may still come back, or the app may forget it automatically. Returns how many seconds to
+ * wait for that. The result is infinite if a pod with the instance's name exists, and 0 if waiting will not help.
+ * `pods` is empty if the pods are unknown.
  */
 export function gracePeriodS(
   { id, isLeaving }: ListedInstance,
@@ -85,8 +88,8 @@ export function gracePeriodS(
 }
 
 /**
- * Returns after how many seconds the app forgets a dead instance automatically, if it does. If several apps could own
- * the hash ring, the longest time is used.
+ * Some apps forget a dead instance automatically. Returns after how many seconds, or undefined if the app never does.
+ * If the hash ring could belong to several apps, returns the longest of their times.
  */
 export function autoForgetS({ rows }: ListedHashRing): number | undefined {
   const minutes = rows.flatMap(({ forgetsAfterMinutes }) =>

@@ -1,5 +1,6 @@
 /**
- * One fence's data about dskit's partition rings, and the app's KV keys that it cannot parse. Strings are not escaped.
+ * What one fence knows about dskit's partition rings, and which of the app's KV keys the fence cannot parse. Strings
+ * are not escaped.
  */
 
 import type { KvKey } from '../../core/gossip/instances.ts';
@@ -12,7 +13,7 @@ import type { FenceState } from '../fence/state.ts';
 import type { OwnerInstance, PartitionRing } from './partitions.ts';
 
 export interface PartitionFacts {
-  /** The partition rings whose data is complete and recent enough to evaluate. */
+  /** The partition rings for which the fence has data that is complete and recent enough to evaluate. */
   readonly rings: readonly PartitionRing[];
   /** The hash ring instances that may own partitions. Empty if `rings` is empty. */
   readonly instances: readonly OwnerInstance[];

@@ -22,15 +22,15 @@ import type { Partition, PartitionOwner, PartitionRingDesc } from '../../core/pr
 import { isStale, RESTART_MAX_S, type RingPod, splitOrdinal } from './orphans.ts';
 
 /**
- * A partition ring with its key. It must include tombstones: they show when an owner left, which distinguishes a
- * restart from a scale-down.
+ * A partition ring with its key. The ring must include its tombstones. They show when an owner left, and that time
+ * distinguishes a restart from a scale-down.
  */
 export interface PartitionRing extends PartitionRingDesc {
   /** Its key in dskit's store. */
   readonly key: string;
 }
 
-/** An instance in any hash ring of the same store. */
+/** An instance in any hash ring that is in the same KV store as the partition rings. */
 export interface OwnerInstance {
   readonly id: string;
   /** The instance's last heartbeat, in Unix seconds. */
@@ -57,11 +57,13 @@ export interface UnownedPartition extends Partition {
   /** The IDs of the owners that are still registered. None of them is alive. */
   readonly deadOwners: readonly string[];
   /**
-   * A pod that should own the partition, but has not registered within RESTART_MAX_S. If set, that pod is the cause.
+   * A pod that should own the partition, but has not registered as an owner within RESTART_MAX_S. If this is set, that
+   * pod is the reason why the partition has no owner.
    */
   readonly pod: string | undefined;
   /**
-   * Whether queries are certain to fail. False if they fail only within the app's lookback period, which may be over.
+   * Whether queries are certain to fail. False if they fail only during the app's lookback period, because that period
+   * may already be over.
    */
   readonly failsQueries: boolean;
 }
@@ -80,7 +82,10 @@ export interface PartitionProblems {
   readonly foreignOwners: readonly ForeignOwner[];
 }
 
-/** How long a partition may lack a live owner if no pod is expected to own it. This allows for gossip delays. */
+/**
+ * How long a partition may lack a live owner before it is reported, if no pod is expected to own it. This allows for
+ * gossip delays.
+ */
 export const UNOWNED_GRACE_S = 60;
 
 /** The longest default lookback period, Mimir's `query_ingesters_within`, in seconds. */
@@ -119,8 +124,8 @@ function indexIds({ instances, members, pods, nowS }: PartitionContext): IdIndex
     if (!instance.hasLeft && !isStale(instance, nowS)) live.add(id);
   }
   const haveMembersIds = members.some(({ name }) => instanceIds(name).some((id) => own.has(id)));
-  // An alive member with the owner's name also counts as a live owner, because heartbeats can be turned off, and a
-  // starting owner registers before its instance does.
+  // An alive member with the owner's name also counts as a live owner. There are two reasons: heartbeats can be turned
+  // off, and a starting owner registers in the partition ring before it registers in the hash ring.
   for (const { name, isForeign } of members) {
     for (const id of instanceIds(name)) {
       live.add(id);
@@ -187,7 +192,10 @@ function effectOnQueries(key: string, { state, stateChangedS }: Partition, nowS:
 }
 
 interface OwnerPods {
-  /** A pod's name for each ordinal, which is also the ID of its partition. Empty if the owners' pods are not known. */
+  /**
+   * Maps each StatefulSet ordinal to a pod's name. The ordinal is also the ID of the pod's partition. Empty if the
+   * owners' pods are not known.
+   */
   readonly byOrdinal: ReadonlyMap<number, string>;
   /**
    * The lowest ordinal of an unready pod, or Infinity if all are ready. A StatefulSet creates a pod only once the pods
@@ -196,7 +204,7 @@ interface OwnerPods {
   readonly lowestUnready: number;
 }
 
-/** Finds the pods of the owners' StatefulSets, of which there is one for each zone. */
+/** Finds the pods of the StatefulSets that the owners belong to. There is one StatefulSet for each zone. */
 function findOwnerPods(ownerIds: readonly string[], pods: readonly RingPod[]): OwnerPods {
   const statefulSets = new Set(ownerIds.map((id) => splitOrdinal(id)?.statefulSet));
   const byOrdinal = new Map<number, string>();

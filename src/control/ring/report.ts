@@ -63,12 +63,15 @@ interface MergedFences {
   /** The alive members of unknown ownership that another ring lists too, each with that ring's escaped label. */
   readonly disputed: ReadonlyMap<ClassifiedMember, string>;
   /**
-   * Oldest first. Each alarm comes from the fence that saw the foreign member first, because that fence knows which
-   * peer introduced it.
+   * The merge alarms, oldest first. Each alarm comes from the fence that saw the foreign member first, because that
+   * fence knows which peer introduced the member.
    */
   readonly alarms: readonly MergeAlarm[];
   readonly warnings: readonly MergeWarning[];
-  /** The listed addresses at which at least one fence's app has no alive member. */
+  /**
+   * The listed addresses at which a member is missing. An address is included if the app of at least one fence has no
+   * alive member there.
+   */
   readonly missing: readonly MissingMember[];
   /** The ring's split, if any, as seen by the fence in the largest half. */
   readonly split: Split | undefined;
@@ -82,7 +85,9 @@ interface MergedFences {
   readonly partitions: PartitionFacts;
   /** Addresses of members that cannot exchange encrypted gossip with an app. */
   readonly otherKeys: readonly string[];
-  /** For each address, the record from the fence that received traffic from it last. */
+  /**
+   * One record for each peer address. It comes from the fence that most recently received traffic from that address.
+   */
   readonly peers: readonly PeerRecord[];
   /** The addresses that sent a foreign label within memory.window. */
   readonly foreignPeers: ReadonlySet<string>;
@@ -94,8 +99,8 @@ interface MergedFences {
 }
 
 /**
- * Combines the state of a ring's fences. It yields after each fence, so that frames and probes are served in between.
- * Undefined if there are no fences.
+ * Combines the state of a ring's fences. It yields to the event loop after each fence, so that the process can handle
+ * frames and probes in between. Returns undefined if there are no fences.
  */
 export async function mergeFences(ring: { readonly fences: readonly FenceState[] }): Promise<MergedFences | undefined> {
   const states = ring.fences;
@@ -198,7 +203,10 @@ export function foreignNameKey(address: string, label: string): string {
   return `${address} ${label}`;
 }
 
-/** Adds only the names of rejected peers, because one foreign member table may list thousands. */
+/**
+ * Adds names only for the peers that the fence has rejected, because a single foreign member table may list thousands
+ * of members.
+ */
 function addForeignNames(
   names: Map<string, string | null>,
   sighted: readonly ForeignTuple[],

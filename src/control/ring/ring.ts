@@ -1,7 +1,7 @@
 /**
- * The part of one ring that this process guards. A sidecar's ring has one fence, and a gateway's has one for each of
- * the ring's pods on the node. Each fence keeps its own stage, gossip view and peer table, because two apps can
- * disagree, and a peer is verified by its responses to one specific app.
+ * The fences of one ring that run in this process. A sidecar has one fence for its ring. A gateway has one for each of
+ * the ring's pods on its node. Each fence keeps its own stage, gossip view and peer table, for two reasons: two apps
+ * can disagree, and a fence verifies a peer by the peer's responses to one specific app.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -29,7 +29,10 @@ import { mergeFences, type RingReport } from './report.ts';
 /** How many foreign labels have their own counter at a time. A gateway's metrics have no capacity for more series. */
 export const RING_FOREIGN_LABELS_MAX = 3;
 
-/** How long a ring without fences remembers a step down that the leader has not reported yet. */
+/**
+ * After a fence is removed, the ring remembers that fence's manual step down for this long, unless the leader has
+ * already reported that step.
+ */
 export const UNREPORTED_STEP_KEPT_MS = 600_000;
 
 const TOGETHER_WHY = 'the fences of a ring change stage together, and another fence refused';
@@ -56,7 +59,7 @@ export class Ring implements FenceRing {
   readonly #removedFenceCounters = new ArrayBuffer(COUNTER_BYTES);
   readonly #foreignLabels = new ForeignLabelCounters(RING_FOREIGN_LABELS_MAX);
   readonly #clock: Clock;
-  /** The manual stage change of the last removed fence, kept for the fences that follow it. */
+  /** The manual stage change of the fence that was removed last. The ring keeps it for fences that start later. */
   #removedFenceStep: { readonly step: ManualStep; readonly untilMs: number } | undefined;
 
   constructor({ cluster }: Pick<FenceConfig, 'cluster'>, discovery: Discovery, clock: Clock, leader = NO_LEADER) {
@@ -92,8 +95,8 @@ export class Ring implements FenceRing {
   }
 
   /**
-   * A step down is kept only until the leader has had time to learn of it, so that deleting the GossipRing resets the
-   * ring.
+   * Returns how long to keep the manual step of a removed fence. A step down is kept only until the leader has had time
+   * to learn of it. Otherwise deleting the GossipRing would not reset the ring.
    */
   #keptMs(step: ManualStep): number {
     if (step.kind !== 'down') return Number.POSITIVE_INFINITY;
@@ -152,7 +155,8 @@ export class Ring implements FenceRing {
     const fleet = request.fleet && orderAfter(this.lastOrder(), request.fleet);
     const requests = this.#requestsOf({ ...request, fleet, isRefreshed: true }, among);
     const refusals = requests.map(({ machine, wanted }) => machine.refusal(wanted));
-    // A fence whose app does not gossip yet will adopt the others' stage, so its refusal is ignored.
+    // If a fence's app does not gossip yet, that fence will adopt the stage of the other fences. So its refusal is
+    // ignored.
     const isRefused = refusals.some((refusal) => refusal !== undefined && refusal.code !== 'starting');
     return Promise.all(
       requests.map(async ({ fence, machine, wanted }, i) => {

@@ -11,8 +11,8 @@ import type { RingReport } from './report.ts';
 import { Ring } from './ring.ts';
 
 /**
- * How many rings without a fence are kept for their counters, at 35 kB each. A node has far fewer rings, but ring names
- * come and go for as long as the process runs.
+ * A ring that has no fence left is kept for its counters, which take 35 kB. This is the maximum number of such rings. A
+ * node has far fewer rings at any one time, but ring names come and go for as long as the process runs.
  */
 export const EMPTY_RINGS_MAX = 256;
 

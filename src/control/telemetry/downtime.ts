@@ -7,11 +7,15 @@ import type { Absences, DataPath, FenceContext } from '../../proxy/contract.ts';
 import { spanText, trafficText } from '../adoption/readiness/texts.ts';
 
 /**
- * More downtime than this within an hour needs attention. A restart or a busy node causes less, even though the kernel
- * fallback stays active for three more seconds after the shortest outage.
+ * More downtime than this within an hour needs attention. A restart or a busy node causes less. That is true even
+ * though each outage, however short, keeps the kernel fallback (the nftables rules that take over from the fence)
+ * active for three more seconds.
  */
 export const LONG_DOWNTIME_MS = 30_000;
-/** For how long a shorter outage is mentioned in the status text. Its numbers are kept for an hour. */
+/**
+ * Downtime below LONG_DOWNTIME_MS appears in the status text for this long. The figures for that downtime are kept for
+ * an hour.
+ */
 export const BRIEF_DOWNTIME_SHOWN_MS = 5 * 60_000;
 
 interface FenceWithFallback {

@@ -14,8 +14,9 @@ interface CountingFence {
 }
 
 /**
- * Monotonic counters per foreign label, across fences that come and go. A label keeps its series until it has not been
- * seen for memory.window, so that a sender of random labels cannot create new series with every scrape.
+ * Monotonic counters for each foreign label, which continue as fences come and go. A label keeps its metric series
+ * until no fence has seen the label for memory.window. Otherwise a sender of random labels could create new series with
+ * every scrape.
  */
 export class ForeignLabelCounters {
   readonly #seriesMax: number;
@@ -46,8 +47,8 @@ export class ForeignLabelCounters {
 
   #sinceLastReading(fence: CountingFence): ForeignLabel[] {
     const before = this.#before.get(fence);
-    // Passing time 0 includes labels that are older than the window. They are needed because their counts continue if
-    // they reappear.
+    // Passing 0 as the time also returns labels that were last seen before memory.window. If such a label reappears,
+    // the fence continues its old count, so that count is needed here.
     const labels = fence.rejections.foreignLabels(0, FOREIGN_LABELS_MAX);
     this.#before.set(fence, new Map(labels.map(({ label, count }) => [label, count])));
     return labels.map((row) => {

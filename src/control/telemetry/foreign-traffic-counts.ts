@@ -12,8 +12,8 @@ export const FOREIGN_TRAFFIC_WINDOW_MS = 60 * MINUTE_MS;
 export const REJECTED_SENDERS_MAX = 500;
 
 /**
- * At this many rejections within one second, the counts may be incomplete, because the engine thread reports only 100 a
- * second.
+ * The engine thread reports at most 100 rejections a second. So once this many arrive within one second, the counts may
+ * be incomplete.
  */
 export const FLOOD_PER_SECOND = 50;
 
@@ -99,7 +99,10 @@ export class ForeignTrafficCounts {
     if (this.#inSecond >= FLOOD_PER_SECOND) this.#lossMs = atMs;
   }
 
-  /** Deletes expired rows once a minute, so that an eviction always means that current data was lost. */
+  /**
+   * Deletes expired rows once a minute. A full table then contains only current rows, so an eviction always means that
+   * current data was lost.
+   */
   #prune(nowMs: number): void {
     if (nowMs - this.#prunedMs < MINUTE_MS) return;
     this.#prunedMs = nowMs;

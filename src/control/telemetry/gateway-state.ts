@@ -1,28 +1,34 @@
-/** A gateway's state apart from its fences, as the metrics and the admin API read it. */
+/** The state of a gateway, excluding the state of its fences. The metrics and the admin API read it. */
 
 import type { Stage } from '../../core/policy/stage.ts';
 import type { Readiness } from '../adoption/readiness/readiness.ts';
 import type { PeerText } from './peer-text.ts';
 
 export interface GatewayState {
-  /** The name of its node. */
+  /** The name of the gateway's node. */
   readonly node: string;
   /** The pods on this node that the gateway's selector matches. */
   pods(): readonly LocalPodState[];
   /** The addresses of the pod that the named fence guards. */
   addressesOf(fence: string): readonly string[];
-  /** The unfenced gossip ports on which this node's fenced pods listen. Strings are escaped. */
+  /**
+   * A fenced pod may listen on further gossip ports that have no fence. Returns those ports for the pods on this node.
+   * Strings are escaped.
+   */
   unfencedPorts(): readonly UnfencedPort[];
   apiServer(): ApiServerState;
   cluster(): ClusterState;
-  /** For each ring that may really be several rings, the reason. The keys are escaped. */
+  /**
+   * Pods that are treated as one ring may really form several rings. Maps each such ring to the reason for the doubt.
+   * The keys are escaped.
+   */
   doubts(): ReadonlyMap<string, string>;
   readonly peerText: PeerText;
   /** The pods of the ring with this escaped name, on all nodes, including pods that are not running yet. */
   podsOf(ring: string): readonly { readonly name: string; readonly ready?: true }[];
   /**
-   * Returns the pod that has the address now, with its rings, and the reason if gateways skip it. Strings are escaped.
-   * Undefined if no pod has the address, or several do.
+   * Returns the pod that currently has the address, and the pod's rings. If gateways skip the pod, the result includes
+   * the reason. Strings are escaped. Returns undefined if no pod has the address, or if several pods have it.
    */
   podAt(address: string):
     | {
@@ -38,11 +44,11 @@ export interface LocalPodState {
   /** `namespace/name`, escaped. */
   readonly name: string;
   readonly state: PodState;
-  /** The labels of the rings that it is known to be a member of, escaped. */
+  /** The cluster labels of the rings that the pod is known to belong to, escaped. */
   readonly rings: readonly string[];
-  /** Why the pod has no fence, as an escaped clause that follows its name. Undefined if it has one. */
+  /** Why the pod has no fence, as an escaped clause to print after the pod's name. Undefined if the pod has a fence. */
   readonly why: string | undefined;
-  /** The errors in its settings, in the same form as `why`. */
+  /** The errors in the pod's settings, in the same form as `why`. */
   readonly faults: readonly string[];
 }
 
@@ -66,7 +72,10 @@ export interface UnfencedPort {
 }
 
 export interface ApiServerState {
-  /** Whether all pods are known, from the API server or from the previous gateway's file. */
+  /**
+   * Whether the gateway knows all pods, either from the API server or from the pod file (the cache that the previous
+   * gateway left on disk).
+   */
   readonly isKnown: boolean;
   /** When the watches were last known to be up to date, by the wall clock; 0 if they never were. */
   readonly lastAnswerMs: number;
@@ -74,7 +83,10 @@ export interface ApiServerState {
   readonly problem: string | undefined;
 }
 
-/** The leader's combined report of all rings in the cluster, or the escaped reason why there is no leader. */
+/**
+ * The leader (one elected gateway) combines all rings in the cluster into one report. This is that report, or the
+ * escaped reason why there is no leader.
+ */
 export type ClusterState =
   | { readonly leader: string; readonly isLeader: boolean; readonly rings: readonly ClusterRing[] }
   | {
@@ -83,7 +95,10 @@ export type ClusterState =
       readonly isStandalone?: true;
     };
 
-/** Returns the cluster's rings. Empty at a sidecar, and while there is no leader. */
+/**
+ * Returns the cluster's rings. The list is empty if this process is a sidecar, or if no gateway is currently the
+ * leader.
+ */
 export function clusterRings(gateway: GatewayState | undefined): readonly ClusterRing[] {
   const cluster = gateway?.cluster();
   return cluster !== undefined && 'rings' in cluster ? cluster.rings : [];
@@ -96,19 +111,22 @@ export interface ClusterRing {
   readonly object?: { readonly namespace: string; readonly name: string } | undefined;
   readonly app: string;
   /**
-   * The number of its pods. `fenced` counts those with a fence, and `foreign` counts the alive members of other rings
-   * in it.
+   * `members` counts the ring's pods, and `fenced` counts the pods that have a fence. `foreign` counts the alive
+   * members of other rings that appear in this ring.
    */
   readonly members: number;
   readonly fenced: number;
   readonly foreign: number;
   readonly stage: Stage | undefined;
-  /** The target stage, with its source. */
+  /** The target stage, and where that target was set. */
   readonly goal?: string | undefined;
   readonly verdict: WordedAnswer & { readonly code?: string | undefined };
-  /** The ring's findings, most severe first, without permanent notes. A leader of an earlier release sends none. */
+  /**
+   * The ring's findings, most severe first, without permanent notes. Missing if the leader runs an earlier release of
+   * Ringfence.
+   */
   readonly findings?: readonly ReportedFinding[] | undefined;
-  /** The next step up, with a sentence for each objection. */
+  /** The step to the next higher stage, with a sentence for each objection to that step. */
   readonly next?: ClusterStep | undefined;
   /** A summary of rejected traffic. Undefined if nothing was rejected. */
   readonly knocks: WordedAnswer | undefined;
@@ -117,7 +135,7 @@ export interface ClusterRing {
   readonly progress: string | undefined;
   /** Whether the ring will not reach its target stage until a user acts. */
   readonly isStalled: boolean;
-  /** Set while a fence of this node has just taken a step that the leader has not reported yet. */
+  /** Set if a fence on this node has just changed its stage, and the leader's report does not show the change yet. */
   readonly isOutdated?: boolean;
 }
 
@@ -128,7 +146,7 @@ interface ClusterStep {
   readonly stage: Stage;
   readonly readiness: Readiness;
   readonly against: readonly string[];
-  /** One entry for each sentence in `against`. A leader of an earlier release sends none. */
+  /** One entry for each sentence in `against`. Missing if the leader runs an earlier release of Ringfence. */
   readonly objections?: readonly { readonly key: string; readonly cuts: boolean }[] | undefined;
   readonly againstTotal: number;
 }
@@ -139,6 +157,9 @@ export interface ReportedFinding {
   readonly level: 'problem' | 'warning' | 'note';
   /** Whole sentences, escaped. */
   readonly text: string;
-  /** Distinguishes it from other findings with the same code, if its text contains changing numbers. */
+  /**
+   * Some findings have changing numbers in their text. This field distinguishes such a finding from other findings with
+   * the same code.
+   */
   readonly subject?: string | undefined;
 }

@@ -27,7 +27,7 @@ export const REJECTIONS_PER_SECOND_MAX = 1_000;
 export interface RejectionRow extends Pick<Rejection, 'direction' | 'transport' | 'kind' | 'reason' | 'labelState'> {
   /** At `observe`, the stage that would reject the frame. Undefined if the frame was really rejected. */
   readonly wouldRejectAt: Rejection['wouldRejectAt'] | undefined;
-  /** Whether the peer of the latest rejection lacked only its DNS entry (`Rejection.unlisted`). */
+  /** Whether the only cause of the latest rejection was that DNS did not list the peer (`Rejection.unlisted`). */
   readonly unlisted: boolean;
   /** The peer's latest endpoint. Its port varies. */
   readonly peer: Endpoint;
@@ -56,20 +56,22 @@ export interface Evictions {
 export interface RecentRejections {
   note(rejection: Rejection): void;
   /**
-   * Adds a frame's excerpt to its row. Inspection calls this some time after the rejection. `text` returns the escaped,
-   * truncated excerpt, and is called only for frames that have a row.
+   * Adds an excerpt of a frame to the frame's rejection row. The code that inspects frames calls this some time after
+   * the rejection. `text` returns the escaped, truncated excerpt, and is called only if the frame has a row.
    */
   excerpt(source: FrameSource, text: () => string): void;
   /** The newest rows first. */
   rejections(limit: number): RejectionRow[];
-  /** Labels seen within the window, the most frequent first. */
+  /** The foreign labels seen within the last `windowMs`, the most frequent first. */
   foreignLabels(nowMs: number, limit: number): ForeignLabel[];
-  /** The addresses that sent a foreign label within the window. */
+  /** The addresses that sent a foreign label within the last `windowMs`. */
   foreignPeers(nowMs: number): ReadonlySet<string>;
   /** The senders of rejected inbound traffic in the last hour. */
   foreignTraffic(nowMs: number): ForeignTrafficReading;
   evictions(): Evictions;
-  /** The number of rejections that arrived too fast to be recorded. The counts here are too low by this number. */
+  /**
+   * The number of rejections that arrived too fast to be recorded. The counts in these tables omit those rejections.
+   */
   skippedCount(): number;
 }
 
@@ -128,14 +130,14 @@ class RateGate {
   }
 }
 
-/** Creates the tables; `windowMs` is the memory window of the fence. */
+/** Creates the tables. `windowMs` is how long the fence remembers what it has seen. */
 export function createRecentRejections({ windowMs }: { readonly windowMs: number }): RecentRejections {
   const rows = new RecentTable<RejectionRow>(REJECTION_ROWS_MAX);
   const labels = new RecentTable<ForeignLabel>(FOREIGN_LABELS_MAX);
   const peers = new RecentTable<number>(FOREIGN_PEERS_MAX);
   /**
-   * Maps a frameKey to the row of the latest such frame. Inspection does not know why a frame was rejected, so it
-   * cannot compute the row's key itself.
+   * Maps a frameKey to the row of the latest frame with that key. The code that inspects a frame does not know why the
+   * frame was rejected, so that code cannot compute the row's key itself.
    */
   const rowOf = new RecentTable<string>(REJECTION_ROWS_MAX);
   const foreignTraffic = new ForeignTrafficCounts();
@@ -175,7 +177,7 @@ export function createRecentRejections({ windowMs }: { readonly windowMs: number
       if (direction === 'inbound') peers.touch(peer.address, () => atMs);
     },
     excerpt(source, text) {
-      // This runs for every inspected frame, and most fences have rejected nothing.
+      // Return early, because this runs for every inspected frame and most fences have rejected nothing.
       if (rowOf.size === 0) return;
       const key = rowOf.get(frameKey(source, source.rejected));
       const row = key === undefined ? undefined : rows.get(key);

@@ -1,6 +1,6 @@
 /**
- * Derives two inputs of the allowlist from the member table: the addresses that several members share, and the
- * addresses whose members all have disallowed names.
+ * Derives two inputs of the allowlist from the member table. One lists the addresses that several members share. The
+ * other lists the addresses at which every member has a disallowed name.
  */
 import { createIdentity, type IdentityRules } from '../policy/admission.ts';
 import { tupleKey } from './gossip.ts';
@@ -8,9 +8,9 @@ import type { Members } from './members.ts';
 import type { MergeWatch } from './merge/alarms.ts';
 import type { ForeignTable } from './merge/foreign-table.ts';
 
-/** Facts about addresses that the allowlist takes from gossip. Both lists are sorted. */
+/** What the allowlist learns about addresses from gossip. Both lists are sorted. */
 export interface AddressRules {
-  /** Addresses that have alive members, none of which matches a name pattern. */
+  /** Addresses that have at least one alive member, but no alive member with a name that matches a name pattern. */
   readonly misnamed: readonly string[];
   /**
    * Addresses with several members: either two alive members of ours, or one of ours and a foreign member that sends
@@ -21,16 +21,21 @@ export interface AddressRules {
 
 export const NO_ADDRESS_RULES: AddressRules = { misnamed: [], shared: [] };
 
-/** The maximum cache age of the address rules after a member changed. Computing the rules iterates over all members. */
+/**
+ * The address rules are cached, because computing them iterates over all members. This is the maximum age of the cache
+ * once a member has changed.
+ */
 const CHANGED_AGE_MS = 1_000;
 
 /**
- * The maximum cache age when no member changed. The cache must still expire, because a label received from a member's
- * address can make that member foreign without changing its entry.
+ * The maximum age of the cache if no member has changed. The cache must still expire: a cluster label that arrives from
+ * a member's address can make the member foreign, and the member's entry does not change when that happens.
  */
 const AGE_MS = 10_000;
 
-/** Returns a function that gives the current address rules, as the same object until they change. */
+/**
+ * Returns a function that gives the current address rules. The function returns the same object until the rules change.
+ */
 export function trackAddressRules(
   members: Members,
   foreign: ForeignTable,
@@ -66,8 +71,8 @@ function misnamed(members: Members, outsideName: (name: string) => boolean): str
 }
 
 /**
- * Returns the addresses that several members share. Two names at the same address and port count as one member: it was
- * renamed, or another member of ours took over the address.
+ * Returns the addresses that several members share. Two names at the same address and port count as one member, because
+ * either the member was renamed or another member of ours took over the address.
  */
 function shared(members: Members, foreign: ForeignTable, isForeign: (key: string) => boolean): string[] {
   const own = new Map<string, Set<number>>();

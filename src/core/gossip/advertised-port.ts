@@ -13,8 +13,8 @@ import type { IsLocal } from './members.ts';
 type Endpoint = Omit<Tuple, 'name'>;
 
 /**
- * How long a packet from a member counts as proof that gossip reaches the fence. On average, an app is pinged every 1
- * to 5 seconds.
+ * How long a packet from a member counts as proof that gossip reaches the fence. On average, an app receives a ping
+ * every 1 to 5 seconds.
  */
 export const REACHED_MS = 60_000;
 /** How long to wait for a packet from a member before reporting the bypass. */
@@ -40,8 +40,8 @@ export class AdvertisedPort {
   }
 
   /**
-   * Records that gossip reached the fence. Only packets count, because members send them only to advertised addresses.
-   * A stream may be a join, which can go to any configured address.
+   * Records that gossip reached the fence. Only packets count, because members send packets only to advertised
+   * addresses. A stream does not count, because it may be a join, and a join can go to any configured address.
    */
   frame(source: FrameSource): void {
     if (source.kind === 'packet' && isFromPeer(source) && isOwnGossip(source)) this.#reachedMs = source.atMs;
@@ -63,17 +63,17 @@ export class AdvertisedPort {
         else if (this.#isApp(address, port)) endpoint = { address, port };
       },
       end: (atMs) => {
-        // If the table lists both endpoints, the row with the app's port is from an earlier run of the app, or is
-        // another member on this host.
+        // The table may list both the fence's endpoint and the app's. In that case, the row with the app's port is left
+        // over from an earlier run of the app, or belongs to another member on this host.
         this.#found = listsFence ? undefined : endpoint && { endpoint, sinceMs: this.#found?.sinceMs ?? atMs };
       },
     };
   }
 
   /**
-   * Returns the app's advertised endpoint if it bypasses the fence. The result stays valid until the app's next table,
-   * because the fence may see no more gossip. Returns undefined while packets still reach the fence, as they do if a
-   * firewall rule redirects the app's port.
+   * Returns the app's advertised endpoint if that endpoint bypasses the fence. A bypassed fence may see no more gossip,
+   * so the result stays valid until the app writes its next member table. Returns undefined while packets still reach
+   * the fence, for example because a firewall rule redirects the app's port.
    */
   pastFence(nowMs: number): Endpoint | undefined {
     if (this.#found === undefined || this.isReached(nowMs)) return undefined;

@@ -24,8 +24,8 @@ export function appLabelAfter(
 }
 
 /**
- * Returns one escaped line that lists the settings to correct. Returns undefined if the app's frames match `sends`, or
- * if no frame was seen.
+ * `sends` is the label that the settings expect on the app's frames. If the frames differ, returns one escaped line
+ * that lists the settings to correct. Returns undefined if the frames match, or if no frame was seen.
  */
 export function appLabelMismatch(shown: AppLabel | undefined, sends: LabelMode): string | undefined {
   if (shown === undefined || shown.labelState === sends) return undefined;

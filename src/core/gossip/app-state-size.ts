@@ -32,8 +32,8 @@ export interface LargeState {
 export const WARNING_SHARE = 0.75;
 
 /**
- * Returns the limits of which the state uses more than the fraction `share`. A compressed push/pull is buffered and
- * decompressed in full, so two more limits apply to it.
+ * Returns each limit for which the app's state uses more than the fraction `share`. The fence buffers a compressed
+ * push/pull and decompresses it in full, so two more limits apply to a compressed push/pull.
  */
 export function limitsUsedAbove(share: number, size: AppStateSize, limits: StateLimits): LimitUse[] {
   const { bytes, compressedBytes } = size;

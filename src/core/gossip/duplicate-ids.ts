@@ -1,12 +1,16 @@
 /**
- * Finds instance IDs that several running processes use in one hash ring. Each process overwrites the entry with its
- * own address at every heartbeat, so new heartbeats alternate between the addresses. After a restart, gossip also
- * alternates between the old and the new address for a while, but the old one has no new heartbeats.
+ * Finds instance IDs that several running processes use in one hash ring. At every heartbeat, each process overwrites
+ * the ID's entry with its own address, so new heartbeats alternate between the addresses. When a single process
+ * restarts, gossip also alternates between its old and new address for a while. The difference is that the old address
+ * has no new heartbeats.
  */
 import type { KeyedInstance } from '../protocol/dskit-ring.ts';
 import { BoundedTable } from './bounded.ts';
 
-/** An ID is reported after `count` overwrites. Its record expires `keptMs` after the last overwrite. */
+/**
+ * An ID is reported as a duplicate after `count` overwrites. The record of an ID expires `keptMs` after the last
+ * overwrite.
+ */
 export const OVERWRITES = { count: 5, keptMs: 90_000 } as const;
 
 /** How many addresses are kept for one ID. */
@@ -33,7 +37,7 @@ interface Contest {
 }
 
 export class DuplicateIds {
-  /** Only IDs whose address changed recently have a record. */
+  /** An ID has a record here only if its address changed recently. */
   readonly #contests: BoundedTable<Contest>;
 
   constructor(limit: number) {

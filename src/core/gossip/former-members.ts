@@ -41,8 +41,8 @@ export function formerAmong({
   heardMs,
 }: RingHistory): (Member | KvInstance)[] {
   const isUnlisted = ({ outside }: Member | KvInstance) => outside === 'address';
-  // Only DNS and the API server drop a dead member's address. A CIDR still covers it, so the member never looks
-  // foreign.
+  // Only DNS and the API server drop a dead member's address. A CIDR still covers the address, so with CIDRs a dead
+  // member never looks foreign.
   if (identity.dns === undefined || !(members.some(isUnlisted) || instances.some(isUnlisted))) return [];
   const { outsideName } = createIdentity({ cidrs: [], names: identity.names });
   const workloads = new Set(members.filter(({ outside }) => outside === undefined).map(({ name }) => workloadOf(name)));
@@ -57,7 +57,7 @@ export function formerAmong({
   }
   const formerInstances = instances.filter(isUnlisted).filter((instance) => {
     const { id, ip, wasListed, atStart, outsideBeatMs, fromOtherRing } = instance;
-    // If the fence started after the instance died, the name is the only evidence.
+    // If the instance died before the fence started, the instance's name is the only evidence that it was ours.
     const wasOurs = wasListed || (atStart && outsideBeatMs === 0 && workloads.has(workloadOf(id)));
     return wasOurs && !fromOtherRing && !inDoubt.has(ip) && !outsideName(id);
   });

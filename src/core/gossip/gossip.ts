@@ -35,15 +35,16 @@ export function isOwnGossip({ rejected, labelState }: FrameSource): boolean {
   return !rejected && (labelState === 'own' || labelState === 'none');
 }
 
-/** What the app itself requires of a frame that the fence lets through. */
+/** The app may refuse a frame that the fence lets through. These are the app's own requirements for a frame. */
 export interface AppDemands {
   readonly label: boolean;
   readonly encryption: boolean;
 }
 
 /**
- * Marks an unknown peer's frame as rejected if the app itself will refuse it, so that the members in it are not
- * mistaken for a merge. If the app does accept the frame, those members appear in the app's own gossip later.
+ * If the app itself will refuse an unknown peer's frame, marks the frame as rejected. Otherwise the members listed in
+ * the frame would be mistaken for a merge. If the app accepts the frame after all, those members appear later in the
+ * app's own gossip.
  */
 export function asAppTreats(
   source: FrameSource,
@@ -96,7 +97,7 @@ export function endpointKey(address: string, port: number): string {
   return `${address} ${port}`;
 }
 
-/** How many bytes are shown of an address that is neither IPv4 nor IPv6. */
+/** An address in gossip may be neither IPv4 nor IPv6. Only this many bytes of such an address are shown. */
 const ODD_ADDRESS_BYTES = 16;
 
 /**
@@ -121,8 +122,8 @@ export function hostOf(address: string): string | undefined {
 const RANDOM_SUFFIX = /-[0-9a-f]{8}$/;
 
 /**
- * Returns the IDs that a member's instances may have in hash rings. By default, both the member and its instances are
- * named after the host.
+ * Returns the instance IDs that a member may use in dskit's hash rings. By default, dskit names both the member and its
+ * instances after the host.
  */
 export function instanceIds(member: string): string[] {
   const host = member.replace(RANDOM_SUFFIX, '');

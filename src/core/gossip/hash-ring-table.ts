@@ -1,6 +1,6 @@
 /**
- * The known hash rings of apps built on dskit. A hash ring's status page and cleanup time cannot be derived from its
- * key, so both were taken from the source code of Tempo 2 and 3, Loki 3, Mimir, Pyroscope 2 and Cortex.
+ * The known hash rings of apps built on dskit. A hash ring's key does not reveal its status page or its cleanup time.
+ * Both values come from the source code of Tempo 2 and 3, Loki 3, Mimir, Pyroscope 2 and Cortex.
  */
 
 export type DskitApp = 'Tempo' | 'Mimir' | 'Cortex' | 'Loki' | 'Pyroscope';
@@ -72,8 +72,8 @@ export const HASH_RINGS: readonly HashRingRow[] = [
 
 /**
  * Returns the rows that may describe the hash ring at `key`, or none for an unknown key. Gossip does not identify the
- * app, so the other keys in use narrow the choice: for example, only Loki has a `pattern-ring`. If those keys fit no
- * single app, as after a merge, they are ignored.
+ * app, so this function uses `keysInUse` to narrow the choice. For example, only Loki has a `pattern-ring`. It ignores
+ * `keysInUse` if no single app has all of those keys, which can happen after a merge.
  */
 export function hashRingRows(key: string, keysInUse: Iterable<string> = []): readonly HashRingRow[] {
   const rows = rowsWithKey(key);

@@ -1,7 +1,7 @@
 /**
- * Records joins that went through an address that belongs to no member, such as a load balancer's. An app joins only at
- * startup and will need the same path at its next start, so these records never expire. adoption/readiness/joins.ts
- * evaluates them.
+ * Records indirect joins. A join is indirect if it goes through an address that belongs to no member, such as a load
+ * balancer's. An app joins only at startup and will need the same path at its next start, so these records never
+ * expire. adoption/readiness/joins.ts evaluates the records.
  */
 import { BoundedTable } from './bounded.ts';
 import { type FrameSource, isFromPeer, type Tuple } from './gossip.ts';
@@ -12,7 +12,10 @@ export interface IndirectJoin {
   readonly address: string;
   readonly direction: FrameSource['direction'];
   readonly hasLabel: boolean;
-  /** The member that joined, or some of the members that our app found at the address. */
+  /**
+   * For an inbound join, the member that joined. For an outbound join, some of the members that our app found at the
+   * address.
+   */
   readonly members: readonly Pick<Tuple, 'name' | 'address'>[];
 }
 
@@ -21,8 +24,8 @@ export const JOINS_MAX = 32;
 export const JOIN_MEMBERS_MAX = 8;
 
 /**
- * Joins of our app within this interval belong to the same startup. The first join may reach only the app itself, so
- * the app still looks newly started during the next one.
+ * If our app joins several times within this interval, the joins count as one startup. The first join may reach only
+ * the app itself, so the app still looks newly started during the second join.
  */
 const SAME_START_MS = 2_000;
 
@@ -72,7 +75,10 @@ export class IndirectJoins {
     this.add({ address: peer.address, direction, hasLabel: labelState === 'own', members });
   }
 
-  /** Whether an app that lists only itself has restarted: it is joining again, or it has forgotten its members. */
+  /**
+   * The app's member table lists only the app itself. Returns whether this means a restart, which it does if the app is
+   * joining again or has forgotten its members.
+   */
   #hasAppStarted({ answer, atMs }: FrameSource, isJoin: boolean): boolean {
     if (atMs - this.#joinedMs < SAME_START_MS) return false;
     if (isJoin && !answer) return true;

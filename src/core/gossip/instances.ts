@@ -24,8 +24,8 @@ import { PartitionRings, type ValueKind } from './partition-rings.ts';
 export const KV_SILENT_MS = 60 * 60_000;
 
 /**
- * An instance whose heartbeat is older than this is stale, and not a new instance. dskit's HeartbeatTimeout is 1 minute
- * by default, and apps raise it to as much as 10.
+ * If an instance's heartbeat is older than this, the instance counts as stale rather than new. dskit's HeartbeatTimeout
+ * is 1 minute by default, and apps raise it to as much as 10 minutes.
  */
 export const HEARTBEAT_MS = 10 * 60_000;
 
@@ -48,7 +48,10 @@ export interface KvInstance extends RingInstance {
   readonly ip: string | undefined;
   readonly firstSeenMs: number;
   readonly lastSeenMs: number;
-  /** Whether the instance was first seen during the warm-up, so that it does not count as new. */
+  /**
+   * Whether the fence first saw the instance during the warm-up after the fence started. Such an instance does not
+   * count as new.
+   */
   readonly atStart: boolean;
   /**
    * Whether the instance was registered long before it first appeared here, which means that it comes from another
@@ -58,8 +61,8 @@ export interface KvInstance extends RingInstance {
   /** When a member was last seen at the instance's address, or 0 if never. */
   readonly memberMs: number;
   /**
-   * Whether a source ever listed the instance's address for an alive member, while no other member was known at that
-   * address.
+   * Whether a source of addresses (DNS or the API server) ever listed the instance's address for an alive member. A
+   * listing counts only if no other member was known at that address.
    */
   readonly wasListed: boolean;
   /** The highest `timestamp` seen, in seconds on the instance's wall clock. Gossip also repeats older timestamps. */
@@ -79,14 +82,14 @@ interface PairView {
 }
 
 /**
- * The app's complete value may lack an instance that gossip mentioned within this time, because the instance may have
- * reached the app only after the app sent that value.
+ * The app's complete KV value may lack an instance that gossip has only just mentioned, because the instance may have
+ * reached the app after the app sent the value. A mention counts as that recent for this long.
  */
 const JUST_NAMED_MS = 10_000;
 
 /**
- * A new instance appears in gossip as soon as it registers. An instance that registered this long before it appeared
- * comes from another ring. The margin exceeds clock skew and gossip delay.
+ * A new instance appears in gossip as soon as it registers. So if an instance registered this long before it first
+ * appeared, it comes from another ring. The value is larger than clock skew and gossip delay.
  */
 const REGISTERED_BEFORE_MS = 10 * 60_000;
 
@@ -145,7 +148,7 @@ export class Instances {
     }
     if (view.kind !== 'whole_of_app') return;
     for (const instance of this.#instances.values()) {
-      // An instance that is missing from the app's complete value is no longer in its ring.
+      // The app sent its complete KV value. An instance that is missing from the value has left the hash ring.
       if (instance.key === key && atMs - instance.lastSeenMs > JUST_NAMED_MS) instance.state = 'LEFT';
     }
   }
@@ -156,12 +159,12 @@ export class Instances {
     else this.#instance(instance.key, instance, atMs, { atStart: warmingUp, isNewKey: false });
   }
 
-  /** Returns the live records, which the caller must not change. */
+  /** Returns the stored records, not copies. The caller must not change them. */
   keys(): KvKey[] {
     return this.#keys.values();
   }
 
-  /** Returns the live records, which the caller must not change. */
+  /** Returns the stored records, not copies. The caller must not change them. */
   all(): KvInstance[] {
     return this.#instances.values();
   }
@@ -216,8 +219,8 @@ export class Instances {
     if (same?.state !== instance.state) this.changes++;
     if (known !== undefined) this.duplicateIds.record(tableKey, instance, known, atMs);
     const isNewHeartbeat = same !== undefined && instance.timestamp > same.latestTimestamp;
-    // Just after an instance is first seen, a higher timestamp need not be a new heartbeat. It may be an earlier
-    // heartbeat that another peer relays.
+    // Just after the fence first sees an instance, a higher timestamp is not necessarily a new heartbeat. Another peer
+    // may be relaying a heartbeat that the instance sent earlier.
     const beatsOutside =
       same?.outside !== undefined &&
       isNewHeartbeat &&

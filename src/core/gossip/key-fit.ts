@@ -1,7 +1,7 @@
 /**
- * Detects that the fence's gossip keys do not match the ring's. The app's own frames are decisive, because anyone can
- * send bytes that no key decrypts. A fence in listen mode sees little of what its app sends, so frames from peers also
- * count, but only until the keys have decrypted one frame.
+ * Detects that the fence's gossip keys do not match the ring's. Anyone can send bytes that no key decrypts, so the
+ * check relies on the app's own frames. However, a fence in listen mode sees little of what its app sends. Frames from
+ * peers therefore count too, but only until the keys have decrypted one frame.
  */
 import { type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 
@@ -9,8 +9,8 @@ import { type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 export const MISSES_MIN = 3;
 
 /**
- * How long the last failure stays relevant. Members exchange their state every 30 to 60 seconds, or every few minutes
- * in large rings.
+ * How long the last decryption failure stays relevant. Members exchange their state every 30 to 60 seconds, or every
+ * few minutes in large rings.
  */
 export const MISS_VALID_MS = 600_000;
 
@@ -26,7 +26,9 @@ export function mismatchText(peer: string | undefined): string {
 export interface KeyFit {
   /** Records an attempt to decrypt a frame. `opened` is true if it succeeded. */
   note(source: FrameSource, opened: boolean): void;
-  /** Call this when the key files change. It discards the results of the previous keys. */
+  /**
+   * Call this when the key files change. It discards the decryption results that were recorded with the previous keys.
+   */
   keysChanged(): void;
   mismatch(nowMs: number): boolean;
   /** If the keys fail on the app's frames but recently decrypted a peer's frame, returns that peer's address. */

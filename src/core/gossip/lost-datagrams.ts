@@ -1,18 +1,18 @@
 /**
- * Finds members that are reachable over TCP but whose UDP packets do not arrive. memberlist retries a ping over TCP if
- * it gets no ack over UDP, so these members stay alive and only their broadcasts are lost. dskit does not use UDP at
- * all.
+ * Finds members that are reachable over TCP but not over UDP. memberlist retries a ping over TCP if it gets no ack over
+ * UDP, so these members stay alive and only their broadcasts are lost. dskit does not use UDP at all.
  */
 import { BoundedTable } from './bounded.ts';
 import { type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 
 /**
- * How many consecutive pings must have been retried over TCP, and over what time span. A merely lossy link drops some
- * acks, but not all.
+ * UDP counts as blocked once the app has retried `count` consecutive pings over TCP, and the member has kept responding
+ * over TCP for at least `spanMs`. A link that is merely lossy drops some acks, but not all.
  */
 export const LOST_PINGS = { count: 4, spanMs: 20_000 } as const;
 /**
- * A record expires this long after its last retried ping. In a ring of 100, the app pings each member about this often.
+ * A member's record expires this long after the app last retried a ping to that member. In a ring of 100 members, the
+ * app pings each member about this often.
  */
 export const LOST_PING_KEPT_MS = 120_000;
 
@@ -21,8 +21,9 @@ interface Run {
   count: number;
   lastMs: number;
   /**
-   * When the member first and last sent data over TCP, or 0 if never. An unreachable member does not respond over TCP
-   * either, so only the interval between these two times shows that UDP is blocked.
+   * When the member first and last sent data over TCP, or 0 if never. Pings also fail if a member is completely
+   * unreachable. So retried pings show that UDP is blocked only between these two times, when TCP is known to have
+   * worked.
    */
   firstStreamMs: number;
   streamMs: number;

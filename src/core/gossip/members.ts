@@ -58,18 +58,16 @@ export interface Member {
   /** The identity rule that the member violates, if any. */
   readonly outside: Outside | undefined;
   /**
-   * Whether the member ever satisfied the identity rules at `address`. The current result is not enough, because DNS
-   * drops members that are cut off or not ready.
+   * Whether the member ever satisfied the identity rules at `address`. `outside` shows only the current result. That is
+   * not enough, because DNS drops members that are cut off or not ready.
    */
   readonly admitted: boolean;
   /**
-   * Whether gossip has not mentioned the member since it dropped off the allowlist. The fence may have missed its leave
-   * message, so reports ignore `outside` for now.
+   * True if the member dropped off the allowlist and gossip has not mentioned it since. The fence may have missed the
+   * member's leave message, so reports ignore `outside` while this is set.
    */
   readonly mayHaveLeft?: boolean;
-  /**
-   * The peer whose member table introduced this member, if that table belonged to another ring (other-rings-table.ts).
-   */
+  /** If another ring's member table introduced this member, the peer that sent the table (other-rings-table.ts). */
   readonly broughtBy: FrameSource['peer'] | undefined;
 }
 
@@ -91,8 +89,8 @@ export interface MembersOptions {
   readonly identity: Identity;
   readonly isLocal: IsLocal;
   /**
-   * Whether the address was confirmed in a way that cannot be spoofed. Members at confirmed addresses survive a flood
-   * of new names.
+   * Whether the address was confirmed in a way that cannot be spoofed. A flood of new names cannot evict a member at a
+   * confirmed address.
    */
   isConfirmed(address: string, nowMs: number): boolean;
   /** The minimum time for which dead and left members are kept. */
@@ -148,7 +146,10 @@ export class Members {
     return this.#table.get(name);
   }
 
-  /** Returns the live records. The caller must not change them, or keep them beyond the next message. */
+  /**
+   * Returns the stored records, not copies. The caller must not change them, and must not keep them beyond the next
+   * message.
+   */
   all(): Member[] {
     return this.#table.values();
   }
@@ -178,7 +179,7 @@ export class Members {
   suspect({ atMs, byApp }: Said, { Node, Incarnation }: Accusation): void {
     const known = this.#table.get(Node);
     if (known === undefined || Incarnation < known.incarnation || known.state !== 'alive') return;
-    // Ignore what other members report about our app, because the app refutes it.
+    // Ignore other members' suspicion of our app, because the app refutes it.
     if (this.isApp(Node) && !byApp) return;
     known.incarnation = Incarnation;
     this.#change(known, 'suspect', atMs);
@@ -210,8 +211,8 @@ export class Members {
   }
 
   /**
-   * Marks as dead the members that are missing from the app's full table (`names`), because the app has declared them
-   * dead and forgotten them. Members that gossip has only just mentioned are kept.
+   * `names` is the app's full member table. If a member is missing from it, the app has declared that member dead and
+   * forgotten it, so this marks the member as dead. Members that gossip has only just mentioned are left unchanged.
    */
   keepOnly(names: ReadonlySet<string>, atMs: number): void {
     for (const member of this.aliveOrSuspect())
@@ -224,7 +225,7 @@ export class Members {
     return this.#table.values().filter((member) => !isApp(member));
   }
 
-  /** Records that the member was introduced by the table of `peer`, which belongs to another ring. */
+  /** Records that the member table of `peer` introduced the member. That table belongs to another ring. */
   noteBringer(name: string, peer: FrameSource['peer']): void {
     const member = this.#table.get(name);
     if (member !== undefined) member.broughtBy ??= peer;
@@ -330,8 +331,9 @@ function versionsOf(bytes: Uint8Array): { readonly protocol: Versions; readonly 
 export type IsLocal = (address: string, port: number) => boolean;
 
 /**
- * Determines our own app's member name, which is the SourceNode of its pings. Before memberlist v0.2.0, pings have no
- * SourceNode. The name is then taken from the member that the app itself reports as alive at its own address.
+ * Determines our own app's member name. Normally the name is the SourceNode of the app's pings. Before memberlist
+ * v0.2.0, pings have no SourceNode. In that case, this class looks for a member that the app reports as alive at the
+ * app's own address, and takes that member's name.
  */
 export class AppName {
   readonly #isLocal: IsLocal;
@@ -369,13 +371,16 @@ export class AppName {
 export interface GossipSigns {
   /** Whether it is our own app. */
   readonly app?: boolean | undefined;
-  /** The label of its cluster, if it belongs to another cluster. */
+  /** If the member or instance belongs to another cluster, that cluster's label. */
   readonly foreignLabel: Uint8Array | undefined;
-  /** Whether it has both the name and an address of another ring's pod. */
+  /** Whether the member or instance has both the name and an address of another ring's pod. */
   readonly isOtherPod?: boolean | undefined;
   /** Whether it belonged to our ring and has died (former-members.ts). */
   readonly isFormer?: boolean | undefined;
-  /** The identity rule that it violates. The value is `address` if it violates both. */
+  /**
+   * The identity rule that the member or instance violates. If it violates both the address rule and the name rule, the
+   * value is `address`.
+   */
   readonly outside?: Outside | undefined;
   readonly isMisnamed?: boolean | undefined;
 }
@@ -389,8 +394,8 @@ export interface MemberView extends Member, Omit<GossipSigns, 'outside'> {
    */
   readonly labelState: LabelState | undefined;
   /**
-   * The associated data that the member encrypts with. Undefined in the same cases as `labelState`, or if no key
-   * decrypted its frames.
+   * The associated data that the member uses when it encrypts. Undefined in the same cases as `labelState`, or if no
+   * key decrypted the member's frames.
    */
   readonly sealForm: SealForm | undefined;
   /** When gossip from the member itself last arrived. */
@@ -404,14 +409,14 @@ export function isAliveOrSuspect({ state }: { readonly state: MemberState | unde
 }
 
 /**
- * If gossip last mentioned a member this long before a full table was read, the member was missing from that table. The
- * value is several times the duration of a push/pull.
+ * A member counts as missing from a full member table if gossip last mentioned the member this long before the fence
+ * read the table. The value is several times the duration of a push/pull.
  */
 const FORGOTTEN_MS = 60_000;
 
 /**
- * Whether the member is silent and missing from the ring's tables. This means that the fence missed its death, for
- * example because our app restarted too.
+ * Whether the member is silent and missing from the ring's member tables. If so, the member died without the fence
+ * noticing, for example because our app restarted too.
  */
 export function hasVanished(
   { lastSeenMs, lastHeardMs = 0 }: Pick<MemberView, 'lastSeenMs' | 'lastHeardMs'>,

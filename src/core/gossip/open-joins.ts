@@ -11,7 +11,8 @@ import { BoundedTable } from './bounded.ts';
 import { type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 
 /**
- * The details of a frame that the fence needs in order to contact the same peer, or the app, over the same transport.
+ * The details that the fence keeps from a frame, so that it can later contact the same peer, or the app, over the same
+ * transport.
  */
 export interface Contact {
   /** The peer's address. */
@@ -23,8 +24,8 @@ export interface Contact {
 /** The last attempt at a join. */
 export interface OpenJoin extends Contact {
   /**
-   * The join's label in hex, if it was not the ring's label. A rolling update may have given the peer's app a new
-   * label, which the peer's fence will replace.
+   * The cluster label on the join, in hex, if it differed from the ring's label. A rolling update may have given the
+   * peer's app a new label. The peer's fence will replace that label.
    */
   readonly otherLabel?: string;
 }
@@ -38,8 +39,8 @@ export function contactOf({ peer: { address }, transport, atMs }: FrameSource): 
 export const OPEN_JOIN_MS = 10 * 60_000;
 
 /**
- * The maximum number of peers remembered. The oldest is evicted first. Each has completed a TCP handshake, so none of
- * the addresses is spoofed.
+ * The maximum number of peers remembered. The oldest is evicted first. Every remembered peer has completed a TCP
+ * handshake, so none of the addresses is spoofed.
  */
 const OPEN_JOINS_MAX = 2_048;
 
@@ -66,15 +67,18 @@ export class OpenJoins {
   }
 
   /**
-   * Records a complete member table. Only a peer's response to the app closes a join, because the peer's fence also
-   * requests the app's table.
+   * Records a complete member table. Only a peer's response to the app marks a join as successful. A table that the app
+   * sends does not, because the peer's fence also requests the app's table.
    */
   tableRead(source: FrameSource): void {
     if (isOwnGossip(source) && source.direction === 'outbound' && source.answer) this.close(source.peer.address);
     if (!isFromPeer(source)) this.#unanswered = undefined;
   }
 
-  /** Returns the last join from a peer, if the app has written no member table since. Each join is returned once. */
+  /**
+   * Returns the last join from a peer, if the app has not written a member table since that join. Each join is returned
+   * only once.
+   */
   takeUnanswered(): Contact | undefined {
     const contact = this.#unanswered;
     this.#unanswered = undefined;

@@ -1,7 +1,7 @@
 /**
- * Finds members that gossip on a port that the nftables rules do not cover. The app's datagrams always pass through the
- * fence, because they are matched by their source port. Its connections are matched only by the peer's port, so
- * connections to these members bypass the fence.
+ * Finds members that gossip on a port that the nftables rules do not cover. The rules match the app's datagrams by
+ * source port, so datagrams always pass through the fence. However, the rules match the app's connections only by the
+ * peer's port, so connections to these members bypass the fence.
  */
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeText } from '../protocol/codec/text.ts';
@@ -20,8 +20,8 @@ export class OtherPorts {
   readonly #members: Members;
   readonly #isUnfenced: IsUnfenced;
   /**
-   * The members that the app has pinged. If an app has joined only foreign members, none of its allowed gossip mentions
-   * them, so pings are the only evidence.
+   * The members that the app has pinged. An app may have joined only foreign members. The gossip that the fence allows
+   * then never mentions those members, so the app's pings are the only evidence of them.
    */
   readonly #pinged = new BoundedTable<Tuple & { readonly atMs: number }>(PINGED_MAX);
 

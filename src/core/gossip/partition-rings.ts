@@ -23,8 +23,8 @@ export const PARTITION_RINGS_MAX = 64;
 export const PARTITION_ENTRIES_MAX = 10_000;
 
 /**
- * The app's complete value may lack a change from within this time, because the change may have reached the app only
- * after the app sent that value.
+ * The app's complete KV value may lack a very recent change, because the change may have reached the app after the app
+ * sent the value. A change counts as that recent for this long.
  */
 const JUST_CHANGED_MS = 10_000;
 
@@ -33,7 +33,7 @@ export type ValueKind = 'change' | 'whole_of_peer' | 'whole_of_app';
 
 export interface GossipedPartitionRing extends PartitionRingDesc {
   readonly key: string;
-  /** When a complete value was last read, or 0 if never. Until then, owners may be missing. */
+  /** When the fence last read a complete value, or 0 if never. Until it has read one, owners may be missing. */
   readonly wholeMs: number;
   /** The last value that could not be read, or did not fit into the tables. */
   readonly unread: { readonly atMs: number; readonly reason: CodecReason } | undefined;
@@ -62,7 +62,7 @@ class Entries<Entry extends Partition | PartitionOwner> {
     return Array.from(this.#rows.values(), ({ entry }) => entry);
   }
 
-  /** The later entry wins, and a deletion wins within the same second. */
+  /** The entry with the later timestamp wins. If both timestamps are in the same second, a deletion wins. */
   merge(entries: readonly Entry[], atMs: number): void {
     for (const entry of entries) {
       const known = this.#rows.get(entry.id);
@@ -153,7 +153,10 @@ export class PartitionRings {
     }));
   }
 
-  /** Removes the rings that gossip has not mentioned since `beforeMs`, and older tombstones. */
+  /**
+   * Removes the partition rings that gossip has not mentioned since `beforeMs`. Also removes tombstones from before
+   * `beforeMs`.
+   */
   prune(beforeMs: number): void {
     this.#rings.prune(({ lastSeenMs }) => lastSeenMs < beforeMs);
     for (const { partitions, owners } of this.#rings.values()) {

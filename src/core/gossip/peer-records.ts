@@ -22,19 +22,24 @@ const LOCK_INT = 0;
 const EVICTIONS = 1;
 /** This offset counts doubles. The other header offsets count 32-bit integers. */
 const LOST_AT = 1;
-/** Counts how often any slot was given a new key. While it is unchanged, a key that was not found is still absent. */
+/**
+ * The position of a counter in the header. The counter increases whenever any slot gets a new key. While the counter is
+ * unchanged, a key that was not found earlier is still absent.
+ */
 const KEYS_GIVEN = 4;
 const RECORD_INTS = RECORD_BYTES / 4;
 const RECORD_DOUBLES = RECORD_BYTES / 8;
 const PORT_INT = 1;
 const ADDRESS_AT = 8;
 
-/** How often a reader retries when its slot is given another key during the read. */
+/**
+ * Another thread may give a slot a new key while a reader is reading it. The reader then tries again, up to this limit.
+ */
 const READ_TRIES_MAX = 4;
 
 /**
- * The kind of peer that a record is written for. A `proven` peer has recently sent our label, and only another such
- * peer can evict its record. Losing an unknown peer's record is harmless.
+ * The kind of peer that a record is written for. A `proven` peer has recently sent our label, and only another `proven`
+ * peer can evict its record. Losing the record of an `unknown` peer is harmless.
  */
 type Writer = 'unknown' | 'member' | 'proven';
 
@@ -45,8 +50,8 @@ interface RecordKey {
 }
 
 /**
- * Returns the number of slots for `peers` peers. Each peer needs two, one for its address and one for a port. That
- * number is doubled because buckets fill unevenly.
+ * Returns the number of slots for `peers` peers. Each peer needs two slots, one for its address and one for a port. The
+ * total is then doubled, because buckets fill unevenly.
  */
 export function slotsFor(peers: number): number {
   let slots = WAYS;
@@ -94,8 +99,8 @@ export class Records {
    */
   find(place: RecordRef): number {
     const { slot, stamp } = place;
-    // These loads are not atomic, because every frame runs this code. They may miss a very recent change, which `holds`
-    // then detects.
+    // These loads are not atomic, because this code runs for every frame and must be fast. The loads may miss a very
+    // recent change, but `holds` detects that afterwards.
     if (slot >= 0) return this.#ints[slot * RECORD_INTS] === stamp ? slot : this.#locate(place);
     return slot === -1 && this.#header[KEYS_GIVEN] === stamp ? -1 : this.#locate(place);
   }
@@ -116,7 +121,7 @@ export class Records {
 
   /**
    * Finds or creates the record, and locks the table until `close`. Returns -1 if the table is full or the lock is
-   * unavailable. The loss is then counted, and the lock is not held.
+   * unavailable. In that case, it counts the record as lost and does not hold the lock.
    */
   open(place: RecordRef, nowMs: number, by: Writer): number {
     this.#token = takeLock(this.#header, LOCK_INT, nowMs);
@@ -168,8 +173,8 @@ export class Records {
 
   /** Whether the slot kept its key since `before` was read. */
   #unchanged(slot: number, before: number): boolean {
-    // This uses a read-modify-write, because a weakly ordered CPU could execute a plain load before the earlier loads
-    // of the record's key and timestamps.
+    // The sequence number must be read after the record's key and timestamps. A weakly ordered CPU could execute a
+    // plain load too early, so this uses a read-modify-write.
     return before % 2 === 0 && Atomics.add(this.#ints, slot * RECORD_INTS, 0) === before;
   }
 
@@ -257,7 +262,7 @@ export class Records {
     for (let i = 0; i < ADDRESS_BYTES; i++) Atomics.store(this.#bytes, key + i, address[i] ?? 0);
     Atomics.store(this.#ints, at + PORT_INT, port + 1);
     Atomics.store(this.#ints, at, odd + 1);
-    // This must come last, so that a reader that found nothing earlier searches again.
+    // The counter must increase last, so that a reader searches again if it missed the new key.
     Atomics.add(this.#header, KEYS_GIVEN, 1);
   }
 }
@@ -289,8 +294,8 @@ type TimeField = (typeof FIELD)[keyof typeof FIELD];
 export type ReadTime = (field: TimeField) => number;
 
 /**
- * How long after our frame a datagram may count as its response. memberlist's probes finish within ProbeInterval, which
- * is 1 s for a LAN and 5 s for a WAN.
+ * After we send a frame to a peer, a datagram from that peer may count as the response for this long. memberlist's
+ * probes finish within ProbeInterval, which is 1 s for a LAN and 5 s for a WAN.
  */
 export const ANSWER_WINDOW_MS = 5_000;
 
@@ -300,8 +305,9 @@ export class RecordRef {
   readonly address: Uint8Array;
   readonly port: number;
   /**
-   * The cached slot, valid while the slot's sequence number equals `stamp`. -1 means that there is no record, valid
-   * while KEYS_GIVEN equals `stamp`. -2 means unknown.
+   * The cached result of the last search. A slot number is valid while that slot's sequence number equals `stamp`. -1
+   * means that there is no record, and is valid while the KEYS_GIVEN counter equals `stamp`. -2 means that nothing is
+   * cached.
    */
   slot = -2;
   stamp = 0;
@@ -327,8 +333,8 @@ const PROVEN = 2 ** 52;
 
 /**
  * Returns a record's eviction rank. From lowest to highest: expired records (0), unknown peers, unlabelled members,
- * foreign members, peers whose response is awaited, and peers that recently sent our label. Within a rank, the oldest
- * is evicted first.
+ * foreign members, peers that owe us a response, and peers that recently sent our label. Within a rank, the oldest
+ * record is evicted first.
  */
 function worthOf(time: ReadTime, nowMs: number, { windowMs, foreignMs }: RecordLife): number {
   const own = time(FIELD.own);
@@ -337,11 +343,12 @@ function worthOf(time: ReadTime, nowMs: number, { windowMs, foreignMs }: RecordL
   const unlabelled = time(FIELD.unlabelled);
   const newest = Math.max(own, sent, foreign, unlabelled, time(FIELD.none));
   if (nowMs - newest > Math.max(windowMs, foreignMs, ANSWER_WINDOW_MS)) return 0;
-  // An unknown peer cannot make us record our own label, so the records of peers that sent it survive any flood.
+  // Peers that sent our label rank highest. An unknown peer cannot reach this rank, so these records survive any flood.
   if (own > 0 && nowMs - own <= windowMs) return PROVEN + newest;
-  // A flood of inbound connections from unknown peers must not evict the peers whose response we await.
+  // A flood of inbound connections from unknown peers must not evict peers that owe us a response.
   if (sent > 0 && nowMs - sent <= ANSWER_WINDOW_MS) return AWAITED + newest;
-  // A flood of spoofed unlabelled datagrams must not evict a foreign member's record, whose evidence cannot be spoofed.
+  // A foreign member's record is based on evidence that cannot be spoofed. A flood of spoofed unlabelled datagrams must
+  // not evict it.
   if (foreign > 0 && nowMs - foreign <= foreignMs) return FOREIGN + newest;
   return unlabelled > 0 && nowMs - unlabelled <= windowMs ? UNLABELLED + newest : newest;
 }
@@ -349,7 +356,7 @@ function worthOf(time: ReadTime, nowMs: number, { windowMs, foreignMs }: RecordL
 /** How often to try the lock before failing. A holder needs only a few dozen instructions. */
 const LOCK_TRIES_MAX = 10_000;
 
-/** A lock that is held longer than this belongs to a thread that has died, and is taken over. */
+/** If a thread has held the lock for longer than this, the thread has died, and another thread takes the lock over. */
 export const LOCK_STALE_MS = 5_000;
 
 /**
@@ -360,8 +367,8 @@ const CLOCK_TURN_MS = 2 ** 30;
 
 /**
  * Takes the lock in `cells[at]` (0 = free). It spins but never blocks. Returns the token for releasing the lock, or 0
- * on failure. The token encodes when the lock was taken, to distinguish a dead holder from a busy one, so `nowMs` must
- * be comparable across threads.
+ * on failure. The token encodes when the lock was taken, so that other threads can distinguish a dead holder from a
+ * busy one. `nowMs` must therefore be comparable across threads.
  */
 export function takeLock(cells: Int32Array, at: number, nowMs: number): number {
   const clock = Math.floor(nowMs) % CLOCK_TURN_MS;

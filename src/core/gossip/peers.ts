@@ -27,7 +27,10 @@ export type Evidence = 'own' | 'none' | 'foreign';
 /** A decoded record. A time of 0 means never. */
 export interface PeerRecord {
   readonly address: string;
-  /** 0 if the record holds evidence about the address. Otherwise, a port to which frames were sent. */
+  /**
+   * The table has two kinds of record. The port is 0 in a record with evidence about the address. In the other kind, it
+   * is a port to which we sent frames.
+   */
   readonly port: number;
   readonly proven: boolean;
   readonly foreign: boolean;
@@ -66,8 +69,8 @@ export interface PeerTable {
   /** Records the label of a frame that cannot be spoofed. */
   learn(address: Uint8Array, evidence: Evidence, nowMs: number): void;
   /**
-   * Restores the time at which the address last sent our label, as saved by an earlier run. A later time in the table
-   * is kept.
+   * Restores the time at which the address last sent our label, as saved before the fence restarted. If the table
+   * already has a later time, the later time stays.
    */
   restore(address: Uint8Array, ownMs: number, nowMs: number): void;
   /** Records that a frame was sent to the address and port. */
@@ -84,18 +87,18 @@ export interface PeerTable {
    * response.
    */
   expectsAnswer(address: Uint8Array, port: number, nowMs: number): boolean;
-  /** Whether a frame was sent to address and port within the window. */
+  /** Whether we sent a frame to the address and port within `windowMs`. */
   sentTo(address: Uint8Array, port: number, nowMs: number): boolean;
   /**
-   * Copies of all records that have not expired. `addresses` omits the records about ports, of which there are many
-   * when the app answers a flood.
+   * Returns copies of all records that have not expired. Pass `addresses` to omit the records about ports. There are
+   * many such records when the app answers a flood.
    */
   records(nowMs: number, only?: 'addresses'): PeerRecord[];
   /** The number of records that were evicted before they expired, or could not be stored. */
   evictions(): number;
   /**
-   * When evidence about a member (not an unknown peer) was last lost to eviction, or 0 if never. The table is complete
-   * from that time on.
+   * When the table last evicted evidence about a member, or 0 if never. Evidence about unknown peers does not count.
+   * The table is complete from that time on.
    */
   lastLossMs(): number;
 }
@@ -186,7 +189,10 @@ function memoryOf(bits: number): Memory {
   };
 }
 
-/** How often a reader retries when its record is given to another peer during the read. */
+/**
+ * Another thread may give a record to a different peer while a reader is reading it. The reader then tries again, up to
+ * this limit.
+ */
 const MEMORY_TRIES_MAX = 4;
 
 /** The bits of a Memory. */
@@ -194,7 +200,7 @@ export const MEMORY = { proven: 1, foreign: 2, ambiguous: 4 } as const;
 
 /**
  * A timestamp younger than this is not updated, so that a busy peer does not cost a write for every frame. Evidence may
- * therefore expire this much earlier, but at most by 1% of its window.
+ * therefore expire early by up to this long, but never by more than 1% of its lifetime.
  */
 export const STAMP_FRESH_MS = 100;
 
@@ -262,7 +268,8 @@ export class PeerHandle {
   sent(nowMs: number): void {
     const records = this.#records;
     const found = records.find(this.#port);
-    // This read is not validated. If the record was just given to another peer, the next frame does the write.
+    // This read is not validated with `holds`. If the record was just given to another peer, we may skip a write by
+    // mistake, but the next frame then does the write.
     const sentAt = found < 0 ? 0 : records.time(found, FIELD.sent);
     if (sentAt > 0 && nowMs - sentAt < this.#freshMs) return;
     const slot = records.open(this.#port, nowMs, 'unknown');
@@ -300,8 +307,8 @@ export class PeerHandle {
   }
 
   /**
-   * Whether our label was recorded moments ago and no foreign label since, so that writing it again would change
-   * nothing.
+   * Whether the record shows our label from moments ago, and no foreign label since. If so, writing our label again
+   * would change nothing.
    */
   #isFreshlyOwn(nowMs: number): boolean {
     const records = this.#records;

@@ -69,7 +69,9 @@ export function inspectPacket(
   return { messages: messages.length, failures, excerpt: () => excerptOf(plain, messages, keys) };
 }
 
-/** `keys` has, for each message, the key of its dskit pair, or undefined if it has none. */
+/**
+ * `keys` has one entry per message: the key of the message's dskit KV pair, or undefined if the message has no pair.
+ */
 function excerptOf(plain: Uint8Array, messages: readonly Message[], keys: readonly (string | undefined)[]): string {
   const excerpt = new Excerpt();
   for (const [i, message] of messages.entries()) {
@@ -80,7 +82,10 @@ function excerptOf(plain: Uint8Array, messages: readonly Message[], keys: readon
   return excerpt.toString();
 }
 
-/** Gives the message's dskit pair to the gossip view, and returns its key; undefined when it has none. */
+/**
+ * Passes the message's dskit KV pair to the gossip view, and returns the pair's key. Returns undefined if the message
+ * has no pair.
+ */
 function readPair(gossip: GossipView, source: FrameSource, message: Message): string | undefined {
   if (message.type !== 'user' || !readsUserMessages(source)) return undefined;
   const pair = decodeKvPair(message.data);
@@ -95,12 +100,15 @@ function unread(failure: CodecFailure, bytes: Uint8Array): Inspected {
 }
 
 /**
- * How stale the gossip view's record of a sender may become while it sends only skipped packets. This avoids an update
- * for every packet of a busy peer.
+ * Inspection skips some packets (isSkipped). If a peer sends only such packets, the gossip view's record of that peer
+ * may be out of date by this much. This avoids an update for every packet of a busy peer.
  */
 export const SENDER_FRESH_MS = 100;
 
-/** Whether user messages are read. Only on dskit's own transport are they certain to hold dskit's pairs. */
+/**
+ * Whether inspection reads user messages. It does so only on dskit's own transport, because only there are user
+ * messages certain to hold dskit's KV pairs.
+ */
 export function readsUserMessages({ transport }: Pick<FrameSource, 'transport'>): boolean {
   return transport === 'dskit';
 }
@@ -393,14 +401,17 @@ class StreamInspection {
 }
 
 /**
- * Creates a reader that accepts user states of any length. Older members send more than current memberlist accepts, and
- * their tables must be read too.
+ * Creates a reader that accepts user states of any length. Members with an older memberlist version send larger states
+ * than current memberlist accepts, and the fence must read their member tables too.
  */
 function createTableReader(visitor: StreamVisitor): StreamReader {
   return createStreamReader(visitor, { userBytes: Number.POSITIVE_INFINITY });
 }
 
-/** The longest user message on a stream that is collected to read its dskit pair. */
+/**
+ * Inspection buffers a user message from a stream in order to read its dskit KV pair. This is the maximum size of such
+ * a message.
+ */
 const USER_MESSAGE_HELD_BYTES = 1024 * 1024;
 
 function collectsUser(source: Pick<FrameSource, 'transport'>, bytes: number): boolean {
@@ -408,8 +419,8 @@ function collectsUser(source: Pick<FrameSource, 'transport'>, bytes: number): bo
 }
 
 /**
- * Whether no more bytes are needed from a message whose reader is in `state`. `wantsUser` is true if its user data is
- * decoded as dskit pairs.
+ * Given the `state` of a message's reader, returns whether inspection needs no more bytes of the message. `wantsUser`
+ * is true if inspection decodes the message's user data as dskit KV pairs.
  */
 function isRead(state: StreamProgress['state'], wantsUser: boolean): boolean {
   return state === 'done' || state === 'failed' || (state === 'body' && !wantsUser);
@@ -445,8 +456,8 @@ class StreamInterest {
   }
 
   /**
-   * Consumes the next bytes after the label. Returns false once no more bytes are needed. A compressed message is
-   * needed until its stream ends.
+   * Consumes the next bytes after the label. Returns false once inspection needs no more bytes. If the message is
+   * compressed, inspection needs all bytes until the stream ends.
    */
   push(chunk: Uint8Array): boolean {
     if (this.#over || chunk.length === 0) return !this.#over;

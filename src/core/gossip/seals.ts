@@ -12,10 +12,12 @@ import { MESSAGE_TYPE } from '../protocol/message-type.ts';
 import { BoundedTable } from './bounded.ts';
 import { type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 
-/** Whether one side could decrypt what the other encrypted, according to its last conclusive response. */
+/**
+ * Whether the receiver could decrypt what the sender encrypted, according to the receiver's last conclusive response.
+ */
 type SealVerdict = 'opened' | 'refused' | 'unknown';
 
-/** The encrypted gossip with one address, within the window. */
+/** What the fence observed about encrypted gossip with one address, within the last `windowMs`. */
 export interface SealedPeer {
   readonly address: string;
   /** Whether the peer's encrypted frames carried our label. Undefined if only responses were seen. */
@@ -25,8 +27,8 @@ export interface SealedPeer {
   /** Whether the peer decrypted the app's streams. */
   readonly byPeer: SealVerdict;
   /**
-   * `apart`: one side could not decrypt the other's streams. `together`: one side could, and there is no evidence that
-   * the other cannot.
+   * `apart`: one side could not decrypt the other's streams. `together`: one side could decrypt the other's streams,
+   * and there is no evidence that the opposite direction fails.
    */
   readonly state: 'apart' | 'together' | 'unknown';
   readonly lastMs: number;

@@ -29,8 +29,8 @@ export class SecondAddresses {
   }
 
   /**
-   * Records the sender that a ping identifies. The advertised address must match too, because another ring may have a
-   * member with the same name.
+   * A ping carries its sender's name and advertised address, and this records that sender. Both must match a known
+   * member, because another ring may have a member with the same name.
    */
   ping(source: FrameSource, { SourceNode, SourceAddr }: MessageOf<'ping' | 'indirectPing'>): void {
     if (!isFromPeer(source) || source.labelState === 'foreign') return;
@@ -40,8 +40,8 @@ export class SecondAddresses {
   }
 
   /**
-   * Records that a peer's member table reached our app. Every table lists its writer. `listsPeer` is true if a row has
-   * the peer's address.
+   * Records that a peer's member table reached our app. Every table lists the member that wrote it. `listsPeer` is true
+   * if a row has the address that the table came from.
    */
   table(source: FrameSource, names: readonly string[], listsPeer: boolean): void {
     const { address } = source.peer;

@@ -33,8 +33,8 @@ export const ANY_PORT = 0;
 export class SenderTable {
   readonly #table: BoundedTable<SenderRecord>;
   /**
-   * Incremented for each frame whose label is foreign, or differs from its sender's previous label. A new sender is
-   * compared with the most recent sender.
+   * Incremented for each frame that has a foreign label, or a different label from its sender's previous frame. A new
+   * sender has no previous frame, so its label is compared with that of the most recent sender.
    */
   changes = 0;
   #lastLabelState: LabelState | undefined;
@@ -52,7 +52,8 @@ export class SenderTable {
     if (!isFromPeer(source)) return;
     const { address, port } = source.peer;
     this.#learn(endpointKey(address, ANY_PORT), source, form);
-    // Native members send datagrams from their gossip port, and our app dials it.
+    // On memberlist's native transport, a member sends datagrams from its gossip port. Our app's outbound connections
+    // also go to the member's gossip port.
     const isGossipPort = source.kind === 'packet' ? source.transport === 'native' : source.direction === 'outbound';
     if (isGossipPort) this.#learn(endpointKey(address, port), source, form);
   }

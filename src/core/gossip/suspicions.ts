@@ -1,13 +1,13 @@
 /**
- * Finds the members that keep being suspected. A member refutes a suspicion by raising its incarnation number, so a
- * suspicion with a higher number is a new one, and shows that the member is still running.
+ * Finds the members that keep being suspected. A member refutes a suspicion by raising its incarnation number. So a
+ * suspicion with a higher incarnation number is a new suspicion, and also shows that the member is still running.
  */
 import { BoundedTable } from './bounded.ts';
 import { isAliveOrSuspect, type Members, REAPED_MS } from './members.ts';
 
 /**
- * A member is reported once it has refuted `count` suspicions that span at least `spanMs`. A restart or one slow moment
- * causes fewer. The record expires `keptMs` after the last suspicion.
+ * A member is reported once it has refuted `count` suspicions that span at least `spanMs`. A restart or a single slow
+ * moment causes fewer suspicions than that. The member's record expires `keptMs` after the last suspicion.
  */
 export const REPEATED_SUSPICIONS = { count: 3, spanMs: 45_000, keptMs: 90_000 } as const;
 
@@ -80,7 +80,8 @@ export class Suspicions {
   }
 
   flapping(nowMs: number): readonly FlappingMember[] {
-    // Member tables repeat an old suspicion for as long as the member is listed, and it must not count again.
+    // Member tables repeat an old suspicion for as long as they list the member. Keep the record until the member is
+    // gone, so that the old suspicion does not count again.
     this.#table.prune(({ name }) => this.#members.get(name) === undefined);
     return this.#table.values().flatMap((series) => this.#report(series, nowMs) ?? []);
   }

@@ -1,6 +1,7 @@
 /**
- * dskit never deletes the key of a hash ring. When a component is turned off or moves to another prefix, its last
- * instances stay in gossip for ever, where they do no harm and no page can remove them.
+ * dskit never deletes the KV key of a hash ring. When a component is turned off or moves to another key prefix, its
+ * last instances stay in gossip for ever. These instances do no harm, and none of the app's status pages can remove
+ * them.
  */
 import { hashRingRows } from './hash-ring-table.ts';
 import { HEARTBEAT_MS, type KvInstance } from './instances.ts';
@@ -16,9 +17,9 @@ export function keysWithHeartbeats(instances: readonly Heartbeat[], wallMs: numb
 }
 
 /**
- * Returns the keys that no component appears to use any more. Gossip shows who writes a key, but not who reads it. A
- * hash ring of ingesters without heartbeats therefore counts as an outage, unless another hash ring that holds data has
- * replaced it.
+ * Returns the KV keys that no component appears to use any more. Gossip shows who writes a key, but not who reads it.
+ * So if a hash ring of ingesters has no heartbeats, it counts as an outage rather than as unused. The exception is when
+ * another hash ring that holds data has replaced it.
  */
 export function unusedKeys(instances: readonly Heartbeat[], wallMs: number): ReadonlySet<string> {
   const live = keysWithHeartbeats(instances, wallMs);

@@ -73,8 +73,8 @@ export interface GossipViewOptions {
   /** Defaults to WARM_UP_MS. Use 0 if the order of all frames is known, as in a capture. */
   readonly warmUpMs?: number;
   /**
-   * How long dead members are remembered, so that the readiness check waits for them. This is the window of the peer
-   * table.
+   * How long dead members are remembered, so that the readiness check waits for them. It equals `windowMs` of the peer
+   * table (peers.ts).
    */
   readonly windowMs?: number;
   /**
@@ -97,9 +97,14 @@ export interface GossipViewOptions {
   isAppPort?: IsLocal | undefined;
   /** Recognises the members that the app connects to without passing through the fence. By default there are none. */
   isUnfenced?: IsUnfenced;
-  /** Whether quarantine is active, in which case our app does not see the stripped entries. Defaults to false. */
+  /**
+   * Whether quarantine is active. If it is, our app does not see the entries that quarantine strips. Defaults to false.
+   */
   quarantining?(): boolean;
-  /** Which members quarantine strips. By default, all that gossip or the identity rules show as foreign. */
+  /**
+   * Which members quarantine strips. By default, it strips every member that gossip or the identity rules show to be
+   * foreign.
+   */
   quarantineScope?(): { readonly byGossip: boolean; readonly pods: OtherPods };
 }
 
@@ -183,7 +188,10 @@ export class GossipView {
   #appStateSize: AppStateSize | undefined;
   #otherPodSighting: Contact | undefined;
   #declaredLeft: QuarantineScope['declaredLeft'];
-  /** The most recent member or instance of another ring's pod that was found in the app's state. */
+  /**
+   * The app's state may contain members or instances that belong to other rings' pods. This is the one that the fence
+   * found most recently.
+   */
   lastMet: { readonly name: string; readonly address: string; readonly atMs: number } | undefined;
   /** The members in our own gossip that may belong, or are proven to belong, to another cluster. */
   readonly foreignMembers: ForeignMembers;
@@ -196,7 +204,10 @@ export class GossipView {
   readonly lostDatagrams: LostDatagrams;
   readonly wrongAddresses: WrongAddresses;
   readonly suspicions: Suspicions;
-  /** When our own gossip last arrived from a peer, readable or not, or 0 if never. Pings from fences do not count. */
+  /**
+   * When our own gossip last arrived from a peer, or 0 if never. Gossip counts even if the fence could not read it.
+   * Pings from fences do not count.
+   */
   readonly heardMs = () => this.#heardMs;
   /** When a complete member table was last read, or 0 if never. The table of a joining member does not count. */
   readonly tableMs = () => this.#tableMs;
@@ -208,14 +219,17 @@ export class GossipView {
   readonly appLabel = () => this.#appLabel;
   /** The size of the state in our own app's last push/pull. */
   readonly appStateSize = () => this.#appStateSize;
-  /** The last frame that showed that the app treats another ring's pod as an alive member. */
+  /** The last frame in which the app treated another ring's pod as an alive member. */
   readonly otherPodSighting = () => this.#otherPodSighting;
   /** Increases whenever gossip changes a member, an instance or a label. Pings and heartbeats do not count. */
   readonly changes = () =>
     this.#members.changes + this.#merge.changes + this.#instances.changes + this.#senders.changes;
   /** The number of members in gossip, in any state. */
   readonly size = () => this.#members.size;
-  /** The member that sends from an address which it does not advertise. */
+  /**
+   * A member may send from an address that it does not advertise. Given such an address, returns the record of that
+   * member.
+   */
   readonly secondAddress = (address: string) => this.#secondAddresses.of(address);
   /**
    * When the address last pinged the app with our label over TCP, which cannot be spoofed, or 0 if never. The sender is
@@ -224,7 +238,7 @@ export class GossipView {
   readonly labelledPingMs = (address: string) => this.#labelledPings.get(address) ?? 0;
   /** When the member last pinged the app from any address, or 0 if never. */
   readonly pingedMs = (name: string) => this.#pingsByName.get(name) ?? 0;
-  /** The live record of a member, which the caller must not keep. */
+  /** Returns the stored record of a member, not a copy. The caller must not keep it. */
   readonly member = (name: string): Member | undefined => this.#members.get(name);
   /** The instance IDs that several running processes use. */
   readonly duplicateIds = (nowMs: number) => this.#instances.duplicateIds.all(nowMs);
@@ -270,7 +284,8 @@ export class GossipView {
     const scope = (nowMs: number): QuarantineScope => {
       const { byGossip, pods } = quarantineScope();
       const names = this.#unconfirmed.passing(pods, nowMs);
-      // If the app was running before its fence, its members are unknown until a table has been read.
+      // If the app was running before its fence started, the fence does not know the app's members until it has read a
+      // member table.
       const passingNames = this.#tableMs === 0 && options.foundRunning === true ? undefined : names;
       return { byGossip, pods, passingNames, declaredLeft: this.#declaredLeft };
     };
@@ -280,8 +295,8 @@ export class GossipView {
   }
 
   /**
-   * Records that a frame arrived or left. Call it before the methods for the frame's content. `form` is its associated
-   * data, if a key decrypted it.
+   * Records that a frame arrived or left. Call this before the methods that record the frame's content. If a key
+   * decrypted the frame, `form` is the associated data that it was encrypted with.
    */
   frame(source: FrameSource, form: SealForm | undefined): void {
     this.#senders.frame(source, form);
@@ -389,8 +404,8 @@ export class GossipView {
   }
 
   /**
-   * Records the app's dskit instances that belong to other rings' pods, because quarantine can declare only a known
-   * instance left.
+   * Records those of the app's dskit instances that belong to other rings' pods. Quarantine can mark an instance as
+   * LEFT only if the fence knows the instance.
    */
   appInstances(instances: readonly KeyedInstance[], atMs: number): void {
     const pods = this.#otherPods();
@@ -430,8 +445,9 @@ export class GossipView {
   }
 
   /**
-   * Returns a function that gives the GossipSigns of any member or dskit instance as of `nowMs`, even one that is only
-   * in a peer's table. The tables are iterated only once.
+   * Returns a function that gives the GossipSigns of any member or dskit instance as of `nowMs`. It also works for a
+   * member that appears only in a peer's member table. The view's tables are iterated only once, however often the
+   * function is called.
    */
   signs(nowMs: number): (name: string, address: string | undefined) => GossipSigns {
     this.#prune(nowMs);
@@ -471,7 +487,10 @@ export class GossipView {
       .map(({ name, port }) => ({ name, address, port }));
   }
 
-  /** Returns the alive members whose port makes the app's connections bypass the fence. */
+  /**
+   * Returns the alive members that gossip on a port that the nftables rules do not cover. The app's connections to them
+   * bypass the fence.
+   */
   onOtherPorts(nowMs: number): readonly Tuple[] {
     return this.#otherPorts.all(nowMs);
   }
@@ -532,8 +551,8 @@ export class GossipView {
   }
 
   /**
-   * Whether the fence can detect a merge. Without identity rules or a sighting of a foreign label, a merge of
-   * unlabelled rings looks like growth.
+   * Whether the fence can detect a merge. It needs either identity rules or a sighting of a foreign label. With
+   * neither, a merge of unlabelled rings looks like growth.
    */
   canTellMerges(): boolean {
     return this.hasIdentityRules() || this.#foreign.size > 0;
@@ -547,27 +566,29 @@ export class GossipView {
     return this.#merge.warmingUp(nowMs);
   }
 
-  /** Returns the quarantine rules. They are at most about a second old, and the same object until they change. */
+  /**
+   * Returns the quarantine rules, which are at most about a second old. Returns the same object until the rules change.
+   */
   quarantineRules(nowMs: number): QuarantineRules {
     return this.#quarantineRules(nowMs);
   }
 
-  /** Whether the member is stripped as another ring's pod. */
+  /** Whether quarantine strips the member because it runs in another ring's pod. */
   isOtherPod({ name, address }: Tuple, nowMs: number): boolean {
     return this.quarantineSet(nowMs) !== undefined && isOtherPod(this.#otherPods(), name, address);
   }
 
   /**
-   * Sets the members that the fence is about to report to its app as having left. Quarantine keeps the app from
-   * spreading those reports.
+   * The fence is about to tell its app that these members have left. This records them, so that quarantine keeps the
+   * app from spreading those reports.
    */
   setDeclaredLeft(members: readonly Tuple[]): void {
     this.#declaredLeft = members.length === 0 ? undefined : members.map(({ name }) => name);
   }
 
   /**
-   * Returns the facts about addresses that the allowlist needs. They are at most about a second old, and the same
-   * object until they change.
+   * Returns the facts about addresses that the allowlist needs, which are at most about a second old. Returns the same
+   * object until the facts change.
    */
   addressRules(nowMs: number): AddressRules {
     return this.#addressRules(nowMs);

@@ -16,8 +16,8 @@ import { type IsLocal, isAliveOrSuspect, type Members, SILENT_MS } from './membe
 export const WRONG_ADDRESS_MS = { lasts: 20_000, kept: 60_000, reached: 15_000 } as const;
 
 /**
- * How many pings from a different address are needed. Two are not enough, because each may have coincided with a brief
- * suspicion.
+ * A member is reported only after this many of its pings came from an address that it does not advertise. Two are not
+ * enough, because each may have coincided with a brief suspicion.
  */
 const PINGS_MIN = 3;
 
@@ -25,7 +25,7 @@ export interface WrongAddress {
   /** Not escaped. */
   readonly name: string;
   readonly advertised: string;
-  /** The addresses that it may really have. Empty for our own app. */
+  /** The addresses that the member sends from, which may be its real addresses. Empty for our own app. */
   readonly sendsFrom: readonly string[];
 }
 
@@ -42,10 +42,16 @@ export class WrongAddresses {
   readonly #table: BoundedTable<
     WrongAddress & { readonly firstMs: number; readonly lastMs: number; readonly pings: number }
   >;
-  /** The members on other hosts that advertise our app's address and port, such as docker0's, which every host has. */
+  /**
+   * The members on other hosts that advertise our app's address and port. This happens with an address that exists on
+   * every host, such as that of docker0.
+   */
   readonly #atOwnAddress: BoundedTable<WrongAddress & { readonly atMs: number }>;
   readonly #isLocal: IsLocal;
-  /** The only member in the app's own table. After a restart, this shows its new name before its first ping does. */
+  /**
+   * The app's name, taken from a member table in which the app listed only itself. After the app restarts, such a table
+   * shows the app's new name before its first ping does.
+   */
   #joiningName: string | undefined;
 
   constructor(members: Members, isLocal: IsLocal, limit: number) {
@@ -56,8 +62,9 @@ export class WrongAddresses {
   }
 
   /**
-   * Records a member table. A table always lists its writer. If all members in a peer's table have our app's address
-   * and port, the writer must therefore advertise them too. The app's pings to such a member never leave its host.
+   * Records a member table. A table always lists the member that wrote it. So if every member in a peer's table has our
+   * app's address and port, the peer advertises that address and port too. The app's pings to such a peer never leave
+   * the app's own host.
    */
   table(source: FrameSource, names: readonly string[]): void {
     if (isFromPeer(source)) this.#tableOfPeer(source, names);
@@ -93,8 +100,9 @@ export class WrongAddresses {
   }
 
   /**
-   * Records a ping from our own gossip. A source address that differs from the advertised one may just be NAT, so it
-   * counts as wrong only if the app keeps considering the member failed.
+   * Records a ping from our own gossip. The ping's source address may differ from the sender's advertised address
+   * merely because of NAT. So the advertised address counts as wrong only if the app keeps treating the sender as
+   * failed.
    */
   ping(source: FrameSource, { SourceNode: name, SourceAddr }: MessageOf<'ping'>): void {
     const { peer, atMs } = source;
@@ -131,8 +139,8 @@ export class WrongAddresses {
   }
 
   /**
-   * Returns the members that advertise our app's address. They are soon declared dead, but the misconfiguration
-   * remains, so a record is kept until a member becomes reachable.
+   * Returns the members that advertise our app's address. Such a member is soon declared dead, but its misconfiguration
+   * remains. Its record is therefore kept until it becomes reachable.
    */
   #sharingOwnAddress(nowMs: number): readonly WrongAddress[] {
     if (this.#atOwnAddress.size === 0) return [];

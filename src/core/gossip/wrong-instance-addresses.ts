@@ -7,17 +7,17 @@ import { isHostLocal } from './wrong-addresses.ts';
 const RUNNING_MS = 60_000;
 
 /**
- * How long two instances must both have sent heartbeats from one address. An instance overlaps with its replacement
- * only briefly.
+ * Two instances count as sharing an address once both have sent heartbeats from it for this long. An instance and its
+ * replacement overlap only briefly.
  */
 const OVERLAP_MS = 30_000;
 
 type Instance = Pick<KvInstance, 'key' | 'address' | 'ip' | 'state' | 'firstSeenMs' | 'heartbeatMs'>;
 
 /**
- * Returns the instances with a wrong address. An address is wrong if it is host-local in a ring that spans hosts, or if
- * several running instances share it. `leadsHere` recognises the instances of other hosts that have one of this host's
- * addresses.
+ * Returns the instances that registered a wrong address. An address is wrong if it is host-local although the ring
+ * spans hosts, or if several running instances share it. `leadsHere` recognises an instance that runs on another host
+ * but registered one of this host's addresses.
  */
 export function withWrongAddress<One extends Instance>(
   instances: readonly One[],

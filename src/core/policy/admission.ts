@@ -14,8 +14,8 @@ export interface Cidr {
 }
 
 /**
- * The configured rules, plus current data from DNS and gossip. Structured-clone safe, so that every thread uses the
- * same data.
+ * The configured rules, plus current data from DNS and gossip. The object can be copied with structured clone, so that
+ * every thread uses the same data.
  */
 export interface AdmissionRules {
   readonly cidrs: readonly Cidr[];
@@ -40,8 +40,9 @@ export interface AdmissionRules {
   /** Addresses at which the member listed in gossip no longer responds. */
   readonly newOwners: readonly string[];
   /**
-   * Whether a peer must be on the allowlist even if it sends our label, because a ring in another Kubernetes cluster
-   * may have the same name. It is set only while the allowlist covers every member.
+   * Whether a peer must be on the allowlist even if it sends our label. The label alone may not be enough, because a
+   * ring in another Kubernetes cluster may have the same name. This field is set only while the allowlist covers every
+   * member.
    */
   readonly needsListing?: boolean;
   /** The ClusterIPs through which the app may join its ring. Only a gateway knows them. */
@@ -63,25 +64,29 @@ export const NO_ADMISSION_RULES: AdmissionRules = {
 export interface Admission {
   /** Identifies this version of the rules within the thread. Store it with any cached answer. */
   readonly revision: number;
-  /** False if no rule is configured, which allows every peer. Callers warn about that. */
+  /** False if no rule is configured. Every peer is then allowed, and callers warn about that. */
   readonly hasRules: boolean;
   readonly asksMembers: boolean;
   readonly needsListing?: boolean | undefined;
   /** Whether a CIDR or DNS covers the address, and it is not in `misnamed`. */
   admits(address: string): boolean;
-  /** Whether the address lacks only a DNS entry: no CIDRs are configured, and it is not in `misnamed`. */
+  /**
+   * Whether a missing DNS entry is the only reason why the address is not allowed. This requires that no CIDRs are
+   * configured, and that the address is not in `misnamed`.
+   */
   awaitsDns(address: string): boolean;
   shared(address: string): boolean;
   hasNewOwner(address: string): boolean;
   /**
-   * The ring's Services, except those whose ClusterIP is allowlisted. Allowlisting a ClusterIP means that the fence
-   * dials it directly.
+   * The ring's Services. A Service is left out if its ClusterIP is on the allowlist, because the fence then dials the
+   * ClusterIP directly.
    */
   readonly services: readonly RingService[];
 }
 
 /**
- * The maximum number of addresses whose verdict is cached. A cache is needed because there may be thousands of CIDRs.
+ * Verdicts are cached by address, because there may be thousands of CIDRs to check. This is the maximum number of
+ * addresses in the cache.
  */
 const VERDICTS_MAX = 1_024;
 
@@ -194,7 +199,7 @@ export interface IdentityRules {
   readonly names: readonly string[];
   /** The addresses that DNS lists. Undefined if no DNS name is configured, or until all names have been resolved. */
   readonly dns?: readonly string[];
-  /** The name that messages use for the source of `dns`, if that is not admit.dns alone. */
+  /** What messages call the source of the addresses in `dns`. Set only if admit.dns is not the sole source. */
   readonly listedBy?: string;
 }
 
@@ -258,8 +263,8 @@ export function matchesName(pattern: string, name: string): boolean {
 }
 
 /**
- * The maximum age of a DNS response. Once a member has been silent for longer, the allowlist reflects the current owner
- * of its address.
+ * The maximum age of a DNS response. If a member has been silent for longer than this, DNS has caught up, so the
+ * allowlist describes the current owner of the member's address.
  */
 export const DNS_AGE_MS = 60_000;
 
@@ -279,10 +284,10 @@ interface OwnerFacts {
 }
 
 /**
- * Whether a member's address may have been reassigned to another pod or host, in which case no gossip is sent there.
- * Gossip and DNS notice such a change too late. However, a member responds only to pings for its own name, so a missing
- * response reveals the change, whatever label the new owner uses. If gossip has no member at the address, the allowlist
- * alone decides.
+ * Whether a member's address may have been reassigned to another pod or host. If so, the fence sends no gossip there.
+ * Gossip and DNS notice a reassignment too late. However, a member responds only to pings for its own name, so a
+ * missing response reveals the reassignment, whatever label the new owner uses. If gossip has no member at the address,
+ * the allowlist alone decides.
  */
 export function mayHaveNewOwner({ isKnown, answered, showedLabel, silentMs, isNamed }: OwnerFacts): boolean {
   return isKnown && !answered && !showedLabel && !(silentMs >= DNS_AGE_MS && isNamed);

@@ -46,8 +46,8 @@ export interface TrafficClass {
   readonly kind: Kind;
 }
 
-// The layout: where each family of counters begins, in doubles. Within a family the last of its metric labels changes
-// fastest.
+// The layout of a counter buffer: the offset, in doubles, at which each family of counters begins. Within a family,
+// counters are ordered by their metric labels, and the last label varies fastest.
 const CLASSES = DIRECTIONS.length * TRANSPORTS.length * KINDS.length;
 const FRAMES_AT = 0;
 const FRAMES_SIZE = CLASSES * LABEL_STATES.length * 2;
@@ -80,15 +80,16 @@ export const COUNTER_BYTES = SIZE * Float64Array.BYTES_PER_ELEMENT;
 /** The writing side, owned by one thread. */
 export interface Counters {
   /**
-   * Counts a frame by incrementing its cells (frameCells): its verdict, its reason, what later stages would do, and
-   * whether its peer has stopped sending the label. `passedBytes` is 0 for a rejected frame. Allocates nothing.
+   * Counts a frame by incrementing its cells (frameCells). The cells record the verdict, the reason, what later stages
+   * would do, and whether the peer has stopped sending the label. `passedBytes` is 0 for a rejected frame. Allocates
+   * nothing.
    */
   counted(cells: FrameCells, passedBytes: number): void;
-  /** Counts rejections by later stages that were discovered only after the frame was counted. */
+  /** Counts that later stages would reject a frame. Use this if that became known only after the frame was counted. */
   wouldReject(where: TrafficClass, wouldReject: Decision['wouldReject']): void;
   /** Counts bytes of a passing frame, as received. */
   bytes(where: TrafficClass, count: number): void;
-  /** Counts a frame that was rejected by a limit before it was decided. */
+  /** Counts a frame that a limit rejected before the policy could decide on the frame. */
   limited(where: TrafficClass, labelState: LabelState, reason: RejectReason): void;
   /** Counts the rejection of a stream that was already counted as passing, and hit a limit later. */
   cut(where: TrafficClass, reason: RejectReason): void;
@@ -103,8 +104,8 @@ export interface Counters {
   /** Counts an attempt to decrypt a frame. */
   sealed(direction: Direction, kind: Kind, outcome: SealOutcome): void;
   /**
-   * Counts a frame that was re-encrypted, because its receiver needs different associated data or quarantine changed
-   * it.
+   * Counts a frame that the fence re-encrypted. This happens if the receiver needs different associated data, or if
+   * quarantine changed the frame.
    */
   resealed(direction: Direction, kind: Kind): void;
   /**
@@ -112,7 +113,7 @@ export interface Counters {
    * our members (`dropped`).
    */
   quarantined(stripped: number, dropped: number): void;
-  /** Counts connections that took the kernel path. No other counter includes them. */
+  /** Counts connections that the kernel forwarded directly (the kernel path). No other counter includes them. */
   inKernel(connections: number): void;
 }
 
@@ -235,7 +236,10 @@ type Counted<Row> = readonly (Row & { readonly value: number })[];
 
 /** The sums of several counter buffers. */
 export interface CounterReading {
-  /** These three large families list only the counters above zero. `all` has the others too. */
+  /**
+   * These three large families list only the counters above zero. Each family's `all` field also includes the counters
+   * that are zero.
+   */
   readonly frames: Counted<FrameRow>;
   readonly rejected: Counted<RejectedRow>;
   readonly wouldReject: Counted<WouldRejectRow>;

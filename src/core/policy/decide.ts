@@ -91,22 +91,25 @@ export interface Decision {
   /** Later stages that would reject the frame. */
   readonly wouldReject: readonly { readonly stage: Stage; readonly reason: RejectReason }[];
   /**
-   * Later stages that might cut the peer off: they would label this outbound frame, although the peer has not shown
-   * that it accepts the label.
+   * The later stages that might cut the peer off. These stages would add the label to this outbound frame, although the
+   * peer has not shown that it accepts the label.
    */
   readonly wouldStrand: readonly Stage[];
   /**
-   * The frame is unlabelled although its peer recently sent our label, so the peer was restarted or rolled back. This
-   * is only counted, and never causes a rejection.
+   * Whether the frame is unlabelled although its peer recently sent our label. This means that the peer was restarted
+   * or rolled back. The fence only counts such frames, and never rejects a frame for this reason.
    */
   readonly fallback: boolean;
 }
 
 export interface PolicySettings extends AppModes {
   readonly stage: Stage;
-  /** Another ring may use the same label, so a peer must be allowlisted even if it sends the label. */
+  /** Whether another ring may use the same label. If so, a peer must be on the allowlist even if it sends the label. */
   readonly isLabelShared?: boolean | undefined;
-  /** Whether the allowlist currently covers every member, so that the label alone does not allow a peer. */
+  /**
+   * Whether the allowlist currently covers every member. If it does, sending the label is not enough for a peer to be
+   * allowed.
+   */
   readonly needsListing?: boolean | undefined;
   /** An inbound frame with this label counts as `own`, and is rewritten to the label that the app requires. */
   readonly secondLabel?: Uint8Array | undefined;
@@ -115,8 +118,8 @@ export interface PolicySettings extends AppModes {
   /** Whether frames that are known to crash or exhaust receivers are rejected at `accept` or higher. */
   readonly shield: boolean;
   /**
-   * The size limits of the exploit filter (shield.ts) after the last reload. If undefined, the data path uses the
-   * limits that it was started with.
+   * The size limits of the exploit filter (shield.ts), as of the last reload of the settings. If undefined, the data
+   * path uses the limits that it was started with.
    */
   readonly shieldLimits?: StreamShieldLimits;
 }
@@ -152,7 +155,8 @@ function tableIndex({ direction, state, exploit }: Facts, { admitted, proven, fo
 const tables = new Map<string, Snapshot['table']>();
 
 /**
- * Decides every combination of facts. Settings that differ only in the bytes of labels, or in limits, share a table.
+ * Precomputes the decision for every combination of facts. Two sets of settings share one table of decisions if they
+ * differ only in the bytes of their labels, or in their limits.
  */
 export function createSnapshot(settings: PolicySettings): Snapshot {
   const { stage, takes, wire, appLabel, secondLabel, isLabelShared = false, unterminatedTls, shield } = settings;
@@ -167,8 +171,8 @@ export function createSnapshot(settings: PolicySettings): Snapshot {
 function tableOf(settings: PolicySettings): readonly Decision[] {
   const table = new Array<Decision>(EXPLOITS.length * DIRECTIONS.length * FRAME_STATES.length * PEER_VIEWS.length);
   const shared = new Map<string, Decision>();
-  // A decision for a frame with an exploit is derived from the decision for the same frame without one. Startup waits
-  // for this table, so the derived decisions are computed only once for each distinct base decision.
+  // The decision for a frame with an exploit is derived from a base decision: the one for the same frame without an
+  // exploit. Startup waits for this table, so derive the decisions only once for each distinct base decision.
   const byExploit = new Map<Decision, readonly Decision[]>();
   for (const direction of DIRECTIONS) {
     for (const state of FRAME_STATES) {
@@ -259,8 +263,8 @@ function admissionVerdict(view: PeerView, rewrite: Rewrite): StageVerdict {
 }
 
 /**
- * The app may send to peers that are allowlisted or recently sent our label, unless the address may have been
- * reassigned.
+ * The app may send to a peer that is on the allowlist, or that recently sent our label. The exception is a peer at an
+ * address that may have been reassigned.
  */
 function outboundVerdict(view: PeerView, rewrite: Rewrite): StageVerdict {
   if (view.newOwner) return { verdict: 'reject', reason: 'peer_changed' };
@@ -268,8 +272,8 @@ function outboundVerdict(view: PeerView, rewrite: Rewrite): StageVerdict {
 }
 
 /**
- * `mayDiffer` is true if the frame's label may count as `own` and yet differ from the label that it must be forwarded
- * with.
+ * A frame's label may count as `own` and still differ from the label that the fence must forward the frame with.
+ * `mayDiffer` is true if that is possible.
  */
 function rewriteTo(target: LabelMode, state: LabelMode, mayDiffer: boolean): Rewrite {
   if (target === state && (state === 'none' || !mayDiffer)) return 'keep';

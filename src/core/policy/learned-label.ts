@@ -1,6 +1,6 @@
 /**
- * Pure functions that derive settings from the label that a fence has learned from its app: the label modes, and
- * whether the fence replaces that label with the ring's.
+ * A fence can learn which cluster label its app uses. These pure functions derive two things from the learned label:
+ * the label modes, and whether the fence replaces the app's label with the ring's.
  */
 import { sameBytes } from '../protocol/label.ts';
 import type { LabelMode, LabelModes, Stage } from './stage.ts';
@@ -11,7 +11,7 @@ export interface LearnedLabel {
   /** Whether the members that have no fence send the label (`own`) or not (`none`). */
   readonly wire: LabelMode;
   /**
-   * Whether the app also accepts other labels. The fence still delivers frames with the app's own label, because the
+   * Whether the app also accepts other labels. Even so, the fence delivers frames with the app's own label, because the
    * app may start verifying labels without any visible sign.
    */
   readonly takesAny?: boolean;
@@ -20,13 +20,13 @@ export interface LearnedLabel {
 /** The effective label modes. */
 export interface AppModes extends LabelModes {
   /**
-   * Whether the fence learns its app's label. If so, an outbound stream with an unexpected label waits until the fence
-   * has probed the app.
+   * Whether the fence learns its app's label. If so, and the app opens a stream with an unexpected label, the fence
+   * delays the stream until it has probed the app.
    */
   readonly learnsLabel?: boolean | undefined;
   /**
-   * The app's label, if it differs from the ring's. At `accept` or higher it counts as `own` on the app's side, and the
-   * fence translates it in both directions.
+   * The app's label, if it differs from the ring's. At `accept` or higher, the fence treats this label as `own` on
+   * frames from the app, and translates between the two labels in both directions.
    */
   readonly appLabel?: Uint8Array | undefined;
   /** Whether the app also accepts labels other than its own. */
@@ -68,8 +68,8 @@ export function appModesOf(written: WrittenModes, learned: LearnedLabel | undefi
 }
 
 /**
- * Whether a fence that learns its app's label must probe the app after the app sent a frame with `label`. `ringLabel`
- * is the fence's own label.
+ * The app has sent a frame with `label`. Returns whether the fence must probe the app as a result. This applies only to
+ * a fence that learns its app's label. `ringLabel` is the fence's own label.
  */
 export function isUnexpectedLabel(modes: AppModes, ringLabel: Uint8Array, label: Uint8Array): boolean {
   if (modes.learnsLabel !== true) return false;

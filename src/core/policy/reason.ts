@@ -57,8 +57,8 @@ export const REASON_INDEX = Object.fromEntries(REJECT_REASONS.map((reason, i) =>
 >;
 
 /**
- * Shown instead of the reason's sentence for a peer that only lacks its DNS entry. Such a peer is usually a new member
- * of ours.
+ * If a peer is rejected only because DNS does not list it, this text is shown instead of the usual sentence for the
+ * reason. Such a peer is usually a new member of ours.
  */
 export const NOT_LISTED_YET = 'not in DNS yet';
 

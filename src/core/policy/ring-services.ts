@@ -17,7 +17,10 @@ export interface PodEndpoint {
   readonly port: number;
 }
 
-/** One ClusterIP and TCP port of a Service that leads to the gossip port of one ring's pods. Structured-clone safe. */
+/**
+ * One ClusterIP and TCP port of a Service. The Service leads to the gossip port of one ring's pods. The object can be
+ * copied with structured clone.
+ */
 export interface RingService {
   /** The namespace and name, such as "default/tempo-gossip". */
   readonly name: string;
@@ -28,9 +31,9 @@ export interface RingService {
 }
 
 /**
- * Picks the pod for one connection: the first for which `isFit` is true, starting at the fraction `start` (0 to 1) of
- * the list. If no pod is fit, it still picks one, so that the stream is evaluated and rejected with a reason. Returns
- * undefined if the only pod is the caller itself, at the address `own`.
+ * Picks the pod for one connection. The search starts at the fraction `start` (0 to 1) of the list, and takes the first
+ * pod for which `isFit` is true. If no pod is fit, this still picks one, so that the fence evaluates the stream and
+ * rejects it with a reason. `own` is the address of the fence's own pod. Returns undefined if that is the only pod.
  */
 export function choosePod(
   { pods }: RingService,
@@ -45,8 +48,8 @@ export function choosePod(
 }
 
 /**
- * Returns one escaped line about the Services whose port the nftables rules do not redirect to the fence, or no line if
- * there are none.
+ * The nftables rules may not redirect a Service's port to the fence. Returns one escaped line about all such Services,
+ * or no line if there are none.
  */
 export function unfencedServicesNote(
   services: readonly RingService[],

@@ -38,8 +38,8 @@ import { createStreamReader, type StreamProgress, type StreamVisitor } from '../
 import type { ShieldReason } from './reason.ts';
 
 /**
- * Whether a packet may make the app send to `address` (16 bytes, valid only during the call). `port` is the port of the
- * member to probe, or 0 if the address is the destination of a response.
+ * A packet can make the app send to an address, either as a probe or as a response. Returns whether that is allowed for
+ * `address` (16 bytes, valid only during the call). `port` is the port of the member to probe, or 0 for a response.
  */
 export type MayReach = (address: Uint8Array, port: number) => boolean;
 
@@ -114,8 +114,8 @@ export function exploitInPacket(
   scan.visitsLeft = PACKET_MESSAGES_MAX;
   const summed = bytes[at] === MESSAGE_TYPE.hasCrc && end - at >= CRC_HEADER_BYTES;
   const exploit = visit(bytes, summed ? at + CRC_HEADER_BYTES : at, end, 0, scan);
-  // Members drop a packet with a wrong checksum unread. Computing the checksum takes time, so check it only when an
-  // exploit was found.
+  // memberlist drops a packet with a wrong checksum without reading it, so such a packet is harmless. Computing the
+  // checksum takes time, so check it only after finding an exploit.
   return exploit !== undefined && summed && !removeCrc(bytes.subarray(at, end)).ok ? undefined : exploit;
 }
 
@@ -157,8 +157,8 @@ function visitCompound(
   const count = bytes[at] as number;
   const table = at + 1;
   const partsAt = table + 2 * count;
-  // Before memberlist v0.2.4, `count * 2` wraps at 256, both in the check of the table's length and in the offset of
-  // the first part.
+  // Before memberlist v0.2.4, `count * 2` wraps at 256. This affects both the check of the length table's size and the
+  // offset of the first part.
   const wrappedAt = table + ((2 * count) & 0xff);
   if (partsAt > end) return wrappedAt !== partsAt && wrappedAt <= end ? 'shield_empty_message' : undefined;
   const exploit = visitParts(bytes, table, count, partsAt, end, depth, scan);
@@ -205,7 +205,8 @@ function visitCompress(
   const buf = bytes.subarray(scan.bufAt, scan.bufEnd);
   const inner = algorithm === COMPRESS_ALGORITHM.lzw ? decodeLzw(buf, expandedLeft) : decodeSnappy(buf, expandedLeft);
   if (!inner.ok) {
-    // A layer that fails to decompress can cost as much as one that succeeds, and a packet may hold thousands of them.
+    // Halve the decompression budget. A failed decompression can cost as much as a successful one, and a packet may
+    // hold thousands of compressed layers.
     scan.expandedLeft = expandedLeft >>> 1;
     return inner.reason === 'expanded_limit' ? 'shield_bomb' : undefined;
   }
@@ -299,22 +300,23 @@ const BODIES: readonly (Body | undefined)[] = Array.from({ length: 256 }, (_, by
 });
 
 /**
- * memberlist state.go `BuildVsnArray`: every release since v0.1.0 writes six bytes, in alive messages and in push/pull
- * rows.
+ * Every memberlist release since v0.1.0 writes six version bytes, in alive messages and in push/pull rows (state.go
+ * `BuildVsnArray`).
  */
 const VERSION_BYTES = 6;
 
 /**
- * A member refutes an accusation with a higher incarnation, so an incarnation near 2^32 excludes it permanently. No
- * memberlist release up to v0.7.0 has such a limit.
+ * A member refutes an accusation by announcing a higher incarnation. An accusation with an incarnation near 2^32
+ * therefore excludes the member permanently. memberlist itself does not limit the incarnation in any release up to
+ * v0.7.0.
  */
 export const INCARNATION_MAX = 0xffff_ffff - 2 ** 16;
 
 /**
- * Checks the list of versions at `at`, which must be a complete value. Releases up to v0.6.0 read past the end of a
- * list that is shorter than six bytes (state.go `aliveNode`, `verifyProtocol`). An empty list harms only releases up to
- * v0.1.3, and only in an alive message if the app sets an Alive delegate. `verifyProtocol` refuses a push/pull with an
- * empty list in a row.
+ * Checks the list of versions at `at`, which must be a complete value. If the list is shorter than six bytes,
+ * memberlist up to v0.6.0 reads past its end (state.go `aliveNode`, `verifyProtocol`). An empty list is harmful only if
+ * it is in an alive message, memberlist is v0.1.3 or older, and the app sets an Alive delegate. If a push/pull row has
+ * an empty list, `verifyProtocol` refuses the push/pull.
  */
 function exploitInVersions(
   bytes: Uint8Array,
@@ -352,8 +354,8 @@ export interface StreamShieldLimits {
 }
 
 export const DEFAULT_STREAM_SHIELD_LIMITS: StreamShieldLimits = {
-  // This is ten times the size of the largest known rings. One push/pull can then reserve at most 7.3 MB, whereas
-  // memberlist itself allows 117 MB.
+  // This limit is ten times the size of the largest known rings. With it, one push/pull can make the app reserve at
+  // most 7.3 MB, whereas memberlist itself allows 117 MB.
   pushPullNodes: 65_536,
   userStateBytes: USER_STATE_MAX_BYTES,
   decompressedBytes: DECOMPRESSED_MAX_BYTES,
@@ -366,8 +368,8 @@ export interface StreamShieldState {
 }
 
 /**
- * Scans one message of a native stream until the rest is harmless. User states and user messages need no scan, because
- * their lengths are known.
+ * Scans one message of a native stream, and stops once the remaining bytes cannot be harmful. User states and user
+ * messages need no scan, because their lengths are known.
  */
 export interface StreamShield {
   push(chunk: Uint8Array): StreamShieldState;

@@ -3,11 +3,17 @@
 export interface Source {
   /** `dns`: a name of `admit.dns`. `pods`: pods that the Kubernetes API server lists. */
   readonly kind: 'dns' | 'pods';
-  /** The DNS name. For pods it is the ring's name at a gateway, and the selector at a sidecar. */
+  /**
+   * For `dns`, the DNS name. For `pods`, the ring's name if the fence runs in a gateway, or the selector if the fence
+   * runs as a sidecar.
+   */
   readonly name: string;
 }
 
-/** Do not reword: commands of earlier releases recognise a pod source in the admin API by this prefix. */
+/**
+ * Do not reword this prefix. The commands of earlier Ringfence releases use it to recognise a pod source in the admin
+ * API.
+ */
 const PODS_OF = 'pods of ';
 
 /**

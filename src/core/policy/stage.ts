@@ -31,13 +31,13 @@ export interface LabelModes {
   readonly sends: LabelMode;
   /** What the app accepts. */
   readonly takes: Takes;
-  /** What the members without a fence currently send, and therefore what the fence sends at `accept`. */
+  /** What the members without a fence currently send. At `accept`, the fence sends the same. */
   readonly wire: LabelMode;
 }
 
 /**
- * Whether the app's use of the label differs from that of the unfenced members. `observe` rewrites nothing and would
- * cut such an app off, so its fence starts at `accept`.
+ * Whether the app uses the label differently from the members that have no fence. At `observe` the fence rewrites
+ * nothing, which would cut such an app off. The fence of such an app therefore starts at `accept`.
  */
 export function needsTranslation({ sends, takes, wire }: LabelModes): boolean {
   return sends !== wire || (takes !== wire && takes !== 'any');

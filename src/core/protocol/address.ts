@@ -27,7 +27,7 @@ function parseV4(text: string): Uint8Array | undefined {
   out.set(V4_MAPPED_PREFIX);
   for (let i = 0; i < 4; i++) {
     const part = parts[i] ?? '';
-    // No leading zeros: some programs read them as octal. node:net refuses them too.
+    // Refuse leading zeros, because some programs read such numbers as octal. node:net refuses them too.
     if (!/^(0|[1-9]\d{0,2})$/.test(part) || Number(part) > 255) return undefined;
     out[12 + i] = Number(part);
   }

@@ -35,7 +35,7 @@ export interface AlertmanagerMessage {
 export interface AlertmanagerFrame extends AlertmanagerMessage {
   readonly ok: true;
   readonly done: true;
-  /** Offset of `msg` in the bytes; `end` when it is empty. */
+  /** The offset of `msg` in the input. Equals `end` if `msg` is empty. */
   readonly msgAt: number;
   /** Offset of the first byte after the frame. */
   readonly end: number;
@@ -50,9 +50,9 @@ interface PartialFrame {
 }
 
 /**
- * Reads the frame at the start of `bytes`. Never throws. A frame over ALERTMANAGER_FRAME_MAX_BYTES is refused by its
- * length alone. A known field of the wrong wire type is refused, as gogo/protobuf does in Alertmanager up to 0.31; the
- * library of later releases skips it.
+ * Reads the frame at the start of `bytes`. Never throws. Refuses a frame as soon as its declared length exceeds
+ * ALERTMANAGER_FRAME_MAX_BYTES. Also refuses a frame in which a known field has the wrong wire type. Alertmanager up to
+ * 0.31 does the same, because it uses gogo/protobuf. Later Alertmanager releases skip such a field.
  */
 export function decodeAlertmanagerFrame(
   bytes: Uint8Array,

@@ -8,7 +8,10 @@ import { decodeSnappy } from './codec/snappy.ts';
 import { RING_DESC_MAX_BYTES, RING_ENTRIES_MAX } from './limits.ts';
 import { failed, type Parsed } from './reason.ts';
 
-/** The codec of a key whose value is a partition ring: Snappy around a protobuf `PartitionRingDesc`. */
+/**
+ * The codec name for a KV pair that holds a partition ring. The value is a Snappy-compressed protobuf
+ * `PartitionRingDesc`.
+ */
 export const PARTITION_RING_CODEC = 'partitionRingDesc';
 
 /** `PartitionState`, by number. The JSON of dskit's /memberlist page has the same numbers. */
@@ -26,7 +29,10 @@ export interface Partition {
 }
 
 export interface PartitionOwner {
-  /** The ID of the owner's instance in a hash ring. An instance that owns several partitions appends `/PARTITION`. */
+  /**
+   * The ID of the owner's instance in a hash ring. If an instance owns several partitions, it appends `/PARTITION` to
+   * its ID.
+   */
   readonly id: string;
   readonly partition: number;
   readonly isDeleted: boolean;
@@ -64,7 +70,10 @@ export function decodePartitionRing(value: Uint8Array, maxBytes = RING_DESC_MAX_
   return reader.failure ?? { ok: true, value: { partitions: [...partitions.values()], owners: [...owners.values()] } };
 }
 
-/** Reads the map entry at the cursor of `desc`, which may lack its key or its value. A malformed entry fails `desc`. */
+/**
+ * Reads the map entry at the cursor of `desc`. The entry may lack its key or its value. If the entry is malformed, this
+ * sets `desc.failure`.
+ */
 function readPartition(desc: ProtoReader): Partition {
   const entry = desc.entry('number', 'bytes');
   let id = 0;
@@ -77,7 +86,9 @@ function readPartition(desc: ProtoReader): Partition {
   return { id, ...value };
 }
 
-/** dskit drops a ring in which any field is malformed, so the fields that we do not use are checked too. */
+/**
+ * dskit drops a partition ring if any of its fields is malformed. So this also checks the fields that we do not use.
+ */
 function readPartitionDesc(entry: ProtoReader): Omit<Partition, 'id'> {
   const reader = entry.message();
   let state: PartitionState = 'unknown';

@@ -22,8 +22,8 @@ export interface KvPair {
 }
 
 /**
- * Decodes one pair, which is a whole user message. The key may be empty: dskit drops such a pair from a message, but
- * accepts it in a push/pull. Never throws.
+ * Decodes one KV pair. A dskit user message consists of exactly one pair. The key may be empty: dskit drops a pair with
+ * an empty key from a user message, but accepts it in a push/pull. Never throws.
  */
 export function decodeKvPair(bytes: Uint8Array): Parsed<KvPair> {
   const reader = new ProtoReader(bytes);
@@ -55,7 +55,7 @@ export function encodeKvPair({ key, value, codec, deleted, updateTimeMs }: KvPai
 
 const LENGTH_BYTES = 4;
 
-/** The length that precedes `pair` in the user state of a push/pull. */
+/** Encodes the length prefix that precedes `pair` in the user state of a push/pull. */
 export function encodeLength(pair: Uint8Array): Uint8Array {
   const length = new Uint8Array(LENGTH_BYTES);
   new DataView(length.buffer).setUint32(0, pair.length);
@@ -84,8 +84,8 @@ export interface KvReader {
 }
 
 /**
- * `onPair` is called with each complete pair, whose `value` is valid until it returns. Pairs over `maxPairBytes` are
- * skipped and counted.
+ * Calls `onPair` with each complete pair. The pair's `value` is valid only during that call. Pairs over `maxPairBytes`
+ * are skipped and counted.
  */
 export function createKvReader(onPair: (pair: KvPair) => void, maxPairBytes = KV_PAIR_MAX_BYTES): KvReader {
   /** The start of an incomplete pair. */
@@ -153,8 +153,8 @@ function missingBytes(start: Uint8Array): number {
 }
 
 /**
- * The codec of a key whose value is a hash ring: a Snappy-compressed protobuf `Desc`, which is a map of instances
- * (dskit kv/codec/codec.go `Proto`).
+ * The codec name for a KV pair that holds a hash ring. The value is a Snappy-compressed protobuf `Desc`, which is a map
+ * of instances (dskit kv/codec/codec.go `Proto`).
  */
 export const RING_CODEC = 'ringDesc';
 
@@ -165,7 +165,9 @@ export const RING_CODEC = 'ringDesc';
 export const INSTANCE_STATES = ['ACTIVE', 'LEAVING', 'PENDING', 'JOINING', 'LEFT'] as const;
 
 export interface RingInstance {
-  /** The map's key. Since 2023 writers repeat it in the value. */
+  /**
+   * The instance's key in the hash ring's map of instances. Since 2023, dskit also repeats the ID in the map's value.
+   */
   readonly id: string;
   /** `host:port` as the instance wrote it. */
   readonly address: string;
@@ -221,8 +223,8 @@ const ZERO_INSTANCE: RingInstance = {
 };
 
 /**
- * Reads the map entry at the cursor of `desc`, which may lack its key or its value. If it cannot be read, this fails
- * `desc` and returns undefined.
+ * Reads the map entry at the cursor of `desc`. The entry may lack its key or its value. If the entry cannot be read,
+ * this sets `desc.failure` and returns undefined.
  */
 function readInstance(desc: ProtoReader): RingInstance | undefined {
   const entry = desc.entry('bytes', 'bytes');
@@ -267,8 +269,8 @@ interface InstanceFilter {
 }
 
 /**
- * Removes the instances that `filter` drops from a decompressed `Desc`. The others keep their exact bytes. Returns the
- * same object if none is dropped, or undefined if dskit could not parse it.
+ * `desc` is a decompressed hash ring (`Desc`). Removes the instances that `filter` drops, and keeps the exact bytes of
+ * the others. Returns `desc` itself if no instance is dropped, or undefined if dskit could not parse `desc`.
  */
 export function filterRingDesc(desc: Uint8Array, filter: InstanceFilter): Uint8Array | undefined {
   const reader = new ProtoReader(desc);
@@ -293,9 +295,9 @@ function readId(desc: ProtoReader): string {
 }
 
 /**
- * Encodes a `Desc` that removes one instance from any hash ring that it is merged into. dskit's `Merge` (ring/model.go)
- * keeps the newer heartbeat, and prefers LEFT in a tie. With the instance's own `timestamp`, the tombstone therefore
- * removes exactly that entry, and no newer one.
+ * Encodes a tombstone: a `Desc` that removes one instance when dskit merges it into a hash ring. dskit's `Merge`
+ * (ring/model.go) keeps the entry with the newer heartbeat, and prefers LEFT in a tie. The tombstone carries the
+ * instance's own `timestamp`, so it removes exactly that entry and never a newer one.
  */
 export function encodeTombstone({
   id,

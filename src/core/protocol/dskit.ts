@@ -16,11 +16,11 @@ import { failed, type MalformedReason, type Parsed } from './reason.ts';
 import type { StreamHeader } from './stream-header.ts';
 
 export interface DskitRewriterOptions {
-  /** From decodeStreamHeader, for a dskit packet that is not malformed. */
+  /** The result of decodeStreamHeader. It must describe a well-formed dskit packet. */
   readonly header: Pick<StreamHeader, 'labelAt' | 'bodyAt'>;
   /** What to do with the label. `strip` removes the bytes from `labelAt` to `bodyAt`. */
   readonly rewrite: 'keep' | 'add' | 'strip';
-  /** From encodeLabelHeader; used by `add` only, and not copied. */
+  /** The result of encodeLabelHeader. The rewriter uses it only for `add`, and does not copy it. */
   readonly labelHeader: Uint8Array;
   /** The maximum size of a packet as received. Defaults to DSKIT_PACKET_MAX_BYTES, and tests lower it. */
   readonly maxPacketBytes?: number;
@@ -37,9 +37,9 @@ interface DskitRewriter {
   /** Processes the next chunk. A failure is permanent: every later call returns it again. */
   push(chunk: Uint8Array): DskitChunks;
   /**
-   * Call this on the sender's FIN. Returns the remaining output, which is the digest of the rewritten packet. If this
-   * fails or the connection is aborted, the caller must reset the other side, because dskit delivers any packet that
-   * ends with a FIN.
+   * Call this on the sender's FIN. Returns the remaining output, which is the digest of the rewritten packet. dskit
+   * delivers any packet that ends with a FIN. So if this call fails, or the sender aborts the connection, the caller
+   * must reset the connection to the receiver.
    */
   end(): DskitChunks;
 }
@@ -50,7 +50,7 @@ export function createDskitRewriter(options: DskitRewriterOptions): DskitRewrite
   const { labelAt, bodyAt } = header;
   const receivedHash = createHash('md5');
   const sentHash = createHash('md5');
-  /** The last bytes that arrived: they are the digest if no more follow. */
+  /** The most recent bytes. They are held back, because they are the digest if no more bytes follow. */
   let held: Uint8Array = new Uint8Array(0);
   let receivedBytes = 0;
   let releasedBytes = 0;
@@ -117,8 +117,9 @@ function clamp(value: number, max: number): number {
 }
 
 /**
- * Returns the digest to send after a rewritten packet. If the `received` digest was wrong, the new one is wrong too.
- * The receiver's check is the only sign that the packet was damaged, and a correct digest would hide that.
+ * Returns the digest to send after a rewritten packet. If the `received` digest was wrong, this deliberately returns a
+ * wrong digest too. Only the receiver's digest check can reveal that the packet was damaged, and a correct digest would
+ * hide the damage.
  */
 export function rewriteDigest(received: Uint8Array, ofReceived: Uint8Array, ofSent: Uint8Array): Uint8Array {
   if (sameBytes(received, ofReceived)) return ofSent;

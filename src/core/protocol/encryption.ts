@@ -110,8 +110,8 @@ class PrivateKeyring {
 export type Keyring = PrivateKeyring;
 
 /**
- * A frame's associated data: `label` if it includes the label, and `empty` if the sender predates labels or the frame
- * has none.
+ * Which associated data a frame was encrypted with. `label`: the associated data includes the label. `empty`: it does
+ * not, because the sender predates labels or the frame has no label.
  */
 export type SealForm = 'label' | 'empty';
 
@@ -119,7 +119,10 @@ export interface OpenedFrame {
   /** The plaintext, in a new buffer. Never empty. */
   readonly plain: Uint8Array;
   readonly version: EncryptionVersion;
-  /** Position of the key in the keyring. A changed frame is encrypted again with the same key. */
+  /**
+   * The position in the keyring of the key that decrypted the frame. If the fence changes the frame, it encrypts the
+   * result with the same key.
+   */
   readonly key: number;
   readonly form: SealForm;
 }
@@ -211,10 +214,12 @@ export function sealStream(
 /**
  * Guesses without a key whether a packet's payload is encrypted.
  *
- * The encryption versions 0 and 1 are also the message types of pings and indirect pings. A packet therefore counts as
- * encrypted if its length is valid for the version and it does not parse as such a ping. The chance that an encrypted
- * packet parses as a ping is below 1 in 2^40. A ping counts as encrypted if it is malformed, has neither a number nor a
- * node, or is a msgpack array. No member writes such pings.
+ * An encrypted packet starts with its encryption version, 0 or 1. These are also the message types of a ping and an
+ * indirect ping. A packet therefore counts as encrypted if its length is valid for the version and it does not parse as
+ * such a ping. The chance that an encrypted packet parses as a ping is below 1 in 2^40.
+ *
+ * Three kinds of plaintext ping are mistaken for encrypted packets: a malformed ping, a ping with neither a sequence
+ * number nor a node, and a ping encoded as a msgpack array. No member writes such pings.
  */
 export function looksEncrypted(packet: Uint8Array): boolean {
   const [version] = packet;
@@ -288,8 +293,8 @@ function unpad(padded: Uint8Array): Uint8Array | undefined {
 }
 
 /**
- * The error that memberlist returns for a stream that it cannot decrypt: first as in versions up to v0.5, then as in
- * later ones.
+ * The error that memberlist returns for a stream that it cannot decrypt. The first wording is from memberlist up to
+ * v0.5, and the second is from later versions.
  */
 const SENTENCES = [
   'No installed keys could decrypt the message',
@@ -298,8 +303,8 @@ const SENTENCES = [
 
 let refusals: ReadonlySet<number> | undefined;
 /**
- * Returns the possible lengths of that error response in encryption version 1, with and without compression. They are
- * computed on first use, to keep startup fast.
+ * Returns the possible lengths of an error response that contains one of SENTENCES, in encryption version 1, with and
+ * without compression. The lengths are computed on first use, to keep startup fast.
  */
 function refusalBytes(): ReadonlySet<number> {
   refusals ??= new Set(
@@ -315,9 +320,9 @@ function refusalBytes(): ReadonlySet<number> {
 }
 
 /**
- * A response of at least this length is a push/pull, because every error is shorter, compressed or not ("encryption is
- * configured but remote state is not encrypted" has 58 characters). A push/pull with a single, short-named member is
- * also shorter, and counts as `unknown`.
+ * An encrypted response of at least this length must be a push/pull, because every error response is shorter,
+ * compressed or not. For example, "encryption is configured but remote state is not encrypted" has 58 characters. A
+ * push/pull can also be shorter if it lists only one member with a short name. Such a response counts as `unknown`.
  */
 const OPENED_MIN_BYTES = SEALED_STREAM_HEADER_BYTES + OVERHEAD_BYTES + 130;
 

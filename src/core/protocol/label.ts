@@ -29,7 +29,7 @@ export function peekPacketLabel(packet: Uint8Array): Parsed<PacketLabel, Malform
   return { ok: true, value: { label: packet.subarray(LABEL_HEADER_BYTES, bodyAt), bodyAt } };
 }
 
-/** The header for a label of 1 to 255 bytes, a new buffer. Throws a RangeError for any other length. */
+/** Encodes the header for a label of 1 to 255 bytes, into a new buffer. Throws a RangeError for any other length. */
 export function encodeLabelHeader(label: Uint8Array): Uint8Array {
   if (label.length < 1 || label.length > LABEL_MAX_BYTES) {
     throw new RangeError(`a label has 1 to ${LABEL_MAX_BYTES} bytes, not ${label.length}`);
@@ -48,7 +48,7 @@ export function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
   return true;
 }
 
-/** How a datagram and its label compare with the MTU of its route. */
+/** The sizes needed to check whether a labelled datagram fits the MTU of its route. */
 export interface DatagramSizes {
   /** The payload size without the label. */
   readonly bytes: number;

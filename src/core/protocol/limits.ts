@@ -3,7 +3,7 @@
 /** memberlist label.go `LabelMaxSize`: the length is one byte. */
 export const LABEL_MAX_BYTES = 255;
 
-/** The label header in front of the label (net.go `hasLabelMsg`): type byte and length byte. */
+/** The size of the header in front of a label: one type byte (net.go `hasLabelMsg`) and one length byte. */
 export const LABEL_HEADER_BYTES = 2;
 
 /** RFC 768. */
@@ -12,7 +12,7 @@ export const UDP_HEADER_BYTES = 8;
 /** An IPv4 datagram's largest payload (65,535 - 20 - 8): nothing longer can arrive or be sent as one packet. */
 export const UDP_PAYLOAD_MAX_BYTES = 65_507;
 
-/** dskit sends packets of up to 10 MiB on one packet connection; its receiver reads without a limit. */
+/** dskit sends packets of up to 10 MiB, one per TCP connection. When it receives a packet, dskit applies no limit. */
 export const DSKIT_PACKET_MAX_BYTES = 10 * 1024 * 1024;
 
 /** dskit `md5.Size`: the digest that ends a packet connection. */
@@ -42,7 +42,10 @@ export const MSGPACK_DEPTH_MAX = 16;
  */
 export const MSGPACK_ENTRIES_MAX = 1_024;
 
-/** memberlist util.go `makeCompoundMessages`: the count is one byte, a part's length two. */
+/**
+ * A compound message stores its number of parts in one byte, and the length of each part in two bytes (memberlist
+ * util.go `makeCompoundMessages`).
+ */
 export const COMPOUND_PARTS_MAX = 255;
 export const COMPOUND_PART_MAX_BYTES = 65_535;
 
@@ -59,9 +62,9 @@ export const PACKET_MESSAGES_MAX = 16_384;
 export const PACKET_EXPANDED_MAX_BYTES = 10 * 1024 * 1024;
 
 /**
- * The maximum total decompressed size of a datagram, which limits decompression to a few milliseconds. memberlist
- * compresses only content that would fit into a 64 KiB datagram uncompressed. Only an application's own message could
- * be longer, and it should not be.
+ * The maximum total decompressed size of a datagram. This limit keeps decompression to a few milliseconds. memberlist
+ * compresses only content that would fit into a 64 KiB datagram uncompressed. Only an app's own user message could be
+ * longer, and apps should not send such messages.
  */
 export const DATAGRAM_EXPANDED_MAX_BYTES = 1024 * 1024;
 
@@ -78,8 +81,8 @@ export const SEALED_STREAM_MAX_BYTES = 20 * 1024 * 1024;
 export const KEYRING_KEYS_MAX = 32;
 
 /**
- * The number of ways to interpret one key in a file, such as hex, base64 and raw. A keyring holds them all until gossip
- * shows which is right.
+ * The text of a key in a file can be read in several ways, such as hex, base64 and raw. This is the number of readings.
+ * A keyring holds all readings of a key until gossip shows which one is right.
  */
 export const KEY_READINGS_MAX = 4;
 
@@ -103,8 +106,8 @@ export const NODE_META_ZONE_MAX_BYTES = 16;
 
 /**
  * The maximum size of one struct in a stream. A push/pull row has at most about 600 bytes: a name, and metadata up to
- * `MetaMaxSize`. An incomplete struct is rescanned from its start for every chunk, so a sender of single bytes causes
- * work that is quadratic in this limit.
+ * `MetaMaxSize`. The reader rescans an incomplete struct from its start for every chunk. So a peer that sends one byte
+ * at a time causes work that is quadratic in this limit.
  */
 export const STREAM_STRUCT_MAX_BYTES = 16 * 1024;
 

@@ -14,8 +14,8 @@ const SOURCE_NAMES: ReadonlySet<string> = new Set(Object.keys(SOURCE));
 const ACCUSATION = { fields: { Incarnation: 'u32', Node: 'text', From: 'text' } } as const satisfies Schema;
 
 /**
- * The fields of every message whose body is one msgpack struct, in Go's declaration order. Add new fields only at the
- * end.
+ * The schemas of the messages that consist of a single msgpack struct. Fields are in Go's declaration order. Add new
+ * fields only at the end.
  */
 export const MESSAGE_SCHEMAS = {
   ping: { fields: { SeqNo: 'u32', Node: 'text', ...SOURCE }, omitEmpty: SOURCE_NAMES },
@@ -162,8 +162,8 @@ export function decodePushPull(
 }
 
 /**
- * Encodes a push/pull into a new buffer, uncompressed, which every memberlist accepts. Throws a RangeError as
- * encodeStruct does.
+ * Encodes a push/pull into a new buffer. The result is uncompressed, because every memberlist release accepts that.
+ * Throws a RangeError in the same cases as encodeStruct.
  */
 export function encodePushPull({ join, nodes, userState }: PushPull): Uint8Array {
   const header = encodeStruct({ Nodes: nodes.length, UserStateLen: userState.length, Join: join }, PUSH_PULL_HEADER);
@@ -186,7 +186,7 @@ export const ERROR_TEXT_MAX_BYTES = 1_280;
 export function encodeErrorFrame(text: string): Uint8Array {
   const bytes = Buffer.from(text, 'utf8');
   let end = Math.min(bytes.length, ERROR_TEXT_MAX_BYTES);
-  // 10xxxxxx continues a character: the cut must come before a byte that starts one.
+  // A UTF-8 byte of the form 10xxxxxx continues a character. Move the cut back to a byte that starts a character.
   while (((bytes[end] ?? 0) & 0xc0) === 0x80) end--;
   return encodeMessage({ type: 'err', Error: bytes.toString('utf8', 0, end) });
 }
@@ -208,10 +208,10 @@ export interface FencePing {
 }
 
 /**
- * Encodes a fence's ping into a new buffer. It is memberlist's `ping` with an extra first field, which every release
- * skips as unknown, so members respond as usual. Fences recognise that field, so that they do not mistake the ping's
- * label for the label mode of the sender's app. The ping specifies no source, so the response goes to the sending
- * socket. Throws a RangeError if `seqNo` is not a u32.
+ * Encodes a fence's ping into a new buffer. This is memberlist's `ping` with an extra first field (FENCE_MARK). Every
+ * memberlist release skips that field as unknown, so members respond as usual. A receiving fence recognises the field.
+ * It then knows that the ping's label says nothing about the label that the sender's app uses. The ping specifies no
+ * source, so the response goes to the sending socket. Throws a RangeError if `seqNo` is not a u32.
  */
 export function encodeFencePing({ seqNo, node }: FencePing): Uint8Array {
   const source = { SourceAddr: new Uint8Array(0), SourcePort: 0, SourceNode: '' };
@@ -221,8 +221,8 @@ export function encodeFencePing({ seqNo, node }: FencePing): Uint8Array {
 }
 
 /**
- * Whether the plaintext message from `at` to `end` is a fence's ping. Only the mark is checked. Forging it gains
- * nothing, because it only keeps the fence from learning about the sender. Never throws.
+ * Whether the plaintext message from `at` to `end` is a fence's ping. Only FENCE_MARK is checked. Forging the mark
+ * gains nothing, because its only effect is that the fence learns nothing about the sender. Never throws.
  */
 export function isFencePing(bytes: Uint8Array, at = 0, end = bytes.length): boolean {
   if (end - at < FENCE_MARK_AT + FENCE_MARK.length || bytes[at] !== MESSAGE_TYPE.ping) return false;

@@ -1,7 +1,7 @@
 /**
  * Describes traffic on a gossip port that is not gossip, such as a scrape, a probe or a client of another service. Such
- * traffic may contain passwords and tokens, and anyone can read the admin API. Only fields that are known to be
- * harmless are therefore shown, and nothing from an unknown protocol.
+ * traffic may contain passwords and tokens, and anyone can read the description in the admin API. The description
+ * therefore includes only fields that are known to be harmless, and no content at all from an unknown protocol.
  */
 
 /**
@@ -79,8 +79,8 @@ const HANDSHAKE_TYPE_AT = 5;
 const SESSION_ID_AT = 43;
 const CLIENT_HELLO = 1;
 /**
- * RFC 6066: the name follows the extension's type (2) and length (2), the list's length (2), and its own type (1) and
- * length (2).
+ * The layout of the server name extension (RFC 6066). Nine bytes precede the name: the extension's type (2) and length
+ * (2), the list's length (2), and the name's type (1) and length (2).
  */
 const SERVER_NAME = { type: 0, at: 9 } as const;
 

@@ -60,8 +60,8 @@ export function decodePacket(packet: Uint8Array, expandedMaxBytes = PACKET_EXPAN
 
 function decodePart(part: Uint8Array, depth: number, decoding: Decoding): void {
   const { messages, failures } = decoding;
-  // An empty part takes only two bytes but adds a failure, so the limit must cover failures too. It is reported only
-  // once.
+  // An empty compound part takes only two bytes but adds an entry to `failures`. So failures count towards
+  // PACKET_MESSAGES_MAX too. Reaching that limit is reported only once.
   if (decoding.seen === PACKET_MESSAGES_MAX) return;
   if (++decoding.seen === PACKET_MESSAGES_MAX) {
     failures.push(failed('messages_limit', 0));
@@ -91,7 +91,7 @@ function decodePart(part: Uint8Array, depth: number, decoding: Decoding): void {
 }
 
 interface Compound {
-  /** Views of the packet's memory. A part may be empty: memberlist before v0.2.4 crashes on one. */
+  /** Views of the packet's memory. A part may be empty. memberlist before v0.2.4 crashes on an empty part. */
   readonly parts: readonly Uint8Array[];
   /** The number of parts that were declared but are missing or truncated. */
   readonly truncated: number;
@@ -100,7 +100,7 @@ interface Compound {
 /**
  * Decodes a compound message, `7 n8 len16[n8] part[n8]`, including its type byte. It is exactly as lenient as
  * memberlist util.go `decodeCompoundMessage`, because any difference would allow a bypass. If a part is truncated, the
- * complete parts before it still count, and bytes after the last part are ignored. Never throws.
+ * complete parts before it still count. Any bytes after the last part are ignored. Never throws.
  */
 export function decodeCompound(message: Uint8Array): Parsed<Compound> {
   if (message[0] !== MESSAGE_TYPE.compound) return failed(message.length === 0 ? 'empty' : 'type_unexpected', 0);
@@ -118,7 +118,9 @@ export function decodeCompound(message: Uint8Array): Parsed<Compound> {
   return { ok: true, value: { parts, truncated: count - parts.length } };
 }
 
-/** Returns the size of a compound message with these parts, which a sender counts against its packet size. */
+/**
+ * Returns the size of a compound message with these parts. A sender compares this size with its maximum packet size.
+ */
 export function compoundBytes(parts: readonly Uint8Array[]): number {
   return parts.reduce((sum, part) => sum + 2 + part.length, 2);
 }

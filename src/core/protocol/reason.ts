@@ -69,7 +69,10 @@ export type CodecReason =
   | 'plaintext_empty'
   | 'protobuf_truncated'
   | 'protobuf_invalid'
-  /** A declared length that exceeds the input, and for which some releases allocate memory. */
+  /** The message declares a length that exceeds the input. Some memberlist releases allocate memory for that length. */
   | 'length_claim'
-  /** An encoding that some releases accept but no member writes. It can be used to make two parsers disagree. */
+  /**
+   * An encoding that some memberlist releases accept, but that no member writes. An attacker can use it to make two
+   * parsers disagree.
+   */
   | 'disguised';

@@ -1,9 +1,11 @@
 /**
- * A ring's tag is a number derived from its name. A member's nftables rules put it in the TCP window field of SYN-ACKs
- * to other members. The dialling fence then knows from the handshake alone that a member of its ring has responded.
+ * A ring's tag is a number derived from the ring's name. When a member accepts a connection from another member,
+ * nftables rules put the tag in the TCP window field of the SYN-ACK. The dialling fence then knows from the handshake
+ * alone that a member of its ring has responded.
  *
- * A tag is a prime, because a kernel advertises either 65,535 or a multiple of its segment size. It is smaller than the
- * window that kernels advertise, but larger than a sender's initial ten segments, so it slows nothing down.
+ * A tag is a prime, so that it cannot be confused with a normal window: a kernel advertises either 65,535 or a multiple
+ * of its segment size. A tag is smaller than the windows that kernels advertise. However, it is larger than the ten
+ * segments that a sender starts with, so it slows nothing down.
  */
 import { createHash } from 'node:crypto';
 
@@ -19,8 +21,9 @@ export function ringTagOf(ring: string): number {
 }
 
 /**
- * Returns the tag that a member advertises instead of the ring's while its kernel path is open. It is even, so it is
- * never another ring's tag.
+ * While a member's kernel path is open, the kernel forwards its connections directly, and the member advertises this
+ * tag instead of the ring's tag. This tag is even and every ring's tag is a prime, so it never equals another ring's
+ * tag.
  */
 export function kernelPathTagOf(ringTag: number): number {
   return ringTag - 1;

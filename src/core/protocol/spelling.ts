@@ -8,15 +8,16 @@ import { decodeStruct, type Schema } from './codec/msgpack.ts';
 import { skipValue } from './codec/msgpack-scan.ts';
 
 /**
- * Whether the decoder cannot read the struct from `at` to `end`, which the scanner has read completely. Never throws.
+ * The scanner has completely read the struct from `at` to `end`. Returns true if the decoder cannot read that struct.
+ * Never throws.
  */
 export function eludesDecoder(bytes: Uint8Array, at: number, end: number, schema: Schema): boolean {
   return !isSpelledAsUsual(bytes, at, end) && !decodeStruct(bytes.subarray(at, end), 0, schema).ok;
 }
 
 /**
- * Whether the struct is a short map of short keys and plain values, as members write it. The decoder refuses such a
- * struct only if memberlist does too, so this check avoids decoding most structs.
+ * Whether the struct has the form that members write: a short map of short keys and plain values. The decoder refuses
+ * such a struct only if memberlist refuses it too, so there is no need to decode it. Most structs have this form.
  */
 function isSpelledAsUsual(bytes: Uint8Array, at: number, end: number): boolean {
   if (((bytes[at] as number) & 0xf0) !== 0x80) return false;

@@ -30,7 +30,7 @@ export interface StreamHeader {
   readonly label: Uint8Array;
   /** Where the label header starts or would start: after the dskit prefix, or after Alertmanager's STREAM frame. */
   readonly labelAt: number;
-  /** Where the message starts: after the label header. Equal to `labelAt` without one. */
+  /** The offset at which the message starts, after the label header. Equals `labelAt` if there is no label header. */
   readonly bodyAt: number;
   readonly malformed: MalformedReason | undefined;
   /** The first byte of the message; undefined when the connection ended before it. */
@@ -148,8 +148,8 @@ export const TRANSPORTS = ['native', 'dskit', 'alertmanager', 'tls', 'unknown'] 
 export type Transport = (typeof TRANSPORTS)[number];
 
 /**
- * The protocol that a connection may use, inside TLS if any. These are the values of `app.transport` without the suffix
- * `-tls`.
+ * The protocol that a connection may use. On a TLS connection, this is the protocol inside TLS. These are the values of
+ * `app.transport` without the suffix `-tls`.
  */
 export const TRANSPORT_SETTINGS = ['auto', 'native', 'dskit', 'alertmanager'] as const;
 export type TransportSetting = (typeof TRANSPORT_SETTINGS)[number];
@@ -173,8 +173,8 @@ const NATIVE_FIRST_BYTES: ReadonlySet<number> = new Set([
 
 /** Returns the transport of a connection from its first byte, or `unknown` if `setting` rules that transport out. */
 export function detectTransport(firstByte: number, setting: TransportSetting): Transport {
-  // An Alertmanager frame starts with a length, so its first byte can be anything. It must be configured, and `auto`
-  // never detects it.
+  // An Alertmanager frame starts with a length, so its first byte can be anything. `auto` therefore never detects
+  // Alertmanager's transport, and the user must configure it.
   if (setting === 'alertmanager') return 'alertmanager';
   if (firstByte === TLS_HANDSHAKE) return 'tls';
   if (setting !== 'dskit' && NATIVE_FIRST_BYTES.has(firstByte)) return 'native';

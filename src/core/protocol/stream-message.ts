@@ -1,7 +1,8 @@
 /**
- * A streaming reader with limited memory use for the plaintext message of a native stream, after its label. It reads a
- * push/pull row by row, a user message, or one of the small messages, each with or without a compress layer. Mirrors
- * memberlist net.go `readStream`, `handleConn`, `readRemoteState` and `readUserMsg`.
+ * Reads the plaintext message that follows the label on a native stream. The reader processes bytes as they arrive, and
+ * uses limited memory. The message may be a push/pull (read row by row), a user message, or one of the small messages
+ * (a ping, an ack or an error). Each may have a compress layer. Mirrors memberlist net.go `readStream`, `handleConn`,
+ * `readRemoteState` and `readUserMsg`.
  */
 
 import { ByteQueue } from './codec/byte-queue.ts';
@@ -60,8 +61,8 @@ interface PushPullHead {
 export interface StreamVisitor {
   pushPull?(head: PushPullHead): void;
   /**
-   * Receives a row's raw msgpack, from `at` to `end` of `bytes`. Unlike `node`, it is also called for rows whose fields
-   * have wrong types.
+   * Receives a row's raw msgpack, from `at` to `end` of `bytes`. Unlike `node`, this is called even if the row's fields
+   * have the wrong types.
    */
   row?(bytes: Uint8Array, at: number, end: number): void;
   node?(node: PushPullNode): void;
@@ -79,8 +80,8 @@ export interface StreamVisitor {
 }
 
 /**
- * The defaults are the limits of current memberlist. Older releases have no byte limits, so `userBytes` and
- * `expandedBytes` can be raised.
+ * The defaults are the limits of current memberlist. Older memberlist releases have no byte limits, so a caller may
+ * raise `userBytes` and `expandedBytes`.
  */
 export interface StreamBounds {
   /** Defaults to PUSH_PULL_NODES_MAX. */
@@ -138,8 +139,8 @@ export function createStreamReader(visitor: StreamVisitor, bounds: StreamBounds 
       if (inner !== undefined) return { state: 'failed', failure: inner };
       return message.done ? DONE : message.verified ? BODY : READING;
     }
-    // A FINAL failure takes precedence, so that the result is the same whether or not a later error in the compress
-    // layer arrives in the same chunk.
+    // A FINAL failure takes precedence over a later error in the compress layer. Otherwise, the result would depend on
+    // whether both errors arrive in the same chunk.
     const final = inner !== undefined && FINAL.has(inner.reason) ? inner : undefined;
     const failure = final ?? compress.failure ?? (compress.done ? inner : undefined);
     if (failure !== undefined) return { state: 'failed', failure };
@@ -271,9 +272,9 @@ class MessageReader {
   }
 
   /**
-   * An incomplete struct is rescanned from its start for every chunk, so its entries (structHead) and its length are
-   * limited. The limits also apply to a struct that arrives in one piece, so that the result does not depend on
-   * chunking.
+   * The reader rescans an incomplete struct from its start for every chunk. To limit that work, it limits the struct's
+   * length and its number of entries (structHead). The same limits apply to a struct that arrives in one piece, so that
+   * the result does not depend on chunking.
    */
   #scan<C>(bytes: Uint8Array, at: number, plan: ScanPlan, visit: FieldVisitor<C>, context: C): number {
     const end = Math.min(bytes.length, at + STREAM_STRUCT_MAX_BYTES);
@@ -365,7 +366,10 @@ function noteNumber(field: number, bytes: Uint8Array, at: number, _end: number, 
 }
 
 const COMPRESS_PLAN = scanPlan(COMPRESS);
-/** Prefixes that turn a single map entry or list element into a struct with that one unknown field. */
+/**
+ * Each prefix wraps a single map entry or list element. The result is a struct that has the entry or element as its
+ * only field, under an unknown name.
+ */
 const ONE_ENTRY = Uint8Array.of(0x81);
 const ONE_ELEMENT = Uint8Array.of(0x81, 0xa0);
 /** Positions of the fields. */
@@ -394,7 +398,10 @@ class CompressReader {
   readonly #block: Uint8Array[] = [];
   #expanded = 0;
   #failure: CodecFailure | undefined;
-  /** The error in Buf, if any. It is reported only once the struct is complete, because Go decompresses only then. */
+  /**
+   * The decompression error in Buf, if any. The reader reports it only once the whole struct has arrived, because
+   * memberlist does not start to decompress before then.
+   */
   #verdict: CodecReason | undefined = 'lzw_truncated';
 
   /** `emit` is called with the decompressed bytes, in pieces that are valid until it returns. */
@@ -459,7 +466,8 @@ class CompressReader {
       field = fieldByKey(COMPRESS_PLAN, bytes, 0, at);
       if (field === SCAN.disguised) return field;
     }
-    // To decompress Buf as it arrives, the algorithm must be known first; members write it first.
+    // To decompress Buf as it arrives, the reader must already know the algorithm. Members always write the algorithm
+    // before Buf.
     if (field >= 0 && (this.#seen.has(field) || this.#seen.has(BUF))) return SCAN.disguised;
     const next = field === BUF ? this.#startBuf(bytes, at) : this.#value(field, bytes, at);
     if (next < 0) return next;
@@ -541,7 +549,7 @@ class CompressReader {
     if (this.#entry < this.#entries || this.#failure !== undefined) return;
     this.#phase = 'done';
     if (this.#verdict !== undefined) this.#failure = failed(this.#verdict, 0);
-    // memberlist up to v0.6.0 reads the first byte of an empty message here, and crashes.
+    // If the decompressed message is empty, memberlist up to v0.6.0 still reads its first byte, and crashes.
     else if (this.#expanded === 0) this.#failure = failed('empty', 0);
   }
 }

@@ -50,7 +50,10 @@ const cidr = z.string().refine((text) => parseCidr(text) !== undefined, {
   error: 'must be an IP address, or a CIDR such as 10.0.0.0/8 or fd00::/8',
 });
 
-/** A DNS name, either plain or in dskit's notation. The JSON Schema contains only the pattern, not the refinement. */
+/**
+ * A DNS name, either plain or in dskit's notation. The generated JSON Schema contains only the regular expression, and
+ * omits the check in `refine`.
+ */
 const dnsName = z
   .string()
   .max(253)
@@ -114,7 +117,8 @@ const tls = z
 const HOUR_MS = 3_600_000;
 
 /**
- * The default inspection budget. It is several times the gossip rate of a busy member in a large ring.
+ * The default for how many bytes of gossip a fence inspects per second. It is several times the gossip rate of a busy
+ * member in a large ring.
  */
 const INSPECT_BYTES_PER_SECOND = 8 * 1024 * 1024;
 

@@ -17,7 +17,10 @@ export const clusterTemplate = z.string().max(1_024).regex(TEMPLATE, {
 const portNumber = z.int().min(1).max(65_535);
 const PORT_WORDS = 'must be a port from 1 to 65535, or the name of a container port (* and ?)';
 
-/** The default template for a ring's name. It matches the cluster label of the Grafana charts that set one. */
+/**
+ * The default template for a ring's name. Some Grafana charts set a cluster label, and this template produces the same
+ * value.
+ */
 export const DEFAULT_CLUSTER = '{app.kubernetes.io/instance}.{namespace}';
 
 /** The port names in the charts of Tempo, Loki, Mimir, Alertmanager and Consul, and memberlist's default port. */
@@ -29,7 +32,8 @@ const gossipPort = z.union(
     z
       .string()
       .regex(/^[a-z0-9*?-]{1,15}$/)
-      // A number from a variable arrives as a string. It cannot be a port name, which must contain a letter.
+      // A port number from an environment variable arrives as a string. A string of digits cannot be a port name,
+      // because a name must contain a letter.
       .transform((text) => (/^\d+$/.test(text) ? Number(text) : text))
       .refine((one) => typeof one === 'string' || portNumber.safeParse(one).success, { error: PORT_WORDS }),
   ],
@@ -47,7 +51,10 @@ type OpenShape<Shape extends z.ZodRawShape> = {
   [Key in keyof Shape]: z.ZodOptional<z.ZodType<Parts<z.output<Shape[Key]>>, Parts<z.input<Shape[Key]>>>>;
 };
 
-/** Makes all settings optional and removes their defaults, so that an unset value does not override another level. */
+/**
+ * Makes all settings optional and removes their defaults. Settings exist at several levels (all pods, one ring, one
+ * pod), and a default at one level must not override a value at another.
+ */
 function open<Shape extends z.ZodRawShape>(shape: Shape): OpenShape<Shape> {
   const parts = Object.entries(shape).map(([key, field]) => [key, openField(field as z.ZodType)]);
   return Object.fromEntries(parts) as OpenShape<Shape>;
@@ -61,7 +68,8 @@ function openField(field: z.ZodType): z.ZodType {
 }
 
 /**
- * The fence settings that many pods can share. `proxyPort` is omitted because the gateway finds a free one in each pod.
+ * The fence settings that many pods can share. `proxyPort` is omitted, because the gateway finds a free port in each
+ * pod.
  */
 function manyPods(fence: FenceShape) {
   const { name, cluster, listen, engine, local, transparent, app, ...same } = fence;

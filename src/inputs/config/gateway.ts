@@ -53,8 +53,9 @@ export function sampleFence(gateway: GatewayFile, rings: GatewayFile['rings']): 
 }
 
 /**
- * Checks a gateway's settings without a real pod. Runs `find` on a sample fence, and then on a sample fence for each
- * entry of `rings`, keeping only new results. The returned paths are relative to `gateway`.
+ * Checks a gateway's settings without a real pod. It first runs `find` on a sample fence with the gateway's general
+ * settings. It then runs `find` on a sample fence for each entry of `gateway.rings`, and drops the results that the
+ * first run already gave. The returned paths are relative to `gateway`.
  */
 export function ofSamples<Found extends Problem>(
   gateway: GatewayFile,

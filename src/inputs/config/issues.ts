@@ -43,7 +43,8 @@ function sentence(issue: z.core.$ZodIssue, path: Path): string {
       if (issue.input === undefined) return 'is missing';
       // The schema defines a custom message for this setting.
       if (!issue.message.startsWith('Invalid input')) return `${issue.message}${given}`;
-      // Omit the value: YAML parses 1.10 as 1.1, and a user who copied 1.1 would get a different cluster label.
+      // Leave the value out of the message. YAML parses 1.10 as 1.1, so the message would show 1.1. A user who copied
+      // that would get a different cluster label.
       if (issue.expected === 'string' && ['number', 'boolean'].includes(typeof issue.input))
         return `must be text, but YAML reads it as a ${typeof issue.input} (put it in quotes)`;
       return `must be ${TYPE_WORDS[issue.expected] ?? issue.expected}${given}`;

@@ -18,7 +18,7 @@ import { findProblems } from './rules.ts';
 import type { ConfigFile } from './schema.ts';
 import { parseEndpoint } from './units.ts';
 
-/** The size limit of a file. Even 64 fences with all their rules take far less. */
+/** The size limit of a configuration file. Even a file with 64 fences and all their rules is far smaller. */
 export const CONFIG_MAX_BYTES = 1024 * 1024;
 
 /** The maximum number of problems to list. The rest are only counted. */

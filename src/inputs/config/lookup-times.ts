@@ -1,10 +1,14 @@
 /**
- * The schedule for looking up an unknown peer. The peer's frames wait up to `limits.strangerWait` for the result, so a
- * shorter wait makes each step start earlier. It never shortens the timeout for a peer or a server: a late response
- * still applies to later frames, and a slow member must not be mistaken for a missing one.
+ * The schedule for looking up an unknown peer. The peer's frames wait up to `limits.strangerWait` for the result. If
+ * that setting is shorter than its default, each look-up step starts earlier. The timeouts for peers and servers stay
+ * the same, for two reasons: a late response is still useful for later frames, and a slow member must not be mistaken
+ * for a missing one.
  */
 
-/** The default of `limits.strangerWait`. A longer wait does not delay the look-up steps. */
+/**
+ * The default of `limits.strangerWait`. If the setting is longer than this, the look-up steps keep their default
+ * schedule.
+ */
 export const STRANGER_WAIT_MS = 2_000;
 
 /** All times are in milliseconds. */
@@ -13,9 +17,15 @@ export interface LookupTimes {
   readonly dnsRetriesMs: readonly number[];
   /** How long a look-up waits for a pod of the ring that has no address yet. */
   readonly podAddressMs: number;
-  /** How long each of the identity probe's three checks runs before the next one starts concurrently. */
+  /**
+   * The identity probe runs three checks. Each check starts when the previous one has failed or has run for this long,
+   * so the checks may overlap.
+   */
   readonly nextCheckMs: number;
-  /** If the probe could not query a member, how long it waits for its other checks before it reports the failure. */
+  /**
+   * Applies when the identity probe could not query a member. The probe waits this long for its other checks before it
+   * reports the failure.
+   */
   readonly unableMs: number;
 }
 

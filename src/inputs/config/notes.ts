@@ -1,4 +1,4 @@
-/** Warnings and notes about a valid file. `check-config` and `run` print them, but they are never fatal. */
+/** Warnings and notes about a valid configuration file. They are never fatal. `check-config` and `run` print them. */
 import { parseCidr, unmapCidr } from '../../core/policy/admission.ts';
 import { valueAt } from './file/fields.ts';
 import { ofSamples } from './gateway.ts';
@@ -76,8 +76,8 @@ function noteAnywhere(fence: FenceFile, stage: string, note: Say): void {
 const PREFIX_MIN_BITS = 7;
 
 /**
- * Warns about allowlist CIDRs that are very wide. It does so even at `observe`, because a command can change the stage
- * without changing the file.
+ * Warns about very wide CIDRs on the allowlist. The warning appears even at `observe`, because a user can change the
+ * stage with a command, without editing the configuration file.
  */
 function noteWideNetworks({ admit }: FenceFile, note: Say): void {
   for (const [i, text] of admit.cidrs.entries()) {
@@ -98,7 +98,7 @@ function noteWideNetworks({ admit }: FenceFile, note: Say): void {
   }
 }
 
-/** Explains at which stage a fence starts if none is configured. */
+/** Adds a note that explains how a fence chooses its initial stage when no stage is configured. */
 function noteStart({ stage }: FenceFile, stateFile: string, floor: string, note: Say): void {
   const first = `${stateFile === '' ? '' : 'the state file, then '}the peers' fences`;
   const last =
@@ -176,7 +176,7 @@ function noteReseal({ listen }: FenceFile, stage: string, note: Say): void {
   }
 }
 
-/** Notes which peers the allowlist allows without a cluster label. */
+/** Adds notes on which peers are allowed even if they send no cluster label. */
 function noteAdmission({ admit, stage: written }: FenceFile, stage: string, note: Say): void {
   const { cidrs, dns, pods, names } = admit;
   const byAddress = cidrs.length + dns.length > 0 || pods !== undefined;

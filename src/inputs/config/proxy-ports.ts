@@ -2,8 +2,8 @@
 import type { FenceFile } from './schema.ts';
 
 /**
- * Assigns a proxy port to each transparent fence whose index is in `open`. It gets the schema's default, or the next
- * port that is neither used by another fence nor listed in `others`.
+ * Assigns a proxy port to each transparent fence that needs one. `open` holds the indices of those fences. The search
+ * starts at the schema's default port, and skips ports that another fence uses or that `others` lists.
  */
 export function chooseProxyPorts(
   fences: readonly FenceFile[],

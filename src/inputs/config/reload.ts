@@ -6,12 +6,16 @@ import { type Clock, wallTime } from '../../base/process/clock.ts';
 import type { Config } from './resolve.ts';
 import type { FenceFile } from './schema.ts';
 
-/** The retry interval for a configuration whose stage cannot be entered yet. */
+/**
+ * A new configuration may set a stage that the fence cannot enter yet. This is the interval between attempts to apply
+ * it.
+ */
 export const TRY_AGAIN_MS = 5_000;
 
 /**
- * The minimum interval between reports of why the same file content has not been applied yet. The reason contains
- * figures that change constantly, so comparing reasons is not enough to suppress repeats.
+ * While a new configuration is pending, the reload reports why. This is the minimum interval between such reports for
+ * the same file content. Comparing the reasons would not suppress repeats, because they contain figures that change
+ * constantly.
  */
 export const WAIT_SAID_MS = 60_000;
 
@@ -23,7 +27,10 @@ interface ReloadOptions {
   readonly text: string;
   /** Throws an Error whose message has one line per problem. */
   parse(text: string): Config;
-  /** Replaces `before` with `next`, or resolves with a one-line reason why that is not possible yet. Never rejects. */
+  /**
+   * Replaces the configuration `before` with `next`. If that is not possible yet, resolves with a one-line reason.
+   * Never rejects.
+   */
   take(next: Config, before: Config): Promise<string | undefined>;
   /** Called when the outcome changes. */
   onResult(result: ReloadResult): void;
@@ -72,8 +79,8 @@ export function createReload(options: ReloadOptions): Reload {
   let stopped = false;
   let cancel = () => {};
   /**
-   * Whether a pending configuration is partly in effect: its allowlist applies immediately, while its stage has to
-   * wait.
+   * Whether a pending configuration is partly in effect. Its allowlist applies immediately, even while the fence cannot
+   * enter its stage yet.
    */
   let partlyTaken = false;
   /** The file content and the time of the last `onResult` call. */
@@ -199,8 +206,8 @@ function withoutLive(settings: object, path: string): Record<string, unknown> {
 }
 
 /**
- * Returns the settings that need a restart. A gateway setting is reloadable if the same fence setting is. The chart's
- * checksum of the file follows the same rule.
+ * Returns the settings that need a restart. A gateway setting can be reloaded if the corresponding fence setting can.
+ * The Helm chart uses the same rule when it computes the checksum of the configuration file.
  */
 function fixedPartOf({ fences, gateway, ...rest }: Config['file']): unknown {
   const ofFence = (settings: object) => withoutLive(settings, 'fences.*');

@@ -36,15 +36,18 @@ export interface FenceConfig {
   /** The ring's name. */
   readonly cluster: string;
   /**
-   * The cluster label, 1 to 255 bytes. It is `cluster` as UTF-8, unless gateways or sidecars have adopted the label
-   * that the ring's apps use.
+   * The cluster label, 1 to 255 bytes. It is normally `cluster` encoded as UTF-8. It differs if the gateways or
+   * sidecars have adopted a label that the ring's apps already use.
    */
   readonly label: Uint8Array;
-  /** The next or the previous label while the ring changes its label. Inbound frames may carry either label. */
+  /**
+   * Set while the ring changes its cluster label: either the next label or the previous one. Inbound frames may carry
+   * this label or `label`.
+   */
   readonly secondLabel?: Uint8Array | undefined;
   /**
-   * Whether another ring may use the same label. If so, the label does not prove membership, and only the allowlist
-   * does.
+   * Whether another ring may use the same cluster label. If so, the label does not prove that a peer belongs to this
+   * ring. Only the allowlist proves that.
    */
   readonly isLabelShared?: boolean | undefined;
   /**
@@ -53,18 +56,18 @@ export interface FenceConfig {
    */
   readonly needsListing?: boolean | undefined;
   /**
-   * Identifies this installation of the gateways, to distinguish its fences from those of a ring with the same name in
-   * another cluster. Set together with `needsListing`.
+   * Identifies this installation of the gateways. Another Kubernetes cluster may have a ring with the same name, and
+   * this ID tells the fences of the two rings apart. Set together with `needsListing`.
    */
   readonly installation?: string | undefined;
   /**
-   * Whether this sidecar's ring has no explicit name, and so may adopt the label of its apps
+   * Whether this sidecar may adopt the cluster label that the ring's apps use. It may if the ring has no explicit name
    * (modes/run/sidecar-labels.ts).
    */
   readonly takesAppLabel?: boolean | undefined;
   /**
-   * Whether all peers of this sidecar have at some point had its label. If so, the sidecar keeps the label at stages
-   * above `observe`.
+   * Whether all peers have at some point had the same cluster label as this sidecar. If so, the sidecar keeps that
+   * label at stages above `observe`.
    */
   readonly isLabelConfirmed?: boolean | undefined;
   /** Why the label looks like a mistake, and how to correct it. */
@@ -77,8 +80,8 @@ export interface FenceConfig {
   /** Whether the fence advances through the stages automatically. */
   readonly auto: boolean;
   /**
-   * Gateways only: the target stage configured for the whole ring. The leader moves the fence to it. Without a leader,
-   * the fence advances by itself whenever the next step is safe.
+   * Gateways only: the target stage configured for the whole ring. The leader (the elected gateway) moves the fence to
+   * this stage. Without a leader, the fence advances by itself whenever the next step is safe.
    */
   readonly goal?: Stage;
   /**
@@ -88,20 +91,23 @@ export interface FenceConfig {
   /** Gateways only: the fence's initial stage if its ring is new. */
   readonly birthStage?: Stage;
   /**
-   * The lowest possible stage. It is `accept` if the fence must add or strip the label between the app and the network,
-   * because `observe` rewrites nothing. Otherwise it is `observe`.
+   * The lowest stage that the fence can run at, normally `observe`. Some fences must add or strip the cluster label
+   * between the app and the network. Their lowest stage is `accept`, because a fence rewrites nothing at `observe`.
    */
   readonly floor: 'observe' | 'accept';
   /** The highest stage that the fence can reach, and the reason for the limit. Undefined if all stages are possible. */
   readonly ceiling: { readonly stage: Stage; readonly why: string } | undefined;
   /**
-   * The configured label modes: whether the app sends the label, whether it accepts it, and whether members without a
-   * fence send it. Each defaults to `none`. The running fence's `labelModes` holds the effective values.
+   * The three configured label modes. They say whether the app sends the cluster label, whether the app accepts it, and
+   * whether members without a fence send it. Each mode defaults to `none`. For the values in effect, see `labelModes`
+   * on the running fence.
    */
   readonly labelModes: LabelModes;
   /** The fields of `labelModes` that the fence detects from its app's traffic. */
   readonly learnedModes: readonly (keyof LabelModes)[];
-  /** What the previous fence had detected about the app's label, if this fence replaces one. */
+  /**
+   * Set if this fence replaces another one. It holds what the previous fence detected about the app's cluster label.
+   */
   readonly learned?: LearnedLabel | undefined;
   readonly mode: ListenMode | TransparentMode;
   /** The configured `engine` setting. The engine that is actually used depends only on `mode`. */
@@ -115,21 +121,21 @@ export interface FenceConfig {
   /** Patterns that member names must match. If empty, any name is allowed. */
   readonly names: readonly string[];
   /**
-   * How long an address stays allowed after it disappears from DNS. Also how long a member may be outside the allowlist
-   * before it causes a warning.
+   * How long an address stays allowed after it disappears from DNS. The fence also waits this long before it warns
+   * about a member that is not on the allowlist.
    */
   readonly graceMs: number;
   readonly unterminatedTls: 'pass' | 'reject';
   readonly shield: boolean;
   /** Whether foreign members are stripped from passing gossip. */
   readonly quarantine: boolean;
-  /** Whether to strip the members that a gateway knows to be pods of other rings. */
+  /** Whether the fence strips a member from gossip when the gateway knows that the member is a pod of another ring. */
   readonly stripsOtherRings: boolean;
   /** For this long after startup, every member listed in the ring's own gossip counts as belonging to the ring. */
   readonly warmUpMs: number;
   /** The budget for inspecting frame contents beyond the label header. 0 turns inspection off. */
   readonly inspectBytesPerSecond: number;
-  /** The rate of rejected packets at which the kernel starts to drop them. 0 turns this off. */
+  /** When the fence rejects packets at this rate, the kernel starts to drop such packets instead. 0 turns this off. */
   readonly floodPacketsPerSecond: number;
   readonly encryption: {
     readonly keyFiles: readonly string[];
@@ -166,8 +172,9 @@ export interface ListenMode {
 export type TransparentMode = { readonly kind: 'transparent' } & Readonly<NonNullable<FenceFile['transparent']>>;
 
 /**
- * The environment variable that enables `takesAppLabel` for all fences of `ringfence run`. It is not a setting, because
- * the injector may be newer than the sidecar's image, and an older image rejects unknown settings.
+ * The environment variable that enables `takesAppLabel` for all fences of `ringfence run`. The sidecar injector may be
+ * newer than the sidecar's image. An older image rejects unknown settings in its configuration file, so the injector
+ * uses a variable instead.
  */
 export const TAKE_APP_LABEL_VARIABLE = 'RINGFENCE_TAKE_APP_LABEL';
 
@@ -186,8 +193,8 @@ export function ringIdOf({ cluster }: Pick<FenceConfig, 'cluster'>): string {
 }
 
 /**
- * Returns the key that identifies the ring in a stage request: its name in hex. The cluster label would not work,
- * because it may be shared with another ring or be changing.
+ * Returns the key that identifies the ring in a stage request: the ring's name in hex. The cluster label would not work
+ * as a key, because two rings may share a label, and a ring may be changing its label.
  */
 export function ringKeyOf({ cluster }: Pick<FenceConfig, 'cluster'>): string {
   return hexOf(cluster);
@@ -265,9 +272,9 @@ export function resolveFence(fence: FenceFile): FenceConfig {
 }
 
 /**
- * Returns which label modes (whether the label is sent and accepted) the fence detects from its app's traffic. It
- * detects none if `sends` is configured, because in all releases that implies `none` for the other two modes. It also
- * detects none in listen mode or without inspection, because it cannot see what the app sends.
+ * Returns the label modes (`sends`, `takes`, `wire`) that the fence detects from its app's traffic. It detects no modes
+ * in two cases. First, if `sends` is configured: in every Ringfence release, that makes the other two modes default to
+ * `none`. Second, in listen mode or without inspection: the fence then cannot see what the app sends.
  */
 export function learnedModesOf({ app, wire, transparent, limits }: FenceFile): FenceConfig['learnedModes'] {
   if (app.sends !== undefined || transparent === undefined || limits.inspectBytesPerSecond === 0) return [];

@@ -90,7 +90,7 @@ function isWildcard(address: string): boolean {
   return address === '0.0.0.0' || address === '::';
 }
 
-/** Why a listen fence cannot go beyond accept for an app that sends no label. */
+/** Explains why a fence in listen mode cannot go beyond `accept` if its app sends no cluster label. */
 export const LISTEN_CEILING_WHY =
   'listen mode cannot label outbound gossip, so an app that sends no cluster label (app.sends: none) would be cut off above accept; use transparent mode for higher stages';
 
@@ -174,8 +174,8 @@ export function findNamespaceProblems({ transparent: own }: FenceFile, others: r
 }
 
 /**
- * Rejects an admin port that gossip also uses. The admin API would either take the port from the fence, or be
- * intercepted and unreachable.
+ * Rejects an admin port that gossip also uses. Either the admin API would take the port away from the fence, or the
+ * fence would intercept the port and make the admin API unreachable.
  */
 function checkAdminPort({ fences, admin }: ConfigFile, report: Report): void {
   const own = parseEndpoint(admin.address);
@@ -192,8 +192,8 @@ function checkAdminPort({ fences, admin }: ConfigFile, report: Report): void {
 }
 
 /**
- * Returns the configured `app.sends`, `app.takes` and `wire` settings, which describe who sends and accepts the label.
- * They apply until the fence detects other values from its app.
+ * Returns the configured `app.sends`, `app.takes` and `wire` settings, which describe who sends and accepts the cluster
+ * label. These settings apply until the fence detects other values in its app's traffic.
  */
 export function labelModesOf({ app: { sends = 'none', takes = 'none' }, wire = 'none' }: FenceFile): LabelModes {
   return { sends, takes, wire };

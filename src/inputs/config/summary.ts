@@ -1,4 +1,7 @@
-/** Builds the summary that `check-config` prints. It shows the values as they were parsed, with variables expanded. */
+/**
+ * Builds the summary of the configuration that `check-config` prints. The summary shows the parsed values, with
+ * variables expanded.
+ */
 
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';

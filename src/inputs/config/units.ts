@@ -51,9 +51,9 @@ const EXAMPLE = 'gossip-ring.traces.svc.cluster.local';
 export const DNS_NAME_PATTERN = new RegExp(`^((${PREFIXES.join('|')})\\+)?${LABEL}(\\.${LABEL})*\\.?(:\\d{1,5})?$`);
 
 /**
- * Parses a valid `admit.dns` entry. `isService` means that the hosts come from SRV records. dskit's dnssrvnoa does not
- * resolve those hosts, but a fence does, because it needs their addresses. The port is dropped, because it does not
- * identify a peer.
+ * Parses a valid `admit.dns` entry. `isService` means that the hosts come from SRV records. With the prefix
+ * `dnssrvnoa+`, dskit does not resolve those hosts. A fence always resolves them, because it needs their addresses. Any
+ * port in the entry is dropped, because a port does not identify a peer.
  */
 export function parseDnsName(text: string): { readonly name: string; readonly isService: boolean } {
   const [, prefix, name = ''] = /^(?:(\w+)\+)?([^:]*)/.exec(text) ?? [];

@@ -24,7 +24,10 @@ import type { PodSelection } from '../kubernetes/pod-selection.ts';
 import type { Discovery, Subscription } from './discovery.ts';
 import { merged, SourceResolver, type SourceStatus } from './resolver.ts';
 
-/** How often address information is read from the gossip view. */
+/**
+ * How often the allowlist reads address information from the gossip view (the fence's record of what gossip says about
+ * members).
+ */
 const GOSSIP_INTERVAL_MS = 1_000;
 
 /** Pod changes within this interval are batched, because the cost of each update grows with the size of the ring. */
@@ -43,7 +46,10 @@ const EVERYONE: readonly Cidr[] = [
   { address: '::', prefix: 0, family: 'ipv6' },
 ];
 
-/** The maximum number of CIDRs in effect. CIDRs accumulate over repeated reloads while a source is not responding. */
+/**
+ * The maximum number of CIDRs in effect. A reload keeps the previous CIDRs until all sources have responded, so
+ * repeated reloads can accumulate them.
+ */
 const CIDRS_MAX = 10_000;
 
 /** The allowlist settings of a fence (config/resolve.ts). */
@@ -66,18 +72,21 @@ interface FenceAdmissionOptions {
   readonly gossip: Pick<GossipView, 'addressRules' | 'setIdentity'> | undefined;
   readonly discovery: Discovery;
   readonly clock: Clock;
-  /** Clears the evidence that an address is foreign, because a source has newly listed it. */
+  /** Called when a source newly lists `address`. Clears any evidence that the address is foreign. */
   absolve(address: string): void;
   onFault(fault: Fault): void;
 }
 
 /** What the fence knows about addresses, in addition to the configuration, DNS and gossip. */
 interface AddressFacts {
-  /** Addresses at which the member that gossip lists no longer responds, so that they may have been reassigned. */
+  /**
+   * Addresses that may have been reassigned. Gossip still lists a member at each of them, but that member no longer
+   * responds there.
+   */
   readonly changed: readonly string[];
   /** Addresses that are temporarily allowed although no source lists them (control/identity/temporary-admission.ts). */
   readonly temporary: readonly string[];
-  /** Addresses that several members shared before the restart. */
+  /** Addresses that several members shared before the fence restarted. */
   readonly shared: readonly string[];
 }
 
@@ -99,8 +108,8 @@ export class FenceAdmission {
   #identity: IdentityRules | undefined;
   #answeredMs: number | undefined;
   /**
-   * Callbacks of pending `ask` calls, run after each response from a source. proxy/pending-frames.ts limits their
-   * number.
+   * The callbacks of pending `ask` calls. They run after each response from a source. proxy/pending-frames.ts limits
+   * the number of pending calls.
    */
   readonly #waiting = new Set<() => void>();
   #onChange: (rules: AdmissionRules) => void = () => {};
@@ -146,8 +155,8 @@ export class FenceAdmission {
   }
 
   /**
-   * Reads address information from the gossip view. Call this when a peer was just rejected for its address, to avoid
-   * waiting for the next poll.
+   * Reads address information from the gossip view now, without waiting for the next poll. Call this when the fence has
+   * just rejected a peer because of the peer's address.
    */
   readGossip(): void {
     const { gossip, clock } = this.#options;
@@ -163,7 +172,7 @@ export class FenceAdmission {
    */
   async ask({ address }: UnclearPeer): Promise<void> {
     this.readGossip();
-    // If the peer is already listed, it was rejected for another reason.
+    // If a source already lists the peer, the fence rejected the peer for another reason, and a query cannot help.
     if (this.#listed.has(address)) return;
     const roundOver = this.#resolver.ask();
     let check = () => {};
@@ -182,30 +191,31 @@ export class FenceAdmission {
     return this.#resolver.listed();
   }
 
-  /** Returns the listed addresses that come from DNS. The array stays the same until they change. */
+  /** Returns the addresses that the DNS sources list. Returns the same array object until the addresses change. */
   listedByDns(): readonly string[] {
     return this.#resolver.listedByDns();
   }
 
-  /** Returns the listed addresses that are not required to have a member (SourceAnswer.optional). */
+  /** Returns the listed addresses at which a member may run, but does not have to (SourceAnswer.optional). */
   optional(): ReadonlySet<string> {
     return this.#resolver.optional();
   }
 
-  /** The listed addresses that should each have a member. */
+  /** Returns the listed addresses at which a member should be running. */
   expected(): readonly string[] {
     const optional = this.optional();
     return optional.size === 0 ? this.listed() : this.listed().filter((address) => !optional.has(address));
   }
 
-  /** Returns the addresses of each host that has several (SourceAnswer.hosts). */
+  /** A host can have several addresses. Returns one list of addresses for each such host (SourceAnswer.hosts). */
   hosts(): readonly (readonly string[])[] {
     return this.#resolver.hosts();
   }
 
   /**
-   * Whether `address` can now be allowed only by the grace period for addresses that disappeared. That is the case if
-   * sources are configured, none lists the address, and no configured CIDR contains it.
+   * An address that disappears from the sources stays allowed for a grace period. This returns whether nothing but that
+   * grace period can still allow `address`. That is the case if sources are configured, no source lists the address,
+   * and no configured CIDR contains it.
    */
   isLeaving(address: string): boolean {
     return this.#config.sources.length > 0 && !this.#listed.has(address) && !this.#byCidr.admits(address);
@@ -217,7 +227,10 @@ export class FenceAdmission {
     return this.#listed.has(address) ? 'listing' : undefined;
   }
 
-  /** Whether the allowlist has no CIDRs or DNS names, and the list of the ring's pods is up to date. */
+  /**
+   * Whether the allowlist consists only of the ring's pods, with neither CIDRs nor DNS names, and the pod list is up to
+   * date.
+   */
   admitsOnlyPods(): boolean {
     const sources = this.sources();
     const arePods = sources.length > 0 && sources.every(({ kind }) => kind === 'pods');
@@ -292,8 +305,8 @@ export class FenceAdmission {
     if (this.answered()) this.#answeredMs ??= this.#options.clock.now();
     this.#updateIdentity();
     this.#updateRules();
-    // Do this after updating the rules, so that an address is already allowed when the evidence that it is foreign is
-    // cleared.
+    // Update the rules first. An address must already be allowed when the fence clears the evidence that the address is
+    // foreign.
     for (const address of newlyListed) this.#options.absolve(address);
     // One source may respond long before another, and a frame should not wait for the remaining sources.
     for (const check of this.#waiting) check();
@@ -340,12 +353,14 @@ export class FenceAdmission {
 }
 
 function byCidrAlone({ cidrs }: AdmissionConfig): Admission {
-  // `byListing` is set without any address, because an empty list of CIDRs would otherwise admit everyone.
+  // An empty list of CIDRs would normally allow everyone. Setting `byListing`, without listing any address, prevents
+  // that.
   return createAdmission({ ...NO_ADMISSION_RULES, cidrs, byListing: true });
 }
 
 /**
- * Whether two sets of rules are the same. Their lists are replaced when they change, so they are compared by identity.
+ * Whether two sets of rules are the same. A list in the rules is replaced whenever it changes, so comparing lists by
+ * identity is enough.
  */
 function isSame<Rules extends object>(a: Rules, b: Rules): boolean {
   const keys = new Set([...Object.keys(a), ...Object.keys(b)]) as Set<keyof Rules>;

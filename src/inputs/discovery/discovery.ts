@@ -1,7 +1,7 @@
 /**
  * Finds the expected members of one ring through DNS and the Kubernetes API server. Each fence queries these sources on
- * its own schedule (resolver.ts). With a shared schedule, a foreign member that keeps triggering look-ups at one fence
- * would delay those of other fences, where a new member's frames can wait only for a limited time.
+ * its own schedule (resolver.ts). A foreign member can keep triggering look-ups at one fence. With a shared schedule,
+ * that would delay the look-ups of the other fences, which can hold a new member's frames only for a limited time.
  */
 
 import type { Source } from '../../core/policy/source.ts';
@@ -33,8 +33,8 @@ export class Discovery {
   }
 
   /**
-   * Calls `onChange` whenever the pods change. `selection` is the fence's `admit.pods`, which is watched until the
-   * subscription stops.
+   * Subscribes a fence to the sources, and calls `onChange` whenever the pods change. `selection` is the fence's
+   * `admit.pods` setting. The selected pods are watched until the subscription stops.
    */
   subscribe(selection: PodSelection | undefined, listener: SelectedPodsOptions): Subscription {
     const pods =

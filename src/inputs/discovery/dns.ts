@@ -85,8 +85,9 @@ export function createDnsLookup({ servers, resolvConf = readResolvConf, clock }:
 }
 
 /**
- * Returns the result of the first candidate that resolves. The candidate that resolved last time is authoritative: if
- * it fails or is empty, later search domains are ignored. They are tried only if it returns NXDOMAIN.
+ * Returns the result of the first candidate (the name with or without a search domain) that resolves. The candidate
+ * that resolved last time is authoritative. If it now fails or has no records, the later candidates are ignored. They
+ * are tried only if it returns NXDOMAIN.
  */
 async function firstAnswer(
   candidates: readonly string[],
@@ -98,11 +99,11 @@ async function firstAnswer(
     const isKnown = candidate === before?.candidate;
     return { candidate, hosts, isKnown, outcome: lookUp(candidate, isKnown ? before.hosts : new Map(), hosts) };
   };
-  // All candidates up to the one that resolved last time must be queried anyway. Query them concurrently, so that a
-  // slow server causes only one delay.
+  // The candidate that resolved last time and all candidates before it must be queried in any case. Query them
+  // concurrently, so that a slow server causes only one delay.
   const early = candidates.slice(0, candidates.indexOf(before?.candidate ?? '') + 1).map(begin);
-  // Once the name that resolved last time resolves again, stop waiting for unresponsive domains earlier in the search
-  // list.
+  // If the candidate that resolved last time resolves again, stop waiting for earlier candidates that have not
+  // responded.
   const overtaken = new Promise<Outcome<never>>((resolve) => {
     void early.at(-1)?.outcome.then(({ is }) => is === 'found' && resolve({ is: 'absent' }));
   });
@@ -199,15 +200,15 @@ export const LAST_RETRY_MS = 3_000;
 /** The timeout of a query, including its retries. */
 export const ANSWER_WAIT_MS = 5_000;
 /**
- * The c-ares timeout is longer than ANSWER_WAIT_MS, so that ours applies. The second try covers servers that fail
- * immediately.
+ * The c-ares timeout is longer than ANSWER_WAIT_MS, so that ANSWER_WAIT_MS expires first. c-ares makes a second try in
+ * case a server fails immediately.
  */
 const ARES = { timeout: 60_000, tries: 2 } as const;
 
 /**
- * Sends DNS queries with retries. c-ares abandons a query when it retries, so it would never receive a response from a
- * server that is slower than its timeout. Each retry here is therefore a separate query. Earlier attempts stay open,
- * and the first response wins.
+ * Sends DNS queries with retries. When c-ares retries a query, it abandons the earlier attempt. It would therefore
+ * never receive a response from a server that is slower than the c-ares timeout. To avoid that, each retry here is a
+ * separate query. Earlier attempts stay open, and the first response wins.
  */
 interface Questions {
   /**
@@ -245,7 +246,8 @@ function createQuestions(
           try {
             resolve(await question(resolverOf(repetition)));
           } catch (error) {
-            // After fast responses, c-ares may time out earlier than configured. Keep waiting for the retries.
+            // After a server has responded quickly, c-ares may time out sooner than configured. Ignore that timeout,
+            // and keep waiting for the retries.
             if (codeOf(error) === 'ETIMEOUT') return;
             reject(error);
           }
@@ -286,7 +288,10 @@ const NAME_MAX_CHARS = 253;
 export interface ResolvConf {
   /** Domains to try, in order, without a final dot. */
   readonly search: readonly string[];
-  /** A name with at least this many dots is first tried as an absolute name. */
+  /**
+   * A DNS name that contains at least this many dots is tried as an absolute name before the search domains are
+   * appended.
+   */
   readonly ndots: number;
 }
 

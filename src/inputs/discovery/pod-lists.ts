@@ -12,25 +12,25 @@ import type { SourceAnswer } from './resolver.ts';
 const FIRST_LIST_MS = 1_500;
 
 /**
- * How long a scheduled sibling is expected to get an address. A sibling is a pod of the same release as the members
- * that lacks their Kubernetes label. The time is limited because most siblings never gossip, and a pod may stay pending
- * forever.
+ * A sibling is a pod of the same release as the members, but without the member label. Once a sibling is scheduled, it
+ * is expected to get an address for this long. The time is limited because most siblings never gossip, and a pod may
+ * stay pending forever.
  */
 export const SIBLING_EXPECTED_MS = 60_000;
 
 export interface RingMember {
   readonly pod: Pick<Pod, 'addresses'> & Partial<Pick<Pod, 'uid' | 'node'>>;
   /**
-   * `siblingOf` is set for a pod that only belongs to the same release as the members. It is a member only if it
-   * listens on the gossip port, which only the gateway on its node can see.
+   * `siblingOf` is set for a sibling (a pod of the same release without the member label). A sibling is a member only
+   * if it listens on the gossip port. Only the gateway on the sibling's node can see whether it does.
    */
   readonly origin?: { readonly siblingOf?: unknown };
 }
 
 export interface PodLists {
   /**
-   * Replaces the pods and Services of all rings, and notifies the watchers of rings whose addresses or Services
-   * changed. Member arrays are cached by identity, so they must not be mutated.
+   * Replaces the pods and Services of all rings. If a ring's addresses or Services have changed, its watchers are
+   * notified. Do not mutate the arrays of members, because they are cached by identity.
    */
   take(
     byRing: ReadonlyMap<string, readonly RingMember[]>,
@@ -57,16 +57,16 @@ export interface WatchedPods {
 
 interface RingPods {
   readonly addresses: readonly string[];
-  /** The addresses of each pod that has several. */
+  /** A pod can have several addresses. This holds one list of addresses for each such pod. */
   readonly hosts: readonly (readonly string[])[];
   /**
-   * The addresses that are allowed but need not have a member, because their pods only belong to the same release as
-   * the members (siblings).
+   * The addresses of siblings (pods of the same release without the member label). These addresses are allowed, but a
+   * member does not have to run at them.
    */
   readonly optional?: readonly string[];
   /** The deadline until which a pod without an address is expected to get one. */
   readonly expectsUntilMs: number;
-  /** The Services that route to the ring's pods. The array stays the same until they change. */
+  /** The Services that route to the ring's pods. The array object stays the same until the Services change. */
   readonly services?: readonly RingService[] | undefined;
 }
 
@@ -77,8 +77,8 @@ export function createPodLists(clock: Clock): PodLists {
   let rings: ReadonlyMap<string, RingPods> | undefined;
   let failure: { readonly problem: string; readonly asOfMs: number } | undefined;
   /**
-   * For each sibling (see SIBLING_EXPECTED_MS) that has no address yet, the time until which it is expected to get one,
-   * keyed by pod UID.
+   * Tracks the siblings (pods of the same release without the member label) that have no address yet. Maps each
+   * sibling's pod UID to the deadline for getting an address (see SIBLING_EXPECTED_MS).
    */
   let expected: ReadonlyMap<string | undefined, number> = new Map();
   /** Callbacks of pending look-ups, run after each change. */

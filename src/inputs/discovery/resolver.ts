@@ -1,7 +1,7 @@
 /**
- * Looks up a fence's sources at a fixed interval, and immediately when an unknown peer appears. If a look-up fails, the
- * source keeps its last successful answer. An address that disappears from the answers stays allowed for the grace
- * period. An empty answer allows no address, never all addresses.
+ * Looks up a fence's sources (DNS names and pod selections) at a fixed interval, and immediately when an unknown peer
+ * appears. If a look-up fails, the source keeps its last successful answer. An address that disappears from the answers
+ * stays allowed for a grace period. An empty answer allows no addresses; it never means "allow all".
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -13,7 +13,8 @@ import { type Source, sourceText } from '../../core/policy/source.ts';
 export const ROUND_GAP_MS = 1_000;
 
 /**
- * The timeout of one look-up. DNS look-ups have a shorter timeout of their own, so this only catches one that hangs.
+ * The timeout of one look-up. DNS look-ups have a shorter timeout of their own, so this timeout only catches a look-up
+ * that hangs.
  */
 export const LOOKUP_TIMEOUT_MS = 10_000;
 
@@ -23,7 +24,10 @@ export const LOOKUP_TIMEOUT_MS = 10_000;
  */
 export const ADDRESSES_MAX = 10_000;
 
-/** The maximum number of removed sources whose addresses are still allowed. Beyond it, the oldest are dropped. */
+/**
+ * After a source is removed from the configuration, its addresses stay allowed for a while. This is the maximum number
+ * of such sources. Beyond it, the oldest are dropped.
+ */
 export const GONE_MAX = 64;
 
 /** The maximum number of addresses in the grace period, per source. Beyond it, the oldest are dropped. */
@@ -32,8 +36,8 @@ export const LEFT_MAX = 10_000;
 /** The result of one look-up. */
 export interface SourceAnswer {
   /**
-   * IP addresses in any order and notation. If part of the look-up failed, this includes that part's previous
-   * addresses.
+   * IP addresses in any order and notation. If part of the look-up failed, the list includes the addresses that the
+   * failed part returned previously.
    */
   readonly addresses: readonly string[];
   /** A one-line description of a problem that did not prevent an answer. */
@@ -41,17 +45,23 @@ export interface SourceAnswer {
   /** Whether the name does not exist. */
   readonly isAbsent?: boolean;
   /**
-   * Whether the answer is authoritative: it passed through no cache, and no server can have lost an address. If so, a
-   * missing address gets no grace period.
+   * Whether the answer is authoritative: it passed through no cache, and no server can have lost an address. An address
+   * that is missing from an authoritative answer gets no grace period.
    */
   readonly isExact?: boolean;
   /** When the answer was last known to be up to date. If unset, the answer is current. */
   readonly asOfMs?: number;
-  /** The addresses of each host that has several. A member appears at only one of them. */
+  /**
+   * A host can have several addresses, and its member appears at only one of them. This holds one list of addresses for
+   * each such host.
+   */
   readonly hosts?: readonly (readonly string[])[];
-  /** The subset of `addresses` that need not have a member. They are allowed, but never reported as missing members. */
+  /**
+   * The subset of `addresses` at which a member does not have to run. These addresses are allowed, but are never
+   * reported as missing members.
+   */
   readonly optional?: readonly string[];
-  /** The Services that route to these addresses. The array stays the same until they change. */
+  /** The Services that route to these addresses. The array object stays the same until the Services change. */
   readonly services?: readonly RingService[];
 }
 
@@ -139,19 +149,19 @@ export class SourceResolver {
     return this.#listedByDns;
   }
 
-  /** Returns the addresses of each host that has several, from all sources. */
+  /** Returns one list of addresses for each host that has more than one address, from all sources. */
   hosts(): readonly (readonly string[])[] {
     return this.#states.flatMap(({ hosts }) => hosts);
   }
 
-  /** Returns the addresses that are allowed but need not have a member, from all sources. */
+  /** Returns the addresses that are allowed although a member does not have to run at them, from all sources. */
   optional(): ReadonlySet<string> {
     return new Set(this.#states.flatMap(({ optional }) => optional));
   }
 
   /**
-   * Returns the Services that route to the listed pods. Only one source can have any. The array stays the same until
-   * they change.
+   * Returns the Services that route to the listed pods. At most one source provides Services. Returns the same array
+   * object until the Services change.
    */
   services(): readonly RingService[] | undefined {
     return this.#states.find(({ services }) => services !== undefined)?.services;
@@ -249,7 +259,8 @@ export class SourceResolver {
     this.#isUnderWay = true;
     this.#hasNewSources = false;
     this.#roundStartedMs = this.#options.clock.now();
-    // All frames wait for a source's first answer, so that look-up must not wait for pods without an address.
+    // Until a source has answered for the first time, all frames wait for it. The first look-up must therefore not wait
+    // for pods that have no address yet.
     const lookUps = this.#states.map((state) =>
       this.#lookUp(state, state.lastSuccessMs === 0, () => this.#round === round),
     );
@@ -318,7 +329,8 @@ export class SourceResolver {
     }: SourceAnswer,
   ): void {
     const isFirst = state.lastSuccessMs === 0;
-    // A name that has never existed may be a typo. Do not count this as an answer, so that it cuts off no member.
+    // A DNS name that has never existed may be a typo. Do not count this result as an answer, because an empty answer
+    // could cut members off.
     if (isAbsent && isFirst) {
       this.#setProblem(state, problem);
       return;
@@ -350,8 +362,8 @@ export class SourceResolver {
     const { clock } = this.#options;
     const nowMs = clock.now();
     let nextMs = Number.POSITIVE_INFINITY;
-    // A removed source keeps its addresses until all sources have answered, because one of them may list those
-    // addresses. The same applies to a re-added source that has not answered yet.
+    // Do not expire the addresses of a removed source until all current sources have answered, because a current source
+    // may list the same addresses. The same applies to a source that was added again and has not answered yet.
     for (const state of [...this.#states, ...this.#gone].filter((at) => this.answered() || at.lastSuccessMs > 0)) {
       nextMs = Math.min(nextMs, state.expire(nowMs - this.#graceMs) + this.#graceMs);
     }
@@ -405,9 +417,9 @@ class SourceState {
   readonly key: string;
   /** The addresses in the last successful answer. */
   listed: ReadonlySet<string> = new Set();
-  /** The addresses of each host that has several, from the last successful answer. */
+  /** One list of addresses for each host that has more than one address, from the last successful answer. */
   hosts: readonly (readonly string[])[] = [];
-  /** The addresses that need not have a member, from the last successful answer. */
+  /** The addresses at which a member does not have to run, from the last successful answer. */
   optional: readonly string[] = [];
   /** The Services in the last successful answer. */
   services: readonly RingService[] | undefined;
@@ -436,7 +448,8 @@ class SourceState {
   }
 
   /**
-   * Records the problem, and returns whether to log it: a problem started or ended, or the answer just became empty.
+   * Records the source's problem, and returns whether the caller should log it. That is the case if a problem has
+   * started or ended, or if the answer has just become empty.
    */
   setProblem(why: string | undefined): boolean {
     const isChanged =

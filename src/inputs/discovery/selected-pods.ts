@@ -27,8 +27,8 @@ export function watchSelectedPods(
   const cluster = selectionText(selection);
   const about = sourceText({ kind: 'pods', name: cluster });
   const lists = createPodLists(clock);
-  // This callback is empty because `takePods` calls `onChange` even if the addresses are unchanged, to mark the answer
-  // as fresh.
+  // This callback is empty because `takePods` calls `onChange` itself. It does so even if the addresses are unchanged,
+  // to mark the answer as fresh.
   const pods = lists.of(cluster).watch(() => {});
   const report = (code: string, text: string) => onFault({ code, about, message: `admit.pods (${cluster}): ${text}` });
   let watch: PodWatch | undefined;
@@ -61,7 +61,8 @@ export function watchSelectedPods(
   return {
     async lookup(...question) {
       const answer = await pods.lookup(...question);
-      // Treat no match like NXDOMAIN, so that a mistyped selector does not replace the previous allowlist.
+      // If the selector matches no pod, treat that like NXDOMAIN, so that a mistyped selector does not replace the
+      // previous allowlist.
       return answer.addresses.length > 0 ? answer : { ...answer, isAbsent: true, problem: answer.problem ?? NO_POD };
     },
     stop: () => watch?.stop(),

@@ -69,7 +69,7 @@ export function statusError(
   });
 }
 
-/** What a status means here, and what to do. */
+/** For each HTTP status, what it means for a request to the API server, and what the user should do. */
 const MEANINGS: Readonly<Record<number, string>> = {
   401: 'the token or certificate was rejected',
   403: 'a Role or ClusterRole must allow get, list and watch on this resource',

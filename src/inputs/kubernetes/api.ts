@@ -72,8 +72,8 @@ export interface KubernetesApi {
    */
   get(path: string, query: Query, take: (object: unknown) => void, signal?: AbortSignal): Promise<unknown>;
   /**
-   * Resolves once the response starts. The events end after WATCH_SECONDS, or earlier if the connection breaks. The
-   * next watch then delivers any missed events.
+   * Starts a watch, and resolves once the response starts. The stream of events ends after WATCH_SECONDS, or earlier if
+   * the connection breaks. The next watch delivers any events that were missed.
    */
   watch(path: string, query: Query, signal?: AbortSignal): Promise<AsyncIterable<WatchEvent>>;
 }
@@ -85,8 +85,8 @@ export interface WritableApi extends KubernetesApi {
 
 export interface PageReader {
   /**
-   * Resolves with the text at `path`, which may have a query and need not be JSON. Rejects with an ApiError, also if it
-   * exceeds a limit.
+   * Resolves with the response text for `path`. The path may include a query, and the response does not have to be
+   * JSON. Rejects with an ApiError if the request fails or exceeds one of `limits`.
    */
   page(path: string, limits: PageLimits, signal?: AbortSignal): Promise<string>;
 }
@@ -108,7 +108,7 @@ export function createApi(settings: ApiSettings, clock: Clock): WritableApi & Pa
   /** Sends a request and resolves with the response. Rejects unless the status indicates success. */
   const open = async (url: string, query: Query, signal: AbortSignal, write?: Write): Promise<IncomingMessage> => {
     const credentials = await readCredentials(settings);
-    // Loaded here, because most processes never use the API.
+    // Import the HTTP module only now, because most Ringfence processes never use the Kubernetes API.
     const http = server.startsWith('http:') ? await import('node:http') : await import('node:https');
     agent ??= new http.Agent({ keepAlive: true, timeout: UNUSED_MAX_MS });
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
@@ -228,7 +228,8 @@ async function readCredentials({ tokenFile, caFile, certFile, keyFile }: ApiSett
       'user-agent': `ringfence/${VERSION}`,
       ...(token === undefined ? {} : { authorization: `Bearer ${token.trim()}` }),
     },
-    // Wrapped in an array, so that an empty file trusts no CA instead of falling back to the Node.js defaults.
+    // Wrap the CA in an array. An empty CA file then means that no CA is trusted, rather than the default CAs of
+    // Node.js.
     ...(ca === undefined ? {} : { ca: [ca] }),
     ...(cert === undefined || key === undefined ? {} : { cert, key }),
   };

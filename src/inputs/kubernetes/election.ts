@@ -1,9 +1,10 @@
 /**
- * Leader election through a Lease. The holder renews the Lease, and the other processes take it over once they have
- * seen no change for its duration. Clocks are never compared. Two processes may still both act as the leader for a
- * moment, so the leader's writes must specify the resource version that they replace.
+ * Leader election through a Kubernetes Lease. The holder renews the Lease. Another process takes the Lease over once it
+ * has seen no change to the Lease for LEASE_MS. Processes never compare their clocks. Two processes may still both act
+ * as the leader for a moment, so each write by the leader must specify the resource version that it replaces.
  *
- * The chart includes the Lease, but Argo CD never applies Leases. If the Lease stays missing, a process creates it.
+ * The Helm chart includes the Lease, but Argo CD never applies Leases. If the Lease stays missing, one of the processes
+ * creates it.
  */
 import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
 import type { WritableApi } from './api.ts';
@@ -13,7 +14,10 @@ import { createWatch, type Watch } from './watch.ts';
 
 export const LEASE_MS = 15_000;
 const RENEW_MS = 5_000;
-/** The holder steps down if it could not renew for this long, which is before another process can take over. */
+/**
+ * The holder steps down if it has not been able to renew the Lease for this long. This is shorter than LEASE_MS, so the
+ * holder steps down before another process can take over.
+ */
 const RENEWED_WITHIN_MS = 10_000;
 /**
  * How often the Lease is checked. Each process starts at a random offset, so that few compete for a free Lease at once.
@@ -42,7 +46,10 @@ export interface ElectionOptions {
   readonly identity: string;
   /** Whether this process has enough information to act as the leader. */
   mayLead(): boolean;
-  /** Returns what prevents this process from doing the leader's work. It is published in an annotation on the Lease. */
+  /**
+   * Returns the reason why this process cannot do the leader's work, if there is one. The election publishes the reason
+   * in an annotation on the Lease.
+   */
   problem(): string | undefined;
 }
 
@@ -53,7 +60,7 @@ export class Election {
   #lease: Lease | undefined;
   /** When the Lease was last seen to change. Initially, when the election started. */
   #changedMs = 0;
-  /** When the last successful write of this process began. */
+  /** When this process began its last successful write to the Lease. */
   #renewedMs = Number.NEGATIVE_INFINITY;
   #notBeforeMs = 0;
   #refusal: string | undefined;
@@ -81,8 +88,8 @@ export class Election {
   }
 
   /**
-   * Returns the leader, or why there is none. A handover within twice the Lease's duration does not count as having no
-   * leader.
+   * Returns the leader, or the reason why there is none. During a handover, the Lease may go unchanged for a while.
+   * That counts as having no leader only after twice the Lease's duration.
    */
   leader(): { readonly holder: string } | { readonly why: string } {
     const { clock, namespace, name } = this.#options;
@@ -122,8 +129,8 @@ export class Election {
     const lease = this.#lease;
     const nowMs = clock.now();
     if (!this.#watch.synced() || this.#writing !== undefined || nowMs < this.#notBeforeMs || !mayLead()) return;
-    // Treat a missing Lease like an unresponsive holder, and wait LEASE_MS before creating it. Helm creates the Lease
-    // after the pods, and may fail if it already exists.
+    // If the Lease is missing, wait LEASE_MS before creating it, as for an unresponsive holder. Helm creates the Lease
+    // after the pods, and Helm may fail if the Lease already exists.
     const isFree = this.#watch.problem() === undefined && (lease?.holder === '' || nowMs - this.#changedMs > LEASE_MS);
     if (!(lease?.holder === identity ? nowMs - this.#renewedMs >= RENEW_MS : isFree)) return;
     this.#writing = this.#write(identity, timeoutSignal(clock, RENEW_MS)).finally(() => {
@@ -152,15 +159,15 @@ export class Election {
     } catch (error) {
       const isForbidden = error instanceof ApiError && error.status === 403;
       this.#refusal = isForbidden ? error.message : undefined;
-      // After a lost race, the watch reports the winner. The random delay keeps all candidates from retrying at once
-      // while the API server is down.
+      // If another process won the race for the Lease, the watch will report the winner. The random delay keeps the
+      // processes from all retrying at once while the API server is down.
       this.#notBeforeMs = clock.now() + (isForbidden ? FORBIDDEN_PAUSE_MS : Math.random() * 2 * POLL_INTERVAL_MS);
     }
   }
 
   /**
-   * Creates the Lease with the same owner as this pod, the DaemonSet. It then survives upgrades, and is deleted on
-   * uninstall.
+   * Creates the Lease, and makes this pod's DaemonSet its owner. The Lease therefore survives upgrades, and is deleted
+   * on uninstall.
    */
   async #create(spec: object, signal: AbortSignal): Promise<unknown> {
     const { api, namespace, name, identity } = this.#options;

@@ -1,7 +1,7 @@
 /**
- * Watches EndpointSlices to find the pods behind Services that have a gossip port. This is how a gateway learns about
- * rings that it does not fence. It loads the API server as much as kube-proxy does, whereas watching all pods from
- * every node would cost many times more.
+ * Watches EndpointSlices to find the pods behind each Service that has a gossip port. This is how a gateway learns
+ * about rings that it does not fence. The watch puts as much load on the API server as kube-proxy does. Watching all
+ * pods from every node would cost many times more.
  */
 import { type ContainerPort, fieldsOf, listOf, type Pod, readAddress, textOf, textsOf } from './pod.ts';
 import { type Collection, createWatch, type Watch, type WatchOptions } from './watch.ts';
@@ -44,8 +44,9 @@ export function createEndpointWatch({
 }
 
 /**
- * Returns undefined if the object is not an EndpointSlice of a Service. A slice without a gossip port is returned with
- * no pods, so that it replaces any earlier version that had such a port.
+ * Parses an EndpointSlice. Returns undefined if the object is not an EndpointSlice of a Service. A slice without a
+ * gossip port is still returned, but with no pods. An earlier version of that slice may have had a gossip port, and
+ * must be replaced.
  */
 export function readEndpointSlice(object: unknown, isGossipPort: IsGossipPort): EndpointSlice | undefined {
   const { metadata, ports, endpoints } = fieldsOf(object);

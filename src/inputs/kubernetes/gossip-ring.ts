@@ -21,12 +21,15 @@ export interface RingObject {
 }
 
 const OBJECT_NAME = /^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*$/;
-/** Kubernetes allows 253 characters, but an Event's name is its object's name plus a suffix. */
+/**
+ * The length limit for a GossipRing's name. Kubernetes allows 253 characters, but the name of an Event about the
+ * GossipRing needs room for a suffix.
+ */
 const NAME_MAX_CHARS = 200;
 
 /**
- * Returns the name of a ring's GossipRing. This is the ring's name if that is a valid object name, and otherwise a
- * sanitised name with a hash suffix.
+ * Returns the name of a ring's GossipRing. If the ring's name is a valid Kubernetes object name, it is used unchanged.
+ * Otherwise it is sanitised and gets a hash suffix.
  */
 export function objectNameOf(ring: string): string {
   if (ring.length <= NAME_MAX_CHARS && OBJECT_NAME.test(ring)) return ring;
@@ -75,15 +78,18 @@ export function readRingObject(object: unknown): RingObject | undefined {
   };
 }
 
-/** Returns how many times the ring had moved to another GossipRing when this one's status was written. */
+/**
+ * A ring can move from one GossipRing to another, which is called a handover. Returns the number of handovers that this
+ * GossipRing's status records.
+ */
 export function handoversOf({ status }: RingObject): number {
   return Number(status['handovers'] ?? 0);
 }
 
 /**
- * Sorts GossipRings with the same name so that the authoritative one comes first: the one with the most handovers, then
- * the oldest. Having a status is not enough, because a superseded GossipRing keeps its status if its namespace rejects
- * writes.
+ * Sorts GossipRings with the same name so that the authoritative one comes first. That is the one with the most
+ * handovers or, in a tie, the oldest. The presence of a status does not identify it: a superseded GossipRing keeps its
+ * status if writes to its namespace are rejected.
  */
 export function rulingFirst(a: RingObject, b: RingObject): number {
   return handoversOf(b) - handoversOf(a) || (`${a.created} ${a.namespace}` < `${b.created} ${b.namespace}` ? -1 : 1);

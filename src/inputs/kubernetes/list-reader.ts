@@ -1,9 +1,10 @@
 /**
- * Parses a list response one object at a time, as it arrives. Only a small part of each pod is kept. Parsing a list of
- * thousands at once would hold it in memory as both text and objects, and Node.js does not release that memory.
+ * Parses a list response one object at a time, as the response arrives. Ringfence keeps only a small part of each pod.
+ * Parsing thousands of pods at once would hold the whole list in memory, as both text and objects, and Node.js does not
+ * release that memory afterwards.
  */
 
-/** The nesting depth of a list's objects, which are in its `items`. */
+/** The JSON nesting depth of the objects in a list's `items` array. */
 const OBJECT_DEPTH = 3;
 
 const QUOTE = 0x22;
@@ -17,7 +18,8 @@ export interface ListReader {
   /** Returns the number of buffered bytes. Throws a SyntaxError if an object is not valid JSON. */
   push(chunk: Buffer): number;
   /**
-   * Returns the rest of the list, with a 0 in place of each object. Throws a SyntaxError when that is not valid JSON.
+   * Returns the list itself, with each object in `items` replaced by 0. Throws a SyntaxError if the list is not valid
+   * JSON.
    */
   end(): unknown;
 }

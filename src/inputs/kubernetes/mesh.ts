@@ -12,8 +12,8 @@ export type MeshSettings = Texts;
 interface Mesh {
   readonly name: string;
   /**
-   * Whether the pod is in this mesh. `all` holds the namespace's settings, overridden by the pod's. A mesh's injector
-   * also leaves an annotation on each pod that it has modified.
+   * Whether the pod is in this service mesh. `all` holds the namespace's mesh settings, overridden by the pod's. These
+   * include the annotation that the mesh's injector leaves on each pod that it modifies.
    */
   has(all: MeshSettings): boolean;
   /** The annotations that exclude inbound and outbound ports from the mesh. */
@@ -79,8 +79,8 @@ export function meshOf(settings: MeshSettings = {}): Mesh | undefined {
 }
 
 /**
- * Describes the conflict and its fix, as text to append to the pod's name. Returns undefined if no mesh is expected to
- * intercept any of `ports`.
+ * If a service mesh is expected to intercept any of `ports`, describes that conflict and its fix. The text is phrased
+ * to follow the pod's name. Otherwise returns undefined.
  */
 export function whyMeshTakes(
   ports: readonly number[],

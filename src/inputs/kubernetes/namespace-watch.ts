@@ -1,4 +1,4 @@
-/** Watches the namespaces of a cluster, whose labels and annotations configure the gateway and the webhook. */
+/** Watches the Kubernetes namespaces. Their labels and annotations configure the gateway and the webhook. */
 import type { KubernetesApi } from './api.ts';
 import { type MeshSettings, readMeshSettings } from './mesh.ts';
 import { fieldsOf, readAnnotations, textsOf } from './pod.ts';

@@ -1,4 +1,7 @@
-/** The pods that a sidecar allows (`admit.pods`). The API server and the namespace default to those of its own pod. */
+/**
+ * The pods that a sidecar allows (`admit.pods`). By default, the sidecar uses the API server and the namespace of the
+ * pod in which it runs.
+ */
 import { readFileSync } from 'node:fs';
 import type { Clock } from '../../base/process/clock.ts';
 import { ACCOUNT_FOLDER, type ApiSettings, createApi, type KubernetesApi, settingsInPod } from './api.ts';

@@ -66,8 +66,8 @@ function podPaths(namespaces: readonly string[]): readonly string[] {
 }
 
 /**
- * Returns one collection per selector and namespace, because label selectors have no "or", and RBAC may allow only the
- * listed namespaces.
+ * Returns one collection (a set of objects to list and watch) for each combination of selector and namespace. Label
+ * selectors cannot be combined with "or", and RBAC may grant access only to the listed namespaces.
  */
 function podCollections(selector: readonly string[], namespaces: readonly string[]): readonly Collection<Pod>[] {
   return [...new Set(selector)].flatMap((labelSelector) =>

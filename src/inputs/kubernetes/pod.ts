@@ -9,7 +9,10 @@ export interface Pod {
   readonly name: string;
   /** Undefined until the pod is scheduled. */
   readonly node: string | undefined;
-  /** Set while the scheduler cannot schedule a DaemonSet pod on its `node`. `why` is the scheduler's message. */
+  /**
+   * Set while this is a DaemonSet pod that the scheduler cannot place. `node` is the pod's intended node, and `why` is
+   * the scheduler's message.
+   */
   readonly unschedulable?: { readonly node: string; readonly why: string };
   readonly labels: Readonly<Record<string, string>>;
   /** Only the annotations that begin with ANNOTATION_PREFIX, without the prefix. */
@@ -115,13 +118,14 @@ function isPrivileged(container: unknown): boolean {
 }
 
 /**
- * Limits on the annotations that a watch keeps per pod. About 30 annotations are defined, and a gateway needs no value
- * longer than a ring's name.
+ * Limits on the annotations that a watch keeps per pod. Ringfence defines about 30 annotations, and the longest value
+ * that a gateway needs is a ring's name.
  */
 export const ANNOTATIONS_MAX = { count: 64, bytes: 2_048 } as const;
 
 /**
- * Like `readPod`, but truncates annotations, for pods that stay in memory. Kubernetes allows 256 KiB of them per pod.
+ * Like `readPod`, but truncates the annotations. Use it for pods that stay in memory, because Kubernetes allows 256 KiB
+ * of annotations per pod.
  */
 export function readKeptPod(object: unknown): Pod | undefined {
   const pod = readPod(object);

@@ -1,8 +1,11 @@
-/** Applies a label selector as the API server does, for a pod that the server has not stored yet. */
+/**
+ * Matches a label selector in the same way as the API server. This is needed for a pod that the API server has not
+ * stored yet.
+ */
 
 const REQUIREMENT = /^(!?)([^\s=!]+)\s*(==|=|!=|in|notin)?\s*\(?([^()]*)\)?$/;
 
-/** `selector` must be valid, as config/pods-schema.ts checks it. */
+/** `selector` must already have passed the validation in config/pods-schema.ts. */
 export function matchesSelector(selector: string, labels: Readonly<Record<string, string>>): boolean {
   // Commas in parentheses separate values, not requirements.
   return selector.split(/,(?![^(]*\))/).every((requirement) => {

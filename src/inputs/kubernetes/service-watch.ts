@@ -36,8 +36,9 @@ export function createServiceWatch({ namespaces, ...options }: ServiceWatchOptio
 }
 
 /**
- * Parses an object from `/api/v1/services`, or returns undefined if it is not a Service. A Service without a ClusterIP
- * or a selector is returned with no addresses or ports, so that the watch notices when an update removes them.
+ * Parses an object from `/api/v1/services`, or returns undefined if it is not a Service. A Service that lacks a
+ * ClusterIP or a selector is still returned, but with no addresses and no ports. That way, the watch notices when an
+ * update removes a Service's ClusterIP or selector.
  */
 export function readService(object: unknown): Service | undefined {
   const { metadata, spec } = fieldsOf(object);

@@ -181,8 +181,8 @@ function createSingleWatch<T extends { readonly uid: string }>(
       const { resourceVersion } = fieldsOf(fieldsOf(object)['metadata']);
       if (typeof resourceVersion === 'string') version = resourceVersion;
     }
-    // A server that was restored from a backup has an older resource version, and sends nothing until it reaches ours.
-    // List again to recover.
+    // An API server that was restored from a backup has an older resource version than this client. The server sends
+    // nothing until it catches up with the client's version. List the objects again to recover.
     if (clock.now() - lastAnswerMs > SILENCE_MAX_MS) version = undefined;
   };
 
@@ -207,8 +207,8 @@ function createSingleWatch<T extends { readonly uid: string }>(
     if (signal.aborted) return;
     const lastedMs = clock.now() - startMs;
     if (lastedMs >= SETTLED_MS) backoff.reset();
-    // Reconnect at once only after a watch that ran its full time. Otherwise back off with jitter, because after a
-    // restart of the server all clients come back at the same moment.
+    // Reconnect immediately only if the watch ran for its full time. Otherwise back off with jitter, because all
+    // clients reconnect at the same moment after the API server restarts.
     const backoffMs = backoff.next();
     const pauseMs = lastedMs >= WATCH_SECONDS * 1_000 ? 0 : backoffMs;
     cancel = clock.after(waitMs + Math.random() * pauseMs, () => void round());

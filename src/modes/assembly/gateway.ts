@@ -58,7 +58,9 @@ export interface AssemblyOptions {
 }
 
 export interface RunningGateway {
-  /** Releases the Lease and closes all fences. The nftables rules stay in place for the next gateway. */
+  /**
+   * Releases the leader-election Lease and closes all fences. The nftables rules stay in place for the next gateway.
+   */
   stop(): Promise<void>;
 }
 
@@ -236,7 +238,7 @@ export class GatewayAssembly {
     };
   }
 
-  /** Returns the dependencies that the guards of all pods share. */
+  /** Returns the dependencies that all guards share. A guard consists of one pod's fences and nftables rules. */
   #guardEnv(node: GatewayNode, writeToken: GatewayToken, stateFile: StateFile | undefined): GuardEnv {
     const { config, clock } = this.#options;
     const { log, rings } = this;

@@ -92,8 +92,8 @@ export const ANNOTATIONS = {
 type AnnotationName = keyof typeof ANNOTATIONS;
 
 /**
- * The annotations that describe the pod's app. If one of them is invalid the pod is skipped, because guessing its value
- * could cut the pod off. All other annotations have a safe default.
+ * The essential annotations, which describe the pod's app. If one of them is invalid, the gateway skips the pod,
+ * because guessing the value could cut the pod off. All other annotations have a safe default.
  */
 const ESSENTIAL_ANNOTATIONS: ReadonlySet<string> = new Set<AnnotationName>([
   ...(['fence', 'cluster', 'port'] as const),
@@ -110,8 +110,8 @@ export interface PodAnnotations {
 }
 
 /**
- * Parses and merges annotations whose keys have no prefix, as in `Pod.annotations`. A pod's annotation overrides the
- * namespace's, even if the namespace's is invalid.
+ * Parses and merges the annotations of a pod and its namespace. The keys must not include Ringfence's prefix, as in
+ * `Pod.annotations`. A pod's annotation overrides the namespace's annotation, even an invalid one.
  */
 export function parseAnnotations(
   podAnnotations: Readonly<Record<string, string>>,

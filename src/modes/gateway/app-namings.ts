@@ -1,7 +1,8 @@
 /**
- * Records how each app's ring was named, and whether the ring is above `observe`. Above `observe`, renaming a ring or
- * removing some of its fences cuts members off, so selection.ts prefers this record to what the pods alone imply. The
- * GossipRings share the record between nodes, and the pod file keeps it across restarts. No I/O.
+ * Keeps a record for each app: how its ring was named, and whether the ring is above `observe`. Above `observe`,
+ * renaming a ring or removing some of its fences cuts members off. So selection.ts follows the record, even if the pods
+ * alone would imply something else. Gateways share the records through the GossipRings. The pod file (the gateway's
+ * cache on disk) keeps them across restarts. No I/O.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { groupBy } from '../../base/process/group-by.ts';
@@ -32,8 +33,9 @@ export interface AppRecord {
   /** Whether the app's ring is above `observe`. */
   readonly isAdvanced: boolean;
   /**
-   * The origin (how a pod was discovered) for the app's siblings, which are its pods without the members' Kubernetes
-   * label. It is used while none of the members is listed, and is not stored in the GossipRings.
+   * The origin (how a pod was discovered) to use for the app's siblings. A sibling is a pod of the app that lacks the
+   * member label. The gateway uses this origin while the API server lists none of the app's members. The GossipRings do
+   * not store it.
    */
   readonly ofSiblings?: PodOrigin | undefined;
 }
@@ -44,7 +46,7 @@ interface AppMember {
   readonly rings: PodPlan['rings'];
 }
 
-/** The naming that a GossipRing's status shows instead of `release` for an app with `isBySelector`. */
+/** If an app has `isBySelector`, a GossipRing's status shows this value as the app's naming, instead of `release`. */
 export const BY_SELECTOR = 'selector';
 
 /** Groups members by their app's ID (`appIdOf`). */
@@ -88,14 +90,14 @@ export class AppNamings {
     this.#onChange = onChange;
   }
 
-  /** Restores the records that the node's previous gateway got from `list`. */
+  /** Restores the records that the previous gateway on this node saved. `apps` is that gateway's result of `list`. */
   restore(apps: readonly AppRecord[]): void {
     this.#local = new Map(apps.map((app) => [app.id, app]));
   }
 
   /**
-   * Sets the records from the GossipRings. An app can appear in several of them. When the leader moves an app out of
-   * its release's ring, the new naming appears in the old GossipRing first.
+   * Sets the records that come from the GossipRings. An app can appear in several GossipRings: when the leader moves an
+   * app out of its release's ring, the new naming appears in the old ring's GossipRing first.
    */
   setFromGossipRings(apps: readonly AppRecord[]): void {
     const rank = (app: AppRecord) =>
@@ -125,8 +127,8 @@ export class AppNamings {
   }
 
   /**
-   * Rebuilds this gateway's own records from the current members. `advanced` tells whether each ring is above
-   * `observe`. It omits rings without a local fence whose stage is known.
+   * Rebuilds this gateway's own records from the current members. `advanced` says whether each ring is above `observe`.
+   * A ring appears in `advanced` only if one of its fences on this node already knows its stage.
    */
   update(
     apps: ReadonlyMap<string, readonly AppMember[]>,
@@ -139,8 +141,8 @@ export class AppNamings {
       const [local, shared] = [this.#local.get(id), this.#fromGossipRings.get(id)].map((one) =>
         one?.naming === naming ? one : undefined,
       );
-      // The apps of a new release appear one after another, and each gateway may see a different app first. So an app
-      // is recorded only once one of its pods has an address.
+      // The apps of a new Helm release appear one after another, and each gateway may see a different app first. So
+      // record an app only after one of its pods has an address.
       if (local === undefined && members.every(({ pod }) => pod.addresses.length === 0)) continue;
       const here = rings.flatMap((ring) => advanced.get(ring) ?? []);
       const isAdvanced = here.length > 0 ? here.includes(true) : ((shared ?? local)?.isAdvanced ?? false);

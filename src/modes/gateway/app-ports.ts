@@ -1,5 +1,5 @@
 /**
- * Checks whether the app in a local pod really gossips on its gossip ports, and drops the planned fences that it does
+ * Checks whether the app in a local pod really gossips on its gossip ports. Drops the planned fences that the pod does
  * not need.
  */
 
@@ -12,7 +12,10 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { knownAppOf } from './known-apps.ts';
 import type { PodFacts, PodPlan } from './plan.ts';
 
-/** Apps open their ports at startup, so a new pod's ports are checked more often for this long. */
+/**
+ * A pod counts as new for this long. Apps open their ports at startup, so the gateway checks a new pod's ports more
+ * often.
+ */
 const NEW_POD_PERIOD_MS = 120_000;
 /** The interval between checks once the pod is no longer new. Each check takes about 4 ms of kernel time. */
 export const CHECK_INTERVAL_MS = 5_000;
@@ -39,8 +42,9 @@ export class AppPorts {
   #runningSinceMs: number | undefined;
   #notReadyAtMs = Number.NEGATIVE_INFINITY;
   /**
-   * Whether the pod is a sibling (a possible member from the same release) that is not ready, or became ready only
-   * recently. Recently ready pods count because a pod without a readiness probe is ready before its app listens.
+   * Whether the pod is a sibling (a pod of the same release without the member label) that is still starting. A sibling
+   * is starting while it is not ready, and for a short time after it becomes ready. The extra time is needed because a
+   * pod without a readiness probe is ready before its app listens.
    */
   #isStarting = false;
   #nextCheckMs = 0;
@@ -109,8 +113,8 @@ export class AppPorts {
    * `isAdvanced` is true if the pod's ring is above `observe`.
    */
   dropUnneededFences({ pod, origin, plan }: PlannedPod, isAdvanced = false): PodPlan {
-    // After a reboot, the pod file and the API server still report a pod as ready although its app has not started yet.
-    // Above `observe`, such a pod keeps its fence.
+    // After a node reboots, the pod file (the gateway's cache on disk) and the API server still report a pod as ready,
+    // although its app has not started yet. If the ring is above `observe`, such a pod keeps its fence.
     const mayOpen = pod.ready !== true || isAdvanced;
     const fences = plan.fences.filter((fence) => this.#needsFence(pod, origin, portOf(fence), mayOpen));
     if (fences.length === plan.fences.length) return plan;
@@ -125,19 +129,19 @@ export class AppPorts {
   #needsFence(pod: Pod, origin: PodFacts['origin'], port: number, mayOpen: boolean): boolean {
     if (this.#http2.has(port)) return false;
     const isOpen = this.#isOpen.get(port);
-    // The webhook treats a sibling that matches a row of KNOWN_APPS as a known app, and makes it wait for its fence.
-    // Such a sibling therefore needs a fence while it starts.
+    // A sibling may match a row of KNOWN_APPS. The webhook then treats the sibling as a known app, and makes the pod
+    // wait for its fence. Such a sibling therefore needs a fence while it starts.
     if (origin?.siblingOf !== undefined) return isOpen === true || (this.#isStarting && knownAppOf(pod) !== undefined);
     return origin?.app === undefined || origin.app.hasIdlePods === true || isOpen !== false || mayOpen;
   }
 }
 
 /**
- * Whether the fence has seen only HTTP/2 on the gossip port. Only connections that the app opened count, so that a peer
- * cannot cause the fence to be removed.
+ * Whether the fence has seen only HTTP/2 on the gossip port, in which case the pod does not need the fence. Only
+ * connections that the app opened count, so that a peer cannot cause the removal of the fence.
  *
- * This applies only at `observe`. If the pod is a member after all, removing its fence is harmless at that stage, and
- * the missing fence keeps the ring from advancing too far.
+ * This applies only at `observe`. The pod might be a member after all, but at that stage removing its fence is
+ * harmless. The missing fence then keeps the ring from advancing too far.
  */
 function carriesOnlyHttp2(fence: FenceState): boolean {
   const { machine } = fence.adoption;

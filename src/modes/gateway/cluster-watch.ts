@@ -1,6 +1,6 @@
 /**
- * Provides the member pods of the whole cluster from the API server. If the API server is unreachable at startup, they
- * come from the pod file that the previous gateway wrote.
+ * Provides the member pods of the whole cluster. They normally come from the API server. If the API server is
+ * unreachable at startup, they come from the pod file, a cache that the previous gateway wrote to disk.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -34,7 +34,10 @@ export interface GossipRingView {
    * The accepted spec and the cluster labels of each ring, keyed by GossipRing name. Undefined until they are known.
    */
   ringSettings(): ClusterSnapshot['specs'];
-  /** The names of the GossipRings whose rings have or once had fences. Undefined until they are known. */
+  /**
+   * The names of the GossipRings for rings that have fences now or had them in the past. Undefined until the names are
+   * known.
+   */
   ringNames(): readonly string[] | undefined;
   /** How each app's ring was named, according to the statuses of the GossipRings. */
   appRecords(): readonly AppRecord[];
@@ -106,16 +109,19 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
     ...watchOptions,
     onProblem: createProblemLogger(log, 'watching namespaces'),
   });
-  // The ClusterRole of an earlier release does not allow watching Services, so neither startup nor readiness depends on
-  // this watch.
+  // The ClusterRole of an earlier Ringfence release does not allow watching Services. So neither startup nor readiness
+  // depends on this watch.
   const services = createServiceWatch({ ...watchOptions, onProblem: createServiceProblemLogger(log) });
-  /** Uses the Services from the pod file until the API server has listed them or has denied access. */
+  /**
+   * Returns the Services. They come from the pod file until the API server has either listed the Services or denied
+   * access to them.
+   */
   const knownServices = (): readonly Service[] =>
     isSyncedOrForbidden(services)
       ? services.objects().filter(({ ports }) => ports.length > 0)
       : (podFile?.atStart?.services ?? []);
-  // Startup does not wait for the EndpointSlice watch. Until that watch has synced, a pod of another ring is recognised
-  // only if the gateway selects it.
+  // Startup does not wait for the EndpointSlice watch. Until that watch has synced, the gateway recognises a pod of
+  // another ring only if the pod is among its selected pods.
   const endpoints = createEndpointWatch({
     ...watchOptions,
     isGossipPort: (port) => isGossipPort(port, settings.ports),
@@ -128,8 +134,8 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
       onProblem: createProblemLogger(log, "watching other gateways' pods"),
     });
   /**
-   * Watches the automatically discovered pods although a selector is configured. A ring above `observe` keeps the pods
-   * that were discovered before the selector was set.
+   * A ring above `observe` keeps the pods that were discovered automatically before a selector was configured. This
+   * watch tracks such pods, even though a selector is now set.
    */
   let discoveredPods: PodWatch | undefined;
   const allPods = (): readonly Pod[] | undefined => {
@@ -233,8 +239,8 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
 }
 
 /**
- * Reconstructs the ring namings for a pod file of an earlier Ringfence release, which named every ring after its Helm
- * release.
+ * Reconstructs how each app's ring was named, for a pod file that an earlier Ringfence release wrote. That version
+ * named every ring after the app's Helm release.
  */
 function recordsFromEarlierRelease(pods: readonly Pod[]): readonly AppRecord[] {
   const ids = pods.filter(hasMemberLabel).flatMap((pod) => appIdOf(pod) ?? []);
@@ -254,8 +260,8 @@ function createServiceProblemLogger(log: Pick<Log, 'info' | 'warn'>): (why: stri
 }
 
 /**
- * Whether the API server has listed the objects or has denied access to them. While it is merely unreachable, the list
- * from the pod file is used.
+ * Whether the API server has either listed the objects or denied access to them. While the API server is merely
+ * unreachable, the gateway uses the list from the pod file.
  */
 function isSyncedOrForbidden(watch: Watch<unknown>): boolean {
   return watch.synced() || watch.isForbidden();

@@ -38,10 +38,10 @@ type StageSettings = Pick<FenceConfig, 'stage' | 'goal' | 'ownStage' | 'birthSta
 /**
  * Converts a configured stage into fence settings.
  *
- * Settings reach the nodes at different times, so a stage that is configured for a whole ring is only a target, to
- * which the leader moves the fences. A pod's annotation sets that fence's stage directly. If the chart did not install
- * the gateway there is no leader, so every configured stage applies directly. A ring that was only discovered
- * automatically (discovered-rings.ts) never starts above `observe`.
+ * Settings reach the nodes at different times. A stage that is configured for a whole ring is therefore only a target,
+ * and the leader moves the fences to it. A stage in a pod's annotation applies directly to that pod's fence. If the
+ * Helm chart did not install the gateway, there is no leader, so every configured stage applies directly. A ring that
+ * was only discovered automatically (discovered-rings.ts) never starts above `observe`.
  */
 export function stageSettings(
   { stage, source }: ConfiguredStage,
@@ -59,8 +59,9 @@ interface PlannedPod {
 }
 
 /**
- * Whether a ring has been fenced from its very start. That requires that this gateway saw the ring before any of its
- * pods ran, and that no running pod is skipped or is in a service mesh that may intercept its port.
+ * Whether a ring has been fenced from its very start. Two conditions must hold. First, this gateway saw the ring before
+ * any of the ring's pods ran. Second, every running pod has a fence and is outside any service mesh, because a mesh may
+ * intercept the gossip port.
  */
 export function isFencedFromStart(members: readonly PlannedPod[], wasFencedFromStart: boolean): boolean {
   return members.every(

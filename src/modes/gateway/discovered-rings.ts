@@ -1,7 +1,7 @@
 /**
- * Adjusts the settings of a ring that was discovered only through the table of known apps. No user asked for its
- * fences, which may appear merely because the gateway was upgraded. So the ring starts at `observe` whatever is
- * configured, and advances only when that is known to be safe. No I/O.
+ * Adjusts the settings of a ring that was discovered only through the table of known apps. No user asked to fence such
+ * a ring: its fences may appear merely because the gateway was upgraded. So the ring starts at `observe` regardless of
+ * the configured stage, and advances only when that is known to be safe. No I/O.
  */
 import { fenceFileOf, isPattern } from '../../inputs/config/gateway.ts';
 import type { GatewayFile, RingSettings } from '../../inputs/config/gateway-schema.ts';
@@ -16,8 +16,9 @@ interface SharedSettings {
 }
 
 /**
- * Drops the label modes (whether the app and the network traffic carry a cluster label) that are configured for many
- * rings at once, if they would make `observe` impossible.
+ * The label modes (`wire`, `app.sends` and `app.takes`) say which traffic carries a cluster label. Some combinations
+ * prevent a fence from running at `observe`. In that case, this drops the label modes from the gateway's settings, from
+ * wildcard entries of `gateway.rings`, and from the annotations.
  */
 export function settingsForDiscoveredRing(configured: SharedSettings): SharedSettings {
   const { gateway, entries, annotated } = configured;

@@ -1,7 +1,7 @@
 /**
- * Finds a member's additional gossip ports, such as port 9094 of Cortex's Alertmanager. These ports are reported, and
- * the annotation `extra-ports` turns each into a separate ring. They are not fenced automatically, because the members
- * of such a ring may be outside the cluster. No I/O.
+ * Finds a member's additional gossip ports, such as port 9094 of Cortex's Alertmanager. The gateway reports these
+ * ports. It does not fence them automatically, because the peers on such a port may be outside the Kubernetes cluster.
+ * The annotation `extra-ports` turns each port into a separate ring. No I/O.
  */
 
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -23,8 +23,8 @@ const CONSUL_WAN_PORT_NAME = /^serf-?wan/;
 export interface UncoveredPort {
   readonly port: number;
   /**
-   * Whether the pod's spec lists the port. False for the default port of an Alertmanager component that does not list
-   * it. An unlisted port is reported only if the pod is seen listening on it.
+   * Whether the pod's spec lists the port. This is false when an Alertmanager component does not list its default port.
+   * The gateway reports an unlisted port only after it has seen the pod listening there.
    */
   readonly isListed: boolean;
   /** Whether this is Consul's WAN port, for gossip between datacenters. It is normal to leave that port unfenced. */
@@ -45,9 +45,9 @@ function isFenceable(pod: Pod, port: number, rings: readonly Pick<Membership, 'p
 }
 
 /**
- * Returns the rings that `extra-ports` adds to the pod's `rings`. If the annotation is on the namespace, it applies
+ * Returns the rings that the annotation `extra-ports` adds to the pod's `rings`. An annotation on the namespace applies
  * only to pods that appear to gossip on the port. If a ring's name would be too long for a cluster label, the ring is
- * not created and its port is still reported as unfenced.
+ * not created, and its port is still reported as unfenced.
  */
 export function extraRings(
   pod: Pod,
@@ -76,8 +76,9 @@ function namePrefix(port: number): string {
 }
 
 /**
- * Explains an uncovered port and how to fence it, in sentences without the final full stop. `annotated` is the list of
- * ports that the annotation already has, and `instructionFor` returns the instruction for setting the annotation.
+ * Explains that a port is uncovered and how to fence it. The text has no final full stop. `annotated` holds the ports
+ * that the `extra-ports` annotation already lists. `instructionFor` returns the instruction for setting that
+ * annotation.
  */
 export function uncoveredPortAdvice(
   { port, isWan }: UncoveredPort,
@@ -91,8 +92,8 @@ export function uncoveredPortAdvice(
 }
 
 /**
- * Returns the advice for a pod behind a gateway, escaped. It prefers annotating the namespace, which applies to all
- * pods at once and restarts none.
+ * Returns the escaped advice for a pod that a gateway fences. The advice prefers an annotation on the namespace,
+ * because that applies to all pods at once and restarts none of them.
  */
 export function adviceForGateway(
   { pod, namespaceAnnotations }: { readonly pod: Pod; readonly namespaceAnnotations: Pod['annotations'] },

@@ -26,9 +26,11 @@ export interface FenceStarts {
 /**
  * Returns the configuration and the startup facts of each planned fence.
  *
- * A stage from an annotation is left out of the configuration, and `applyLiveSettings` requests it afterwards. The
- * ring's running fences may have refused that stage, and a new fence that started at it would be cut off. A fence also
- * inherits what the fence that it replaces has learned about the app's cluster label.
+ * The configuration omits any stage that comes from an annotation. The ring's running fences may have refused that
+ * stage, and a new fence that started at it would cut its member off. `applyLiveSettings` requests the stage after
+ * startup instead.
+ *
+ * If a new fence replaces an old one, it inherits what the old fence learned about the app's cluster label.
  */
 export function fenceStarts(planned: readonly FenceConfig[], facts: PodStartFacts): FenceStarts {
   const { previousFences, isStageAnnotated, isRingNew, ...pod } = facts;
@@ -51,9 +53,10 @@ export function fenceStarts(planned: readonly FenceConfig[], facts: PodStartFact
 /**
  * Returns what the replaced fence has learned about the app's cluster label.
  *
- * At `accept`, a fence keeps sending frames with or without a label as its app previously did, for the sake of members
- * without a fence. That state is reset if the ring's label has changed: a ring adopts its apps' label only if it has no
- * unfenced members, and its fences at `observe` need frames in the form that the apps use now.
+ * At `accept`, a fence keeps sending frames in the form that its app used earlier, with or without a label. It does
+ * this for the sake of members without a fence. If the ring's label has changed, this function resets that remembered
+ * form. The reset is safe, because a ring adopts its apps' label only if all members have a fence. It is also
+ * necessary, because the fences at `observe` need frames in the form that the apps use now.
  */
 function inheritedLabel({ app: { learned }, config }: Fence, plan: FenceConfig): LearnedLabel | undefined {
   if (learned === undefined || sameBytes(config.label, plan.label)) return learned;

@@ -35,7 +35,7 @@ import { findRingServices } from './services.ts';
 export interface GatewayOptions extends PodReconcilerOptions {
   /** The current settings. Each reload produces a new object, so the results can be compared by identity. */
   settings(): GatewayFile;
-  /** Whether a leader coordinates stage changes, which is the case if the chart installed the gateway. */
+  /** Whether a leader coordinates stage changes. There is a leader if the Helm chart installed the gateway. */
   readonly isCoordinated?: boolean;
   /** The name of this node. */
   readonly node: string;
@@ -49,25 +49,27 @@ export interface GatewayOptions extends PodReconcilerOptions {
 
 export interface Gateway {
   pods(): readonly LocalPod[];
-  /** The additional gossip ports on which fenced pods of this node listen without a fence. */
+  /** The additional gossip ports that have no fence, although a fenced pod on this node listens on them. */
   unfencedPorts(): readonly UnfencedPort[];
   /** The selected pods of all nodes. */
   members(): readonly PlannedMember[];
   /** Schedules a new planning pass. Call it when any input from the options has changed. */
   refresh(): void;
   start(): void;
-  /** Closes all fences. The nftables rules stay in place, and decide what passes until the next gateway starts. */
+  /**
+   * Closes all fences. The nftables rules stay in place, and decide which traffic passes until the next gateway starts.
+   */
   stop(): Promise<void>;
   /**
-   * Closes all fences, removes their nftables rules, and stops fencing pods permanently. Resolves with a line for each
-   * pod whose rules could not be removed, giving its name and the reason.
+   * Closes all fences, removes their nftables rules, and stops fencing pods permanently. Removing the rules may fail
+   * for some pods. Resolves with one line for each such pod, giving the pod's name and the reason.
    */
   retire(): Promise<readonly string[]>;
 }
 
 /**
- * A selected pod on any node. If the API server temporarily omits its addresses, or a misconfiguration hides its rings,
- * the last known values are kept.
+ * A selected pod on any node. The API server may temporarily omit the pod's addresses, and a misconfiguration may make
+ * its rings unknown. In both cases, this keeps the last known values.
  */
 export interface PlannedMember extends PodFacts {
   readonly plan: PodPlan;
@@ -76,8 +78,8 @@ export interface PlannedMember extends PodFacts {
 
 interface CachedMember extends PlannedMember {
   /**
-   * The pod as the API server reported it, which is a new object after each change. `pod` is a copy with the known
-   * addresses filled in.
+   * The pod exactly as the API server reported it. Each change produces a new object. The field `pod` is a copy with
+   * the known addresses filled in.
    */
   readonly apiPod: Pod;
   /** The GossipRing specs that the plan is based on, serialised for comparison. */
@@ -94,8 +96,9 @@ export function createGateway(options: GatewayOptions): Gateway {
   const byApp = new LiveGroups<CachedMember>(appOfMember);
   const byRing = new LiveGroups<CachedMember>(({ rings = [] }) => rings.map(({ cluster }) => cluster));
   /**
-   * The pods to which a join through a ClusterIP may be forwarded, by namespace. Siblings (possible members from the
-   * same release) are excluded, because they may not listen on the gossip port.
+   * An app may join its ring through a ClusterIP. These are the pods to which such a join may be forwarded, by
+   * namespace. Siblings (pods of the same release without the member label) are excluded, because they might not listen
+   * on the gossip port.
    */
   const joinTargets = new LiveGroups<CachedMember>(({ pod, origin }) => (origin?.siblingOf ? [] : pod.namespace));
   let selected: readonly CachedMember[] = [];
@@ -154,7 +157,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       const members = byRing.all.get(ring);
       if (members === undefined) {
         isFencedFromStartByRing.delete(ring);
-        // This ring is gone, so a ring that was refused by the limit on rings per namespace may fit now.
+        // This ring is gone. Each namespace has a limit on rings, so a ring that was refused earlier may fit now.
         refresh();
       } else isFencedFromStartByRing.set(ring, isFencedFromStart(members, isFencedFromStartByRing.get(ring) === true));
     }
@@ -288,8 +291,8 @@ const SHARED_PLANS_MAX = 2_000;
 const sharedPlans = new BoundedTable<PodPlan>(SHARED_PLANS_MAX);
 
 /**
- * Deduplicates the plan of a pod on another node, whose fences never run here. With the fence names removed, all pods
- * of a workload have the same plan, so only one copy is kept.
+ * Deduplicates the plans of pods on other nodes. Their fences never run here, so the fence names can be removed. All
+ * pods of a workload then have the same plan, and only one copy is kept.
  */
 function sharedPlan(plan: PodPlan): PodPlan {
   const nameless = { ...plan, fixedSettings: '', fences: plan.fences.map((fence) => ({ ...fence, name: '' })) };
@@ -300,7 +303,8 @@ function sharedPlan(plan: PodPlan): PodPlan {
 }
 
 /**
- * Returns a lookup that parses each ring's spec only once. A spec that this release cannot parse is treated as empty.
+ * Returns a lookup function that parses each GossipRing spec only once. If this Ringfence release cannot parse a spec,
+ * the spec counts as empty.
  */
 function createSpecLookup({ specs = {} }: ClusterSnapshot): SpecOf {
   const read = new Map<string, ReturnType<SpecOf>>();

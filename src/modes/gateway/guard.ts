@@ -1,6 +1,6 @@
 /**
- * A guard protects one local pod from outside the pod. It consists of the pod's fences, whose sockets are in the pod's
- * network namespace, and the nftables rules in that namespace.
+ * A guard protects one pod on this node, from outside the pod. It consists of the pod's fences and the nftables rules
+ * in the pod's network namespace. The fences run in the gateway, but their sockets are in that namespace.
  */
 
 import { Backoff } from '../../base/process/backoff.ts';
@@ -24,14 +24,15 @@ import { hasRingReached, isObserving, type RulesWatch, testFenceRules, watchRule
 import { deferStartLog } from './start-log.ts';
 
 /**
- * The owner name in the nftables rules of every gateway. It lets a later gateway replace the rules, and stops a sidecar
- * from doing so.
+ * Every gateway writes this owner name into its nftables rules. The shared name lets a later gateway replace the rules,
+ * and prevents a sidecar from replacing them.
  */
 const OWNER = { fence: 'ringfence-gateway' };
 
 /**
- * The minimum interval between two installations of a pod's rules. It doubles for as long as the kernel fallback (the
- * rules that handle gossip while a fence is down) stays unavailable, for example because kernel modules are missing.
+ * The minimum interval between two installations of a pod's nftables rules. The gateway reinstalls the rules if they
+ * lack the kernel fallback (the rules that handle gossip while a fence is down). The interval doubles while the
+ * fallback stays unavailable, for example because kernel modules are missing.
  */
 const REINSTALL_INTERVAL_MS = 30_000;
 const REINSTALL_INTERVAL_MAX_MS = 3_600_000;
@@ -43,30 +44,33 @@ export interface GuardEnv extends Omit<FenceEnv, 'network'> {
   /** Handles requests that other gateways send to the pod's address. */
   readonly report?: ProcessState['report'];
   /**
-   * Called as soon as a fence is running. Rules left by the previous gateway may already be redirecting gossip to it,
-   * and its stored stage may be out of date.
+   * Called as soon as a fence is running. The previous gateway's nftables rules may already be redirecting gossip to
+   * the fence, and the fence's stored stage may be out of date.
    */
   onStarted?(fence: Fence): void;
   readonly log: Log;
   /**
-   * Set if the pod's rules were removed because they blocked its gossip. At `observe`, they are tested before they are
-   * installed again.
+   * Set if the gateway removed the pod's nftables rules because they blocked gossip. At `observe`, the guard then tests
+   * the rules before it installs them again.
    */
   readonly needsRuleTest?: boolean;
   /**
-   * Set if the kernel rejected the pod's rules on the last attempt. The fences' startup is then logged only if the
-   * kernel accepts the rules this time.
+   * Set if the kernel rejected the pod's nftables rules on the last attempt. In that case, the guard logs the startup
+   * of the fences only if the kernel accepts the rules this time.
    */
   readonly wasRefusedByKernel?: boolean;
-  /** The address families in which to test the rules until the fences have seen gossip. Defaults to both. */
+  /**
+   * The address families in which to test the nftables rules while the fences have not seen any gossip yet. Defaults to
+   * both IPv4 and IPv6.
+   */
   readonly families?: readonly Family[];
 }
 
 export interface Guard {
   readonly fences: readonly Fence[];
   /**
-   * The pod's gossip ports, if another program intercepts one of them. The guard then has no fences, and only watches
-   * for the interception to end.
+   * Set to the pod's gossip ports if another program, such as a service mesh, intercepts one of them. In that case the
+   * guard has no fences, and only watches for the interception to end.
    */
   readonly interceptedPorts?: readonly number[] | undefined;
   /**
@@ -75,9 +79,9 @@ export interface Guard {
    */
   isOutdated(): boolean;
   /**
-   * Reinstalls the rules if they no longer provide the kernel fallback. This can happen during an upgrade, when a
-   * gateway of an earlier release replaces them with its own. Does nothing while a previous call is running. Rejects
-   * with a StartError.
+   * Reinstalls the nftables rules if they no longer provide the kernel fallback. This can happen during an upgrade,
+   * when a gateway of an earlier Ringfence release replaces the rules with its own. Does nothing while a previous call
+   * is running. Rejects with a StartError.
    */
   reinstallRules(): Promise<void>;
   /** Returns an error if the rules block gossip at `observe`, in which case they must be removed. */
@@ -89,8 +93,8 @@ export interface Guard {
 }
 
 /**
- * Starts the pod's fences and installs its rules. The guard closes `kernel` when it stops. If the pod cannot be fenced,
- * this closes everything that it has opened and rejects with the reason.
+ * Starts the pod's fences and installs the pod's nftables rules. The returned guard closes `kernel` when the guard
+ * stops. If the pod cannot be fenced, this function closes everything that it has opened, and rejects with the reason.
  */
 export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[], env: GuardEnv): Promise<Guard> {
   const { families = [4, 6] } = env;
@@ -185,8 +189,8 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
 }
 
 /**
- * Tests the rules without redirecting any real gossip. Resolves if the full rules should be installed. Otherwise it
- * leaves none of its own rules in the pod, and rejects with a StartError.
+ * Tests the nftables rules without redirecting any real gossip. Resolves if the caller should install the full rules.
+ * Otherwise it rejects with a StartError, and leaves no test rules in the pod.
  */
 async function testRules(
   kernel: PodKernel,
@@ -196,7 +200,8 @@ async function testRules(
 ): Promise<void> {
   // At `label` or higher, a pod without a fence is cut off anyway, so the rules cannot make things worse.
   if (await hasRingReached('label', fences)) return;
-  // All gateways use the same nftables table. The test would replace the other gateway's rules without it noticing.
+  // All gateways use the same nftables table. The test would replace a second gateway's rules, and that gateway would
+  // not notice.
   if (await hasSecondGateway(fences))
     throw new StartError('other_fence', 'is handled by another gateway, which has the same ports open');
   await kernel.installRules({ ...rulesFor(fences), isTrial: true });
@@ -207,8 +212,8 @@ async function testRules(
   // interception.
   if (why === undefined || portWatch.isTaken()) return;
   await kernel.removeRules(OWNER);
-  // The test may have removed the rules of a gateway that started in the meantime. In that case, install the full rules
-  // to replace them.
+  // A second gateway may have started in the meantime, and the test may have removed its rules. In that case, do not
+  // throw, so that the caller installs the full rules in their place.
   if (!(await hasSecondGateway(fences))) throw blockedError(why);
 }
 
@@ -243,8 +248,9 @@ export async function removeGatewayRules(kernel: PodKernel): Promise<boolean> {
     const { changes } = await kernel.removeRules(OWNER, { needsTable: true });
     return changes.length > 0;
   } catch (error) {
-    // Two cases are not errors: the rules belong to a sidecar, or this is the node's own namespace. Docker keeps the
-    // node's namespace in the same directory as the pods', and gateways never install rules in it.
+    // Two cases are not errors. The rules may belong to a sidecar. Or this may be the node's own network namespace,
+    // which Docker keeps in the same directory as the pods' namespaces. Gateways never install rules in the node's
+    // namespace.
     if (error instanceof StartError && ['other_fence', 'host_network'].includes(error.code)) return false;
     throw error;
   } finally {
@@ -253,8 +259,8 @@ export async function removeGatewayRules(kernel: PodKernel): Promise<boolean> {
 }
 
 /**
- * Serves the admin API for other fences at the pod's address, as a sidecar would. Returns undefined if the port cannot
- * be opened. Other fences then have to rely on gossip alone.
+ * Serves the admin API at the pod's address, as a sidecar would, so that other fences can query it. Returns undefined
+ * if the port cannot be opened. In that case, other fences have to rely on gossip alone.
  */
 async function startPeerApi(
   kernel: PodKernel,

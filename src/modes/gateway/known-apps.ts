@@ -1,7 +1,7 @@
 /**
- * The table of known apps. Their members are discovered without configuration, even though their pods lack the
- * Kubernetes label that Grafana's charts put on members. docs/install/platforms.md lists the charts and versions that
- * the table was checked against. No I/O.
+ * The table of known apps. Grafana's charts put a Kubernetes label on their member pods. The pods of the apps in this
+ * table lack that label, but the table lets the gateway discover them without configuration. docs/install/platforms.md
+ * lists the charts and versions that the table was checked against. No I/O.
  */
 import { memoize } from '../../base/process/memoize.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
@@ -18,12 +18,13 @@ export const MEMBER_LABEL = { key: 'app.kubernetes.io/part-of', value: 'memberli
 
 export interface KnownApp extends Pick<GatewayFile, 'ports' | 'cluster'> {
   /**
-   * The value of APP_NAME_LABEL on the app's pods. All rows with a name share one pod watch. Each row without a name
+   * The value of APP_NAME_LABEL on the app's pods. All rows that set this field share one pod watch. Every other row
    * needs its own watch.
    */
   readonly name?: string;
   /**
-   * A selector for the members' other Kubernetes labels. It must require every label that the `cluster` template uses.
+   * A selector for the members' Kubernetes labels other than APP_NAME_LABEL. The selector must require every label that
+   * the `cluster` template uses.
    */
   readonly selector: string;
   /**
@@ -32,8 +33,8 @@ export interface KnownApp extends Pick<GatewayFile, 'ports' | 'cluster'> {
    */
   readonly mayNotGossip?: true;
   /**
-   * Set if some of the app's components never open the gossip port. Their pods keep their fences, so that they can be
-   * reported as idle (running, but not gossiping).
+   * Set if some of the app's components never open the gossip port. The pods of those components keep their fences, so
+   * that the gateway can report them as idle (running, but not gossiping).
    */
   readonly hasIdlePods?: true;
   /** The revision of the table that added the row. Unset for revision 1. */
@@ -42,13 +43,13 @@ export interface KnownApp extends Pick<GatewayFile, 'ports' | 'cluster'> {
 
 /**
  * The template for a known app's ring name. It includes the app's name, so that two apps in one Helm release get
- * separate rings, and neither collides with the ring of the pods with MEMBER_LABEL.
+ * separate rings. The name also differs from the ring name of the release's pods that have MEMBER_LABEL.
  */
 export const APP_RING_TEMPLATE = `{${APP_NAME_LABEL}}.{${RELEASE_LABEL}}.{namespace}`;
 
 /**
- * The first row that matches a pod applies. If a row's `ports` contains only names, the row matches only pods that list
- * such a port.
+ * The first row that matches a pod applies. If a row's `ports` contains only port names and no numbers, a pod matches
+ * only if it lists a port with such a name.
  */
 export const KNOWN_APPS: readonly KnownApp[] = [
   // Tempo's operator.
@@ -96,7 +97,7 @@ export const KNOWN_APPS: readonly KnownApp[] = [
   { name: 'weaviate', selector: 'app=weaviate', ports: [7000], cluster: 'weaviate.{namespace}' },
   // Only Consul's LAN ring. Its WAN ring, between datacenters, has members in other clusters.
   { selector: 'app=consul,release', ports: ['serflan-*'], cluster: 'consul.{release}.{namespace}' },
-  // Grafana's jsonnet, whose members join through the Service gossip-ring in their namespace.
+  // Apps deployed with Grafana's jsonnet. Their members join through the Service `gossip-ring` in their namespace.
   {
     selector: 'gossip_ring_member=true',
     ports: ['gossip-ring'],
@@ -109,8 +110,8 @@ export const KNOWN_APPS: readonly KnownApp[] = [
     cluster: 'loki.gossip-ring.{namespace}',
     hasIdlePods: true,
   },
-  // Tempo's jsonnet lists no gossip port. Tempo's operator and Bitnami's chart set the same Kubernetes label, but they
-  // also set a release label.
+  // Tempo deployed with jsonnet, which lists no gossip port. Tempo's operator and Bitnami's chart also set
+  // `tempo-gossip-member`. Their pods do not match this row, because they have a release label.
   {
     selector: `tempo-gossip-member=true,!${RELEASE_LABEL}`,
     ports: [7946],
@@ -138,12 +139,15 @@ export const KNOWN_APPS: readonly KnownApp[] = [
 ];
 
 /**
- * The latest revision of the table. The chart labels gateway pods with it, so that each gateway knows which rows the
- * others lack (other-gateways.ts).
+ * The latest revision of KNOWN_APPS. The Helm chart puts this number in a label on each gateway pod, so that each
+ * gateway knows which rows the other gateways lack (other-gateways.ts).
  */
 export const TABLE_REVISION = Math.max(...KNOWN_APPS.map(({ since = 1 }) => since));
 
-/** Returns the values of APP_NAME_LABEL that `rows` use, plus those of the charts that set MEMBER_LABEL. */
+/**
+ * Returns app names (values of APP_NAME_LABEL): the names in `rows`, plus the names of the apps that get MEMBER_LABEL
+ * from their charts.
+ */
 export function appNamesOf(rows: readonly KnownApp[]): readonly string[] {
   return [...new Set(['cortex', 'loki', 'mimir', ...rows.flatMap(({ name }) => name ?? [])])].sort();
 }

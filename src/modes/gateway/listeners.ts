@@ -1,5 +1,5 @@
 /**
- * Queries the kernel for whether a process in a pod listens on a TCP port. Nothing is sent to the pod, so its app does
+ * Asks the kernel whether a process in a pod listens on a TCP port. The check sends nothing to the pod, so the app does
  * not log a failed connection.
  */
 import { existsSync, readFileSync } from 'node:fs';

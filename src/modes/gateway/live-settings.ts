@@ -1,6 +1,6 @@
 /**
  * Applies changed settings to a pod's running fences, in the same way as a configuration reload. The fences keep their
- * state, and the stage guard checks that it is safe to raise a stage.
+ * state. A higher stage must pass the usual safety checks.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -22,12 +22,12 @@ export async function applyLiveSettings(
   for (const { fence, to } of changes) {
     const from = fence.config;
     const { machine } = fence.adoption;
-    // Lowering a fence's own stage skips the safety checks, because that is how users turn off filtering when gossip is
-    // blocked.
+    // Skip the safety checks when the stage configured for this particular fence is lowered. Lowering it is how users
+    // turn off filtering when gossip is blocked.
     const [before, stage] = [from, to].map((config) => config.stage ?? config.ownStage);
     if (stage === undefined || stage === before || STAGE_INDEX[stage] >= STAGE_INDEX[machine.stage()]) continue;
-    // Tell the fence about the new configured stage before a manual stage change can arrive. Otherwise the fence would
-    // treat the configured stage as the more recent of the two.
+    // Tell the fence about the new configured stage now, before a manual stage change can arrive. If the manual change
+    // arrived first, the fence would wrongly treat the configured stage as the more recent of the two.
     await fence.reconfigure(to, { onlyCheck: true });
     await machine.request({
       stage: nearestPossible(stage, from),

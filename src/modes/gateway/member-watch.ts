@@ -1,11 +1,11 @@
 /**
  * Watches the pods that may be members (selection.ts). Every node runs a gateway, so watching all pods would be too
- * expensive. Instead, the API server filters them by their Kubernetes labels.
+ * expensive. Instead, the API server filters the pods by their Kubernetes labels.
  *
- * Without a configured selector there is one watch for MEMBER_SELECTORS, one for each entry of KNOWN_APP_SELECTORS, and
- * up to two for the siblings of other apps. A sibling is a pod of a member's Helm release that lacks the members'
- * Kubernetes label. With a selector there is one watch for each of its entries. All watches are repeated for each entry
- * of `gateway.namespaces`.
+ * If no selector is configured, there is one watch for MEMBER_SELECTORS and one for each entry of KNOWN_APP_SELECTORS.
+ * Up to two more watches cover the siblings of apps that are not known apps. A sibling is a pod of a member's Helm
+ * release that lacks the member label. If `gateway.selector` is configured, there is one watch for each of its entries
+ * instead. All watches are repeated for each entry of `gateway.namespaces`.
  */
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
@@ -41,14 +41,15 @@ const KNOWN_APP_SELECTORS = [
 ];
 
 /**
- * The maximum number of app names, and of release names, for which siblings are watched in addition to those of known
- * apps. It is limited because the values are part of the request URL.
+ * Siblings of apps that are not known apps are watched by app name or by release name. This is the maximum number of
+ * names of each kind. The limit exists because the names are part of the request URL.
  */
 export const SIBLING_VALUES_MAX = 200;
 
 /**
- * The Kubernetes label values that identify the siblings that KNOWN_APP_SELECTORS does not cover: the names of other
- * apps, and the releases of members without an app name.
+ * KNOWN_APP_SELECTORS covers only the siblings of known apps. These Kubernetes label values identify the remaining
+ * siblings. `names` holds the names of the other apps. `releases` holds the Helm releases of members that have no app
+ * name.
  */
 interface SiblingValues {
   readonly names: readonly string[];
@@ -58,8 +59,8 @@ interface SiblingValues {
 const NO_VALUES: SiblingValues = { names: [], releases: [] };
 
 /**
- * Collects the label values to watch. Values that are already `watched` come first, so that new apps cannot displace
- * them at the limit.
+ * Collects the label values to watch. The values in `watched` come first, so that new apps cannot displace them once
+ * SIBLING_VALUES_MAX is reached.
  */
 function siblingValues(pods: readonly Pod[], watched = NO_VALUES): SiblingValues {
   const names = new Set<string>();
@@ -103,8 +104,8 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
   let isUpdateQueued = false;
   let values = NO_VALUES;
   /**
-   * The watches for sibling pods. The last one uses the current `values`. The previous one keeps running until the last
-   * one has listed its pods.
+   * The watches for sibling pods. The newest watch is last, and uses the current `values`. The previous watch keeps
+   * running until the newest one has listed its pods.
    */
   let siblings: readonly PodWatch[] = [];
 
@@ -169,8 +170,8 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
         [...siblings, known].flatMap((watch) => watch.pods()),
       ),
     synced: () => isSynced,
-    // Ignore sibling watches that are still doing their initial list, because they do not make the other watches' pods
-    // stale.
+    // Ignore a sibling watch that has not finished its initial list. The pods from the other watches are up to date
+    // regardless.
     lastAnswerMs: () =>
       Math.min(...[labelled, known, ...siblings.filter((one) => one.synced())].map((one) => one.lastAnswerMs())),
     problem: () => problem,

@@ -13,7 +13,8 @@ export interface Membership {
   /** The ring's name. */
   readonly cluster: string;
   /**
-   * Set if the name was configured explicitly. The name is then the ring's cluster label, whatever label the apps set.
+   * Set if the ring's name was configured explicitly. An explicit name is always the ring's cluster label, even if the
+   * apps set a different label.
    */
   readonly isWritten?: boolean;
   /** Set for a ring that the annotation `extra-ports` adds (extra-ports.ts). */
@@ -28,8 +29,8 @@ export interface Failure {
 }
 
 /**
- * Returns the pod's rings, or why they cannot be determined. `settings` gives the names that error messages use for the
- * port setting and the ring name setting.
+ * Returns the pod's rings, or the reason why they cannot be determined. Error messages may refer to the setting for the
+ * port or the setting for the ring name. `settings` provides the names of those two settings.
  */
 export function findMemberships(
   pod: Pod,

@@ -1,7 +1,7 @@
 /**
- * Generates NetworkPolicies that allow a ring's members to gossip only with each other. They are an additional layer of
- * protection, enforced by the cluster's network. A policy selects pods by the Kubernetes labels that the ring's name is
- * derived from, so it also covers future members. No I/O.
+ * Generates NetworkPolicies that allow a ring's members to gossip only with each other. The cluster's network enforces
+ * the policies, as an additional layer of protection. A ring's name is derived from Kubernetes labels, and a policy
+ * selects pods by the same labels. The policy therefore also covers future members. No I/O.
  */
 
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
@@ -42,8 +42,8 @@ export function policiesFor(rings: readonly RingSurvey[], gateway: GatewayFile):
 }
 
 /**
- * Returns the keys of the Kubernetes labels that the ring's name is derived from, plus those that distinguish its app
- * from other apps.
+ * Returns the keys of the Kubernetes labels that select the ring's pods. These are the labels in the template for the
+ * ring's name, plus the labels that distinguish the ring's app from other apps.
  */
 function selectorKeysOf(ring: RingSurvey, rings: readonly RingSurvey[], gateway: GatewayFile): readonly string[] {
   const app = ring.members[0]?.origin.app;
@@ -72,8 +72,9 @@ function commonLabels(
 }
 
 /**
- * Whether a policy that selects `labels` in the namespaces of `members` would also select pods of `other`. Policies are
- * additive, so it would allow traffic between the two rings.
+ * Whether a policy for `members` would also select pods of the ring `other`. The policy selects pods by `labels`, in
+ * the namespaces of `members`. NetworkPolicies are additive, so such a policy would allow traffic between the two
+ * rings.
  */
 function sharesPods(
   other: RingSurvey,

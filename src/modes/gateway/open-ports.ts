@@ -1,6 +1,7 @@
 /**
- * Finds the uncovered gossip ports (extra-ports.ts) on which this node's pods actually listen. The check is needed
- * because charts also list ports that their apps never open.
+ * A pod may have additional gossip ports that belong to none of its rings (extra-ports.ts). This checks on which of
+ * those ports the pods of this node actually listen. The check is needed because some charts list ports that the app
+ * never opens.
  */
 
 import type { UnfencedPort } from '../../control/telemetry/gateway-state.ts';
@@ -22,7 +23,8 @@ interface PortCheck {
   readonly atMs: number;
   readonly plan: PodPlan;
   /**
-   * The ports that were seen open. A port stays in this set while the app restarts, so that its finding does not flap.
+   * The ports that were seen open. A port stays in this set while the app restarts, so that the finding about the
+   * unfenced port does not flap.
    */
   readonly open: ReadonlySet<number>;
   readonly unfenced: readonly UnfencedPort[];

@@ -1,19 +1,22 @@
 /**
- * Watches for gateways that may discover different rings than this one: those of another installation, and those of an
- * earlier release in this installation.
+ * Watches for gateways that may discover different rings from this gateway. They either belong to another installation
+ * of Ringfence, or belong to this installation but run an earlier Ringfence release.
  */
 import { type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
 import { createPodWatch, type PodWatch } from '../../inputs/kubernetes/pod-watch.ts';
 import { listAll, type WatchOptions } from '../../inputs/kubernetes/watch.ts';
 import { APP_NAME_LABEL, RELEASE_LABEL, TABLE_REVISION } from './known-apps.ts';
 
-/** The Kubernetes label that the chart puts on the pods of gateways that have the table of known apps. */
+/** The Helm chart puts this Kubernetes label on a gateway's pod if that gateway has the table of known apps. */
 const FINDS_MEMBERS_LABEL = 'ringfence.dev/finds-members';
 
-/** The Kubernetes label whose value is a gateway's TABLE_REVISION. Gateways of revision 1 do not have it. */
+/** The Kubernetes label that holds a gateway's TABLE_REVISION. Gateways with revision 1 do not have this label. */
 export const REVISION_LABEL = 'ringfence.dev/known-apps';
 
-/** Selects the gateways of every installation and release. Only DaemonSet pods have the second label. */
+/**
+ * Selects the gateway pods of every installation and every Ringfence release. Only DaemonSet pods have the label
+ * `pod-template-generation`.
+ */
 export const GATEWAY_PODS = `${APP_NAME_LABEL}=ringfence,pod-template-generation`;
 
 /** Lists the gateway pods of one installation on one node. Rejects with an ApiError. */
@@ -35,13 +38,13 @@ export interface OtherGateways {
   /** A gateway of another installation. Its selector is unknown here, so it may be fencing any pod. */
   readonly ofOtherInstallation?: string | undefined;
   /**
-   * A gateway without the table of known apps, which means that an upgrade or rollback is in progress. Its pod is
-   * listed a few seconds before it fences anything.
+   * A gateway that lacks the table of known apps. If there is one, an upgrade or a rollback is in progress. The API
+   * server lists such a gateway's pod a few seconds before the gateway fences anything.
    */
   readonly ofEarlierRelease?: string | undefined;
   /**
-   * A gateway of a release that may have the table of known apps, but lacks the latest rows and the annotation
-   * `extra-ports`.
+   * A gateway of an earlier Ringfence release. It may have the table of known apps, but it lacks the latest rows and
+   * does not support the annotation `extra-ports`.
    */
   readonly ofEarlierRevision?: string | undefined;
 }
@@ -58,7 +61,8 @@ export function watchOtherGateways(
   options: WatchOptions,
 ): OtherGatewaysWatch {
   /**
-   * The watches that were denied access. A denial still counts as an answer if later requests fail for another reason.
+   * The watches to which the API server has denied access. A denial counts as an answer, even if later requests fail
+   * for another reason.
    */
   const forbidden = new Set<PodWatch>();
   const open = (selector: string, namespaces: readonly string[]) => {
@@ -76,8 +80,8 @@ export function watchOtherGateways(
     return watch;
   };
   const others = open(`${RELEASE_LABEL},${RELEASE_LABEL}!=${release}`, []);
-  // Detecting a gateway of an earlier release causes fences to be removed. So for that purpose, only pods in the
-  // gateways' own namespace are trusted.
+  // When this gateway detects a gateway of an earlier Ringfence release, it removes some fences. So this watch trusts
+  // only pods in the gateways' own namespace.
   const earlier = open(`${RELEASE_LABEL}=${release},${REVISION_LABEL}!=${TABLE_REVISION}`, [namespace]);
   const watches = [others, earlier];
   return {
@@ -104,7 +108,8 @@ export function watchOtherGateways(
 }
 
 /**
- * The watch also lists gateways of later revisions. They are ignored, because it is their job to adapt to this gateway.
+ * The watch also lists gateways with a later revision of the table of known apps. Ignore them, because the newer
+ * gateway must adapt to the older one.
  */
 function hasEarlierRevision({ labels }: Pod): boolean {
   return Number(labels[REVISION_LABEL] ?? 1) < TABLE_REVISION;

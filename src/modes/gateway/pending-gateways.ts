@@ -1,6 +1,6 @@
 /**
- * Finds the nodes whose gateway pod cannot be scheduled. Gateways never preempt other pods, so on a full node an
- * install or upgrade waits until someone frees capacity. No I/O.
+ * Finds the nodes on which the gateway pod cannot be scheduled. Gateways never preempt other pods. On a full node, an
+ * install or upgrade therefore waits until someone frees capacity. No I/O.
  */
 
 import { escapeText } from '../../core/protocol/codec/text.ts';

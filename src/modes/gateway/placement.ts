@@ -1,9 +1,12 @@
-/** Matches this node's pods to network namespaces by their addresses, allowing for addresses that are out of date. */
+/**
+ * Matches this node's pods to network namespaces by IP address. It takes into account that a pod's reported addresses
+ * may be out of date.
+ */
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { NetworkNamespaces } from './node/network-namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
 
-/** The network namespace in which a pod's guard was opened. */
+/** The network namespace in which the gateway opened a pod's guard (the pod's fences and nftables rules). */
 export interface Placement {
   /** The path of the network namespace. */
   readonly file: string;
@@ -12,8 +15,8 @@ export interface Placement {
 }
 
 /**
- * Returns the path of a pod's network namespace. The pod keeps its `current` namespace until that disappears, or until
- * the pod gets new addresses that are found in another namespace.
+ * Returns the path of a pod's network namespace. The pod keeps the namespace in `current`, with two exceptions: that
+ * namespace has disappeared, or the pod has new addresses and another namespace has them.
  */
 export function netnsPathOf(
   { addresses, finished, leaving }: Pod,
@@ -28,9 +31,9 @@ export function netnsPathOf(
 }
 
 /**
- * Whether the node has assigned one of the pod's addresses to another pod. After a power cut, the API server reports a
- * pod's old addresses for a while, and the namespace with such an address may now belong to another ring. `listedPod`
- * looks up a local pod by its UID.
+ * Whether the node has assigned one of this pod's addresses to another pod. After a power cut, the API server reports a
+ * pod's old addresses for a while. The network namespace with such an address may now belong to a pod of another ring.
+ * `listedPod` looks up a local pod by its UID.
  */
 export async function hasStaleAddress(
   pod: Pod,
@@ -39,8 +42,8 @@ export async function hasStaleAddress(
 ): Promise<boolean> {
   const { uid, addresses } = pod;
   const owners = await nodeAddresses.ownersOf(pod);
-  // The CNI plugin may have left a stale result for another pod. If this pod has a result too, the other one counts
-  // only while the API server also lists the other pod at that address.
+  // The CNI plugin may have left a stale result for another pod. So if both pods have a result, the other pod counts as
+  // the owner only while the API server also lists it at that address.
   const isListedThere = (owner: string) => {
     const other = listedPod(owner);
     return other?.finished === false && other.addresses.some((address) => addresses.includes(address));
@@ -48,7 +51,9 @@ export async function hasStaleAddress(
   return owners.some((owner) => owner !== uid && (!owners.includes(uid) || isListedThere(owner)));
 }
 
-/** Whether this node has assigned the address to this pod and no other, and a network namespace currently has it. */
+/**
+ * Whether this node has assigned the address only to this pod, and the address currently exists in a network namespace.
+ */
 export async function isPlacedHere(
   { namespace, name, address }: Readonly<Record<'namespace' | 'name' | 'address', string>>,
   nodeAddresses: Pick<NodeAddresses, 'ownersOf'>,

@@ -26,25 +26,25 @@ export interface PodOrigin {
   /** The row of KNOWN_APPS that determines the name of the pod's ring. */
   readonly app?: KnownApp;
   /**
-   * Set if another app in the pod's Helm release owns the default ring name, so that this ring's name includes the
-   * app's name (umbrella.ts). An explicit ring name still takes precedence.
+   * Set if another app in the pod's Helm release already uses the default ring name. The name of this pod's ring then
+   * includes the app's name (umbrella.ts). An explicit ring name still takes precedence.
    */
   readonly hasAppName?: true;
   /** Why a pod of a known app gets no ring, phrased to follow the pod's name. */
   readonly whySkipped?: string;
   /**
-   * Set together with `whySkipped` while older gateways are running whose table of known apps does not include this
-   * app.
+   * Set together with `whySkipped` while an older gateway is running and does not have this app in its table of known
+   * apps.
    */
   readonly isSuspended?: true;
   /**
-   * Why the pod may already belong to another ring, phrased to follow the pod's name. Its own ring then stays at
-   * `observe` until a user decides otherwise.
+   * Set if the pod may already belong to another ring. It gives the reason, phrased to follow the pod's name. The ring
+   * that was discovered for the pod stays at `observe` until a user decides otherwise.
    */
   readonly doubt?: string;
   /**
-   * Set for a sibling, which is a pod with the same app, release and namespace as the members of these rings. It is a
-   * member of each ring on whose port it listens.
+   * Set for a sibling (a pod of the same app, release and namespace as some members, but without the member label). It
+   * lists the rings of those members. The sibling is a member of such a ring only if it listens on that ring's port.
    */
   readonly siblingOf?: readonly Membership[];
 }
@@ -64,14 +64,14 @@ export interface PodFacts {
 
 export interface PodPlan {
   /**
-   * The rings that the pod is a member of, whether or not it is fenced. Its addresses count as belonging to these
-   * rings. The list is empty for a finished pod, because its addresses may have been reused. Undefined if a ring's name
-   * is unknown, so that the pod is classified as neither foreign nor own.
+   * The rings that the pod is a member of, whether or not the pod is fenced. The pod's addresses count as belonging to
+   * these rings. The list is empty for a finished pod, because its addresses may have been reused. If a ring's name is
+   * unknown, the field is undefined, and the pod counts neither as a ring's own member nor as a foreign member.
    */
   readonly rings: readonly Membership[] | undefined;
   /**
-   * The rings that the pod would be a member of if no older gateway were running. They have no fences on any node, so
-   * their previous stages no longer apply.
+   * The rings that the pod would be a member of if no older gateway were running. These rings have no fences on any
+   * node, so their previous stages no longer apply.
    */
   readonly suspendedRings?: readonly Membership[];
   /** The fences to run for the pod, one per ring. */
@@ -89,11 +89,14 @@ export interface PodPlan {
   /** Whether an annotation sets the fences' `ownStage`. */
   readonly isStageAnnotated?: boolean;
   /**
-   * Why the spec of one of the pod's GossipRings conflicts with the pod's settings. Only the spec's stage is then
-   * applied.
+   * Set if a GossipRing's spec conflicts with the pod's settings, and describes the conflict. In that case, only the
+   * stage from the spec applies.
    */
   readonly specConflict?: string;
-  /** A new ring of this pod that was refused because its namespace has reached the limit on rings. */
+  /**
+   * A new ring that this pod would belong to, but that the gateway refused because the namespace has reached its limit
+   * on rings.
+   */
   readonly ringOverLimit?: string;
   /** Why the pod is skipped. Undefined if it has fences. */
   readonly skipped: Skipped | undefined;
@@ -105,8 +108,8 @@ export interface Skipped {
   /** The reason, phrased to follow the pod's name. */
   readonly why: string;
   /**
-   * Whether the cause is a misconfiguration that a user must fix. Until then, the pod's running fences stay as they
-   * are, because removing them could cut the pod off from its ring.
+   * Whether the cause is a misconfiguration that a user must fix. Until it is fixed, the pod's running fences stay as
+   * they are, because removing them could cut the pod off from its ring.
    */
   readonly isMisconfigured: boolean;
 }
@@ -118,8 +121,8 @@ export const FENCE_CONTAINER = 'ringfence';
 export type SpecOf = (ring: string) => (RingSpec & RingLabels) | undefined;
 
 /**
- * Returns the pod's plan. `isCoordinated` is true if the chart installed the gateway, so that the gateways elect a
- * leader.
+ * Returns the pod's plan. `isCoordinated` is true if the gateways elect a leader, which they do if the Helm chart
+ * installed them.
  */
 export function planPod(
   known: PodFacts,
@@ -180,8 +183,8 @@ export function planPod(
   ];
   const labels = memberships.map(({ cluster }) => specOf(cluster)?.label ?? cluster);
   const fixedSettings = [...fences.map(fixedSettingsOf), JSON.stringify(labels)].join();
-  // Earlier releases did not fence pods in a service mesh, and the mesh may prevent other members from getting a fence.
-  // So a pod in a mesh starts at its ring's current stage, or at `observe`.
+  // A pod in a service mesh starts at its ring's current stage, or at `observe`. There are two reasons: earlier
+  // Ringfence releases did not fence such pods, and the mesh may prevent other members from getting a fence.
   const startOf = (i: number) => ({ isCoordinated, isDiscovered: isDiscovered[i] || meshOf(pod.mesh) !== undefined });
   const configs = fences.map(
     (fence, i): FenceConfig => ({
@@ -218,9 +221,9 @@ export function forecastPod(known: PodFacts, gateway: GatewayFile): PodPlan {
 }
 
 /**
- * Returns the rings that the pod should be in, and those that are suspended. An older gateway removes fences that it
- * does not recognise from its own node. Above `accept` that would cut members off, so while such a gateway runs, all
- * nodes suspend those rings together.
+ * Returns the rings that the pod should be in, and the rings that are suspended. An older gateway may not recognise a
+ * ring, and then removes that ring's fences from its own node. Above `accept`, that would cut members off. So while an
+ * older gateway runs, all nodes suspend such rings together.
  */
 function wantedRings(
   known: PodFacts,
@@ -311,16 +314,16 @@ function fenceFilesOf(
   const fences = rings.map(({ port, cluster, entries, isExtra }, i) => {
     // The state file and the metrics are keyed by fence name, so adding an extra ring must not rename the other fences.
     const name = `${pod.namespace}/${pod.name}${hasSeveral || isExtra ? `:${port}` : ''}`;
-    // An extra ring (from `extra-ports`) ignores the annotations that describe the app's transport and whether its
-    // traffic carries a cluster label.
+    // Some annotations describe the app's transport, or whether the app's traffic carries a cluster label. They do not
+    // apply to an extra ring (one added by `extra-ports`).
     const forRing = (settings: RingSettings) => (isExtra ? { ...settings, app: undefined, wire: undefined } : settings);
     const spec = withoutLabels(specOf(cluster) ?? {});
     const configured = { gateway, entries, annotated: forRing(ringSettingsOf(annotations)) };
     const general = isDiscovered[i] ? settingsForDiscoveredRing(configured) : configured;
     const overrides = [general.annotated, spec, forRing(podSettings)];
     const fence = fenceFileOf(general.gateway, general.entries, overrides, { name, cluster, port });
-    // The leader moves the whole ring to the spec's stage, so no fence may start at a different configured stage or
-    // advance on its own.
+    // If the GossipRing's spec sets a stage, the leader moves the whole ring to that stage. No fence may start at a
+    // different configured stage, or advance on its own.
     if (spec.stage !== undefined) return { ...fence, stage: undefined };
     return { ...fence, stage: stages[i]?.stage };
   });

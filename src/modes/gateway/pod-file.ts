@@ -1,6 +1,7 @@
 /**
- * The pod file caches the last list of pods from the API server. A gateway that starts while the API server is
- * unreachable fences the cached pods. Otherwise the nftables rules left in them would keep blocking their gossip.
+ * The pod file caches the last list of pods from the API server on disk. If a gateway starts while the API server is
+ * unreachable, it fences the cached pods. Without a fence, the nftables rules that the previous gateway left in those
+ * pods would keep blocking their gossip.
  */
 
 import { rm } from 'node:fs/promises';
@@ -16,9 +17,12 @@ import type { OtherGateways } from './other-gateways.ts';
 const VERSION = 1;
 /** How long changes are batched before they are written. A rollout changes hundreds of pods within minutes. */
 const WRITE_DELAY_MS = 10_000;
-/** How often the file is rewritten even if nothing has changed. In a quiet cluster it would otherwise expire. */
+/**
+ * How often the pod file is rewritten even if nothing has changed. Otherwise, the file would exceed AGE_MAX_MS in a
+ * quiet cluster.
+ */
 const REWRITE_INTERVAL_MS = 60 * 60 * 1_000;
-/** The maximum age of a usable file. After that, too many of its addresses have been reused by other pods. */
+/** The maximum age of a usable pod file. In an older file, too many addresses have since been reused by other pods. */
 const AGE_MAX_MS = 24 * 60 * 60 * 1_000;
 /** The size limit of the file. For comparison, 20,000 pods take about 12 MB. */
 const FILE_MAX_BYTES = 64 * 1024 * 1024;
@@ -27,23 +31,29 @@ export interface ClusterSnapshot {
   readonly pods: readonly Pod[];
   /** The Ringfence annotations of each namespace, without their prefix, keyed by namespace name. */
   readonly annotations: ReadonlyMap<string, Readonly<Record<string, string>>>;
-  /** Undefined if the Services are unknown. Earlier releases neither write nor read them. */
+  /** Undefined if the Services are unknown. Earlier Ringfence releases neither write nor read this field. */
   readonly services?: readonly Service[];
-  /** The EndpointSlices of Services that have a gossip port. Earlier releases do not write them. */
+  /** The EndpointSlices of Services that have a gossip port. Earlier Ringfence releases do not write this field. */
   readonly slices?: readonly EndpointSlice[];
   /**
-   * The accepted specs, each with its ring's cluster labels (ring-labels.ts), keyed by GossipRing name. Earlier
-   * releases do not write them.
+   * The accepted GossipRing specs, keyed by GossipRing name. Each includes the ring's cluster labels (ring-labels.ts).
+   * Earlier Ringfence releases do not write this field.
    */
   readonly specs?: Readonly<Record<string, unknown>> | undefined;
-  /** The names of the GossipRings whose rings have or once had fences. Earlier releases do not write them. */
+  /**
+   * The names of the GossipRings for rings that have fences now or had them in the past. Earlier Ringfence releases do
+   * not write this field.
+   */
   readonly ringNames?: readonly string[];
   /**
-   * The previous addresses of pods, which gossip may still refer to. Set only in the file. Earlier releases do not
-   * write them.
+   * The previous addresses of pods. Gossip may still refer to these addresses. This field is set only in the pod file,
+   * and earlier Ringfence releases do not write it.
    */
   readonly previous?: readonly PodAddresses[];
-  /** How each app's ring was named (app-namings.ts). Set only in the file. Earlier releases do not write it. */
+  /**
+   * How each app's ring was named (app-namings.ts). This field is set only in the pod file, and earlier Ringfence
+   * releases do not write it.
+   */
   readonly kept?: readonly AppRecord[];
   /** Undefined if the gateway was not installed by the Helm chart. */
   readonly otherGateways?: OtherGateways;
@@ -64,7 +74,7 @@ interface PodFileOptions {
   readonly clock: Clock;
   /** Returns the state to store, or undefined if it is not known yet. */
   snapshot(): ClusterSnapshot | undefined;
-  /** Whether a gateway of an earlier release would also watch the pod. */
+  /** Whether a gateway of an earlier Ringfence release would also watch the pod. */
   isSelected(pod: Pod): boolean;
   /**
    * Called with a one-line reason when the file cannot be read or written, and with undefined after a successful write.
@@ -83,8 +93,8 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
     if (cluster === undefined || isDiscarded) return;
     const annotations = Object.fromEntries(cluster.annotations);
     const pods = cluster.pods.map((pod) => (options.isSelected(pod) ? pod : markOptedOut(pod)));
-    // The keys `needsListing` and `installation` are not stored. An earlier release rejects a spec that has them, and
-    // they only apply while the API server is reachable.
+    // Do not store the keys `needsListing` and `installation`. An earlier Ringfence release rejects a spec that has
+    // these keys, and they only apply while the API server is reachable.
     const stored = (spec: unknown) => ({ ...fieldsOf(spec), needsListing: undefined, installation: undefined });
     const specs =
       cluster.specs && Object.fromEntries(Object.entries(cluster.specs).map(([name, spec]) => [name, stored(spec)]));
@@ -153,9 +163,9 @@ async function load({ file, clock, onProblem }: PodFileOptions): Promise<Cluster
 type StoredPod = Pod & { readonly ownAnnotations?: Pod['annotations'] };
 
 /**
- * Marks a pod as opted out, for the case of a rollback while the API server is unreachable. The earlier release would
- * then fence every pod in the file that has not opted out. The pod cannot simply be omitted, because that release
- * removes leftover rules only from pods that are in the file.
+ * Marks a pod as opted out in the pod file, in case Ringfence is rolled back while the API server is unreachable. After
+ * such a rollback, the earlier release fences every pod in the file that has not opted out. Omitting the pod would not
+ * work, because the earlier release removes leftover nftables rules only from pods in the file.
  */
 function markOptedOut(pod: Pod): StoredPod {
   return { ...pod, annotations: { ...pod.annotations, fence: 'off' }, ownAnnotations: pod.annotations };

@@ -20,15 +20,15 @@ export interface SelectedPod {
 export interface PodHistory {
   readonly directory: PodDirectory;
   /**
-   * Restores previous addresses from the pod file. Call it twice before `update`: first with the stored result of
-   * `previous`, then with the stored list of pods.
+   * Restores the pods' previous addresses from the pod file (the gateway's cache on disk). Call this twice before
+   * `update`: first with the stored result of `previous`, then with the stored list of pods.
    */
   restore(pods: readonly PodAddresses[]): void;
-  /** Returns each pod's previous addresses: the last ones that it had and no longer has. */
+  /** Returns the previous addresses of each pod, which are the addresses that the pod lost most recently. */
   previous(): readonly PodAddresses[];
   /**
-   * Applies the changes to the selected pods, and the full list of slices. A slice object that was also passed in the
-   * previous call is treated as unchanged.
+   * Applies `selected`, the changes to the selected pods, and `slices`, the full list of EndpointSlices. If the
+   * previous call passed the same slice object, that slice counts as unchanged.
    */
   update(selected: Changes<SelectedPod>, slices: readonly EndpointSlice[]): void;
 }
@@ -109,7 +109,7 @@ function updatedPod(
   if (last !== undefined && listings.length === 0) return { ...last, listing: 'unlisted' };
   const [selected] = listings.flatMap(({ source }) => ('pod' in source ? source : []));
   const services = listings.flatMap(({ source }) => ('service' in source ? source.service : [])).sort();
-  // Prefer the pod's own addresses, because an EndpointSlice lags behind its pods.
+  // Prefer the addresses in the Pod object, because an EndpointSlice lags behind its pods.
   const reported = selected?.pod.addresses ?? listings.flatMap(({ addresses }) => addresses);
   const node = selected?.pod.node ?? listings[0]?.node;
   return {
@@ -135,8 +135,8 @@ function updatedAddresses(
     known.flatMap((one) => (one.isPrevious === isPrevious ? one.address : []));
   const current = reported.length > 0 ? reported : knownAddresses(false);
   const left = knownAddresses(false).filter((address) => !current.includes(address));
-  // A dual-stack pod's addresses change in two separate slices, one after the other. So a previous address is only
-  // replaced by one of the same family.
+  // A dual-stack pod's IPv4 and IPv6 addresses are in separate EndpointSlices, which change one after the other. So
+  // only an address of the same family replaces a previous address.
   const olderAddresses = knownAddresses(true).filter((old) => !left.some((address) => isIPv6(address) === isIPv6(old)));
   const listed = last?.listing === 'unlisted' ? [] : known;
   return [...new Set([...current, ...left, ...olderAddresses])].map((address) => ({

@@ -1,6 +1,6 @@
 /**
- * Looks up which pod has an address, according to the API server, and detects rings that may really be several rings.
- * It formats the results for the log and the status.
+ * Looks up which pod has an address, according to the API server. Also detects when what looks like one ring may really
+ * be several rings. The results are formatted for the log and the status.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -27,7 +27,8 @@ interface IndexedPod {
 
 export interface PodIndex {
   /**
-   * Applies the changes to the selected pods, and the full list of EndpointSlices of Services that have a gossip port.
+   * Applies `changes`, the changes to the selected pods, and `slices`, the full list of EndpointSlices for Services
+   * with a gossip port.
    */
   update(changes: Changes<IndexedPod>, slices?: readonly EndpointSlice[]): void;
   /** Describes a peer, for example "10.0.0.3 is default/loki-0 of the ring loki.default". The text is escaped. */

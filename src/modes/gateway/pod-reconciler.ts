@@ -34,15 +34,16 @@ export const TICK_MS = 1_000;
 /** The maximum backoff between two attempts to fence a pod. */
 const RETRY_MAX_MS = 30_000;
 /**
- * The CNI plugin writes a pod's result shortly after its namespace gets the address. So the results are checked once
- * more, this long after the guard was opened.
+ * The gateway uses the CNI plugin's results to check that a network namespace belongs to a pod. The plugin writes its
+ * result shortly after the namespace gets its address. So the gateway checks the results once more, this long after it
+ * opened the pod's guard (the pod's fences and nftables rules).
  */
 const PLACEMENT_RECHECK_MS = 1_000;
 /** The maximum number of guards that are opened concurrently. Each spawns child processes to install its rules. */
 const OPEN_CONCURRENCY = 4;
 /**
- * The StartError codes which mean that the pod has another program's rules, or that our rules do not work in it. No
- * gateway could fence such a pod, so an upgrade must not wait for it.
+ * These StartError codes mean that the pod has another program's rules, or that the gateway's rules do not work in the
+ * pod. No gateway could fence such a pod, so an upgrade must not wait for it.
  */
 const UNFENCEABLE_CODES = ['other_fence', 'routing_clash', 'rules_harm'];
 
@@ -54,7 +55,7 @@ export interface PodReconcilerOptions {
   readonly rings: Pick<Rings<Fence>, 'add' | 'remove'>;
   readonly clock: Clock;
   readonly log: Log;
-  /** Opens a guard for the pod whose network namespace is at the path `file`. */
+  /** Opens a guard (the fences and nftables rules) for a pod. `file` is the path of the pod's network namespace. */
   guard(file: string, fences: readonly FenceConfig[], startContext: GuardStartContext): Promise<Guard>;
   readonly appNamings: Pick<AppNamings, 'get' | 'update'>;
 }
@@ -66,23 +67,28 @@ export interface SharedNodeState {
   isStopped: boolean;
   isRetired: boolean;
   listedPod(uid: string): Pod | undefined;
-  /** Whether a pod's guard is using the namespace, or leftover rules are being removed from it. */
+  /**
+   * Whether the network namespace at `file` is in use. It is in use while a pod's guard uses it, and while the gateway
+   * is removing leftover rules from it.
+   */
   isInUse(file: string): boolean;
-  /** Whether this gateway saw the ring before any of its pods was running. */
+  /** Whether this gateway saw the ring before any of the ring's pods was running. */
   isRingNew(ring: string): boolean;
   reconcileAll(): void;
 }
 
 export interface GuardStartContext {
   readonly podUid: string;
-  /** Whether the pod was already running, so that its app may already be gossiping. */
+  /** Whether the pod was already running, in which case its app may already be gossiping. */
   readonly foundRunning: boolean;
   /**
-   * Whether new rules must be tested before they are installed. This is the case if the last rules blocked the pod's
-   * gossip, or another program intercepted its gossip port.
+   * Whether new nftables rules must be tested before they are installed. A test is needed if the previous rules blocked
+   * the pod's gossip, or if another program intercepted the pod's gossip port.
    */
   readonly needsRuleTest: boolean;
-  /** The last attempt failed because the kernel lacks something that the rules need. */
+  /**
+   * Whether the last attempt to fence the pod failed because the kernel lacks something that the nftables rules need.
+   */
   readonly wasRefusedByKernel: boolean;
   /** The address families in which the app is assumed to gossip. */
   readonly families: readonly Family[];
@@ -118,8 +124,8 @@ interface DesiredState {
   readonly pod: Pod;
   readonly plan: PodPlan;
   /**
-   * Whether the pod is only a possible member from the same release (a sibling), and does not listen on a gossip port.
-   * The status omits such pods.
+   * Whether the pod is a sibling (a pod of the same release without the member label) that does not listen on a gossip
+   * port. The status omits such pods.
    */
   readonly isNonMemberSibling: boolean;
   /** The path of the pod's network namespace. Undefined until one is found. */
@@ -166,8 +172,8 @@ export class PodReconciler {
   /** Whether the last guard had no fences because another program intercepted a gossip port. */
   #wasPortIntercepted = false;
   /**
-   * The address families in which the app was gossiping when its rules were removed. They are saved because a test of
-   * new rules sees no gossip from which to infer them.
+   * The address families in which the app was gossiping when the gateway removed the pod's rules. A later test of new
+   * rules sees no gossip, so it cannot infer the families and uses these.
    */
   #families: readonly Family[] = [];
   readonly #backoff = new Backoff(2 * TICK_MS, RETRY_MAX_MS);
@@ -259,8 +265,8 @@ export class PodReconciler {
   }
 
   /**
-   * Closes the guard. Pass `keepsRules` if a new fence will replace the rules, or if the namespace is about to be
-   * deleted.
+   * Closes the guard. Set `keepsRules` to leave the nftables rules in place. Do that if a new fence will replace the
+   * rules, or if the network namespace is about to be deleted.
    */
   async close(keepsRules: boolean): Promise<void> {
     const guard = this.#guard;
@@ -299,8 +305,8 @@ export class PodReconciler {
     const guard = this.#guard;
     const file = desired?.file;
     if (guard !== undefined && (desired === undefined || file !== guard.file)) {
-      // The namespace outlives the guard if the pod was merely deselected, or if the namespace turned out to be another
-      // pod's. The rules must then be removed, or they would keep blocking gossip.
+      // The network namespace outlives the guard in two cases: the pod was merely deselected, or the namespace turned
+      // out to belong to another pod. In both cases the rules must be removed, or they would keep blocking gossip.
       const isNetnsAlive = !this.#isTerminating && desired?.pod.finished !== true && namespaces.has(guard.file);
       await this.close(!isNetnsAlive);
       return true;
@@ -329,7 +335,7 @@ export class PodReconciler {
     // A misconfigured pod keeps its existing fence, because removing the fence could cut it off from its ring.
     if (skipped?.isMisconfigured === true && guard !== undefined) return false;
     if (guard !== undefined && guard.fixedSettings !== desired.plan.fixedSettings) {
-      // Keep the old fences until new ones can be opened, because the pod's gossip may stop in between.
+      // Keep the old fences until the new ones can be opened, because the pod's gossip may stop while it has no fences.
       if (planned.length > 0 && this.#node.opening >= OPEN_CONCURRENCY) return false;
       this.#node.opening++;
       // If there will be new fences, leave the rules in place for them to replace.
@@ -412,7 +418,7 @@ export class PodReconciler {
       refused === undefined
         ? settings !== this.#settings
         : settings !== refused.settings || clock.now() >= refused.retryAtMs;
-    // An annotated stage can only be checked for safety once the fences know their ring's stage.
+    // The fences can check whether a stage from an annotation is safe only after they know their ring's stage.
     if (!isDue || (plan.isStageAnnotated && guard.fences.some(({ adoption }) => adoption.machine.starting())))
       return false;
     const name = `${pod.namespace}/${pod.name}`;

@@ -1,6 +1,6 @@
 /**
- * Queries the other gateways of this installation on the same node for the pods that they fence. Such a gateway exists
- * during an upgrade.
+ * During an upgrade, a node runs more than one gateway of the same installation. This asks the node's other gateways
+ * which pods they fence.
  */
 import { get, type IncomingMessage } from 'node:http';
 import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
@@ -22,8 +22,8 @@ export interface Predecessor {
 }
 
 /**
- * Queries each other gateway at the admin `port`. Returns an empty list if the chart did not install this gateway.
- * Never rejects.
+ * Queries each of the node's other gateways on the admin `port`. Returns an empty list if the Helm chart did not
+ * install this gateway. Never rejects.
  */
 export async function queryPredecessors(
   api: KubernetesApi,
@@ -60,7 +60,8 @@ async function queryGateway(pod: Pod, port: number, signal: AbortSignal): Promis
         { name, fencedPods: new Set(fences.map((fence) => String(fieldsOf(fence)['name']).replace(/:\d+$/, ''))) },
       ];
   } catch (error) {
-    // A firewall can also refuse a connection, so the gateway counts as down only if its pod is also not ready.
+    // A refused connection may come from a firewall rather than from a stopped gateway. So the gateway counts as down
+    // only if its pod is also not ready.
     if ((error as NodeJS.ErrnoException).code === 'ECONNREFUSED' && !pod.ready) return [];
   } finally {
     request.destroy();

@@ -1,15 +1,14 @@
 /**
  * Decides when a gateway is ready. A DaemonSet update stops a node's old gateway as soon as the new one is ready. So
- * the new gateway is ready once stopping the old one would leave no pod without its fence. Pods that the old gateway
- * does not fence are not waited for.
+ * the new gateway reports ready only when no pod would lose its fence if the old gateway stopped.
  *
  * A new gateway waits for:
  * - The list of pods.
- * - Every pod's fence, for up to 15 s.
- * - Without a time limit, a fence for each pod that the old gateway fences. If the old gateway is unresponsive, this
- *   means every pod. To proceed anyway, delete the old gateway's pod.
- * - Usable keys, certificates and `netnsDir`. It waits for these only if an old gateway is running, or if it cannot
- *   fence any pod.
+ * - A fence for every pod, for up to 15 s.
+ * - A fence for each pod that the old gateway fences, without a time limit. If the old gateway is unresponsive, the new
+ *   gateway assumes that it fences every pod. To proceed anyway, delete the old gateway's pod.
+ * - Usable keys, certificates and `netnsDir`. The new gateway waits for these only if an old gateway is running, or if
+ *   the new gateway cannot fence any pod.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -68,8 +67,8 @@ export function createReadinessProbe(options: ReadinessOptions): () => Promise<r
   return async () => {
     pendingProbe ??= probe();
     const reasons = await pendingProbe;
-    // Once ready, a gateway stays ready. During an update, Kubernetes immediately deletes an old gateway that is not
-    // ready, even if the new one is not ready either.
+    // Once a gateway is ready, it stays ready. The reason is that during an update, Kubernetes immediately deletes an
+    // old gateway that is not ready, even if the new gateway is not ready either.
     if (reasons.length > 0) pendingProbe = undefined;
     return reasons;
   };
@@ -85,7 +84,8 @@ async function findTakeoverBlockers({
   const hasFences = pods().some(({ why }) => why === undefined);
   const ownProblems =
     hasFences || namespacesProblem === undefined ? fileProblems : [namespacesProblem, ...fileProblems];
-  // A pod whose settings have become invalid keeps its fence in the old gateway, but gets none from a new gateway.
+  // If a pod's settings have become invalid, the old gateway keeps the pod's fence, but a new gateway does not open
+  // one.
   const unfenced = pods().filter(
     (one) => isWaiting(one) || (one.why !== undefined && one.plan.skipped?.isMisconfigured),
   );

@@ -1,6 +1,6 @@
 /**
- * Carries the cluster labels that the leader has chosen for a ring (leader/ring-label.ts) from the GossipRing's status
- * into the fences' configuration. No I/O.
+ * The leader chooses a ring's cluster labels (leader/ring-label.ts) and writes them to the GossipRing's status. This
+ * module copies them from the status into the fences' configuration. No I/O.
  */
 
 import { LABEL_MAX_BYTES } from '../../core/protocol/limits.ts';

@@ -20,8 +20,8 @@ export class RingLimits {
   readonly #counts = new Map<string, number>();
 
   /**
-   * `rings` contains the pods of each existing ring. `objects` contains the names of the GossipRings, which make all
-   * nodes agree on which rings exist.
+   * `rings` contains the pods of each existing ring. `objects` contains the names of the GossipRings. All nodes see the
+   * same GossipRings, so they agree on which rings exist.
    */
   constructor(
     rings: ReadonlyMap<string, readonly { readonly pod: Pod }[]> = new Map(),

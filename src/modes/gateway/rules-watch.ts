@@ -1,10 +1,10 @@
 /**
- * Periodically tests that gossip gets through a pod's nftables rules at `observe`, because another program can change
- * the pod's network at any time.
+ * At `observe`, periodically tests that gossip gets through a pod's nftables rules. The test is repeated because
+ * another program can change the pod's network at any time.
  *
  * The test sends datagrams and streams inside the pod, including to and from the addresses of other members. It cannot
- * detect a firewall rule that applies only to traffic arriving at the pod's network interface, or only to datagrams
- * leaving through it.
+ * detect two kinds of firewall rule: one that applies only to traffic arriving at the pod's network interface, and one
+ * that applies only to datagrams leaving through that interface.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -23,24 +23,25 @@ export const TEST_FAILURES_MAX = 3;
 
 export interface RulesWatch {
   /**
-   * Returns why the rules must be removed. Undefined while they work, and also at `accept` or higher, where removing
-   * them would let foreign traffic through.
+   * Returns why the rules must be removed, or undefined while they work. At `accept` or higher it always returns
+   * undefined, because removing the rules would let foreign traffic through.
    */
   whyBroken(): string | undefined;
   stop(): void;
 }
 
 /**
- * Whether all these fences are at `observe`. A new fence stays at `observe` until its first frame, whatever its ring's
- * stage is. `hasRingReached` checks the ring's stage.
+ * Whether all these fences are at `observe`. A new fence stays at `observe` until it handles its first frame, even if
+ * its ring is at a higher stage. To check the ring's stage, use `hasRingReached`.
  */
 export function isObserving(fences: readonly Fence[]): boolean {
   return fences.every(({ adoption }) => adoption.machine.stage() === 'observe');
 }
 
 /**
- * Whether any peer's fence in one of the pod's rings is at `stage` or higher. A fence with a configured stage does not
- * query its peers. A peer that does not respond is treated as unfenced, because broken rules may also block the query.
+ * Whether any peer in one of the pod's rings has a fence at `stage` or higher. A local fence with a configured stage
+ * does not query its peers. A peer that does not respond counts as unfenced, because broken nftables rules may also
+ * block the query.
  */
 export async function hasRingReached(stage: Stage, fences: readonly Fence[]): Promise<boolean> {
   const unconfigured = fences.filter(({ adoption }) => adoption.machine.origin() !== 'config');

@@ -5,9 +5,11 @@
  * the pods of known apps, and the siblings of both. A sibling is a pod with the same app name, Helm release and
  * namespace as a member.
  *
- * A ring keeps the name under which it was discovered. Above `observe`, it also keeps the pods that were discovered for
- * it (app-namings.ts). Only data from the API server is used. Gossip is ignored, because in a merged ring foreign
- * members gossip just like real ones.
+ * A ring keeps the name under which it was discovered. Above `observe`, the ring also keeps the pods that were
+ * discovered for it (app-namings.ts).
+ *
+ * The selection uses only data from the API server. It ignores gossip, because after two rings merge, the foreign
+ * members gossip just like the ring's own members.
  */
 
 import { groupBy, groups } from '../../base/process/group-by.ts';
@@ -39,7 +41,7 @@ interface PlannedMember {
 export interface SelectionContext {
   readonly kept?: Pick<AppNamings, 'get'>;
   readonly otherGateways?: OtherGateways | undefined;
-  /** The names of the GossipRings whose rings have or once had fences. */
+  /** The names of the GossipRings for rings that have fences now or had them in the past. */
   readonly ringNames?: readonly string[] | undefined;
 }
 
@@ -51,8 +53,8 @@ interface App {
 }
 
 /**
- * Whether the pod is selected directly, by the selector or by MEMBER_LABEL, as opposed to being a known app or a
- * sibling.
+ * Whether the pod is selected directly: it matches the configured selector or, without one, has MEMBER_LABEL. This is
+ * false for a pod that is found only as a known app or as a sibling.
  */
 export function isSelected(pod: Pod, { selector }: Pick<GatewayFile, 'selector'>): boolean {
   return selector?.some((one) => matchesSelector(one, pod.labels)) ?? hasMemberLabel(pod);
@@ -74,8 +76,8 @@ export function selectPods<One extends PlannedMember>(
   const withoutApp = byApp.get(NO_APP) ?? [];
   byApp.delete(NO_APP);
   const planned = withoutApp.filter((pod) => isSelected(pod, settings)).map((pod) => plan(pod, SELECTED));
-  // While a gateway of an earlier release is running, all gateways name the rings as that release does. This makes the
-  // names change on all nodes together.
+  // While a gateway of an earlier Ringfence release is running, all gateways name the rings in the same way as that
+  // gateway. As a result, the names change on all nodes together.
   const hasOlderGateway = otherGateways.ofEarlierRelease !== undefined;
   const maySplit = selector === undefined && cluster === DEFAULT_CLUSTER && !hasOlderGateway;
   const separated = maySplit ? appsNeedingOwnRing(byApp, (id) => appNamings?.get(id)?.naming) : new Set<string>();
@@ -84,8 +86,9 @@ export function selectPods<One extends PlannedMember>(
   for (const [id, all] of byApp) {
     const record = appNamings?.get(id);
     const selected = all.filter((pod) => isSelected(pod, settings));
-    // Automatic discovery applies without a selector, and to a ring above `observe`. But if a selector excludes a pod
-    // that has MEMBER_LABEL, assume that the user wants to stop fencing that ring.
+    // Automatic discovery applies if no selector is configured. With a selector, it still applies to a ring above
+    // `observe`. The exception is a selector that excludes a pod with MEMBER_LABEL: assume that the user wants to stop
+    // fencing that pod's ring.
     const usesDiscovery =
       selector === undefined ||
       (keepsFencesOutsideSelector(record) && all.every((pod) => !hasMemberLabel(pod) || isSelected(pod, settings)));
@@ -106,7 +109,8 @@ export function selectPods<One extends PlannedMember>(
   const allowlists = discovered.length > 0 ? extraAllowlistsOf(planned) : [];
   for (const app of discovered) {
     const doubt = app.record?.isAdvanced ? undefined : whyMayBeInOtherRing(app, allowlists);
-    // Any team can configure `admit`, so an allowlist never causes existing fences to be removed.
+    // `doubt` means that another ring's allowlist may cover this app's pods. Any team can configure such an allowlist
+    // (`admit`), so the doubt never removes the fences of an app that has already had them.
     const whySkipped =
       whySkippedForOtherGateways(app, otherGateways) ?? (doubt === undefined || hasHadFences(app) ? undefined : doubt);
     const planWithDoubt = (pod: Pod, origin: PodOrigin): One =>
@@ -129,7 +133,7 @@ function namingFor(
   if (record?.isAdvanced) return record.naming;
   if (first === undefined) return 'table';
   const asSelected = () => plan(first, SELECTED).plan.rings;
-  // At `observe`, an explicit ring name replaces the name from the table.
+  // At `observe`, an explicit ring name replaces the name from the table of known apps.
   if (record?.naming === 'table') return asSelected()?.some(({ isWritten }) => isWritten) ? 'release' : 'table';
   const mayLackName = selector === undefined && releaseAppKeyOf(first) === undefined;
   return mayLackName && asSelected() === undefined ? 'table' : (record?.naming ?? 'release');
@@ -160,16 +164,16 @@ function planApp<One extends PlannedMember>(
   if (members.length === pods.length) return members;
   const memberPods = new Set(matching.length > 0 ? matching.map(([pod]) => pod) : selected);
   const rings = appRingsOf(members);
-  // The GossipRings store only the naming, not the siblings' origin. So a gateway on a new node works out which ring
-  // the pods would be in if they were members.
+  // The GossipRings store only how an app's ring was named, not the origin of its siblings. A gateway on a new node
+  // therefore has to derive the origin. It works out which ring the pods would be in if they were members.
   const presumedOrigin = () => {
     if (naming === 'table') return undefined;
     const listing = pods.filter((pod) => listedPorts(pod, ports).length > 0);
     const presumed = (listing.length > 0 ? listing : pods).map((pod) => plan(pod, origin));
     return siblingOrigin(presumed, appRingsOf(presumed));
   };
-  // An app has no listed member while its only member is being replaced, or after its members have lost MEMBER_LABEL or
-  // no longer match the selector.
+  // An app can have siblings but no members. That happens while its only member is being replaced, or after its members
+  // have lost MEMBER_LABEL or have stopped matching the selector.
   const ofSiblings =
     members.length === 0 && record?.isAdvanced
       ? (record.ofSiblings ?? presumedOrigin())
@@ -182,15 +186,15 @@ function planApp<One extends PlannedMember>(
   return [...members, ...others];
 }
 
-/** A fence whose allowlist covers more than its ring's pods, with the namespace of its pod. */
+/** An allowlist that covers more than the ring's own pods. `namespace` is the namespace of the fence's pod. */
 interface ExtraAllowlist extends Pick<FenceConfig, 'cluster' | 'cidrs' | 'sources'> {
   readonly port: number;
   readonly namespace: string;
 }
 
 /**
- * Returns the fences whose allowlist covers more than their ring's pods. Duplicates are removed, because every known
- * app is compared with every result.
+ * Returns the allowlists that cover more than their ring's own pods. Duplicates are removed, because the caller
+ * compares every known app with every allowlist.
  */
 function extraAllowlistsOf(planned: readonly PlannedMember[]): readonly ExtraAllowlist[] {
   const all = planned.flatMap(({ pod: { namespace }, plan }) =>
@@ -210,7 +214,7 @@ function extraAllowlistsOf(planned: readonly PlannedMember[]): readonly ExtraAll
 }
 
 /**
- * Whether an older gateway is running whose table of known apps has none of this app's rows. That gateway would remove
+ * Whether an older gateway is running and does not have this app in its table of known apps. That gateway would remove
  * the app's fences on its own node only, which would cut members off.
  */
 function isSuspended(app: App, { ofEarlierRevision }: OtherGateways): boolean {
@@ -219,7 +223,10 @@ function isSuspended(app: App, { ofEarlierRevision }: OtherGateways): boolean {
   return rows.length > 0 && rows.every((row) => row?.since === TABLE_REVISION);
 }
 
-/** Returns why a known app that is not otherwise selected gets no ring because of other gateways. */
+/**
+ * Other gateways may prevent a known app from getting a ring. If so, returns the reason. This applies only to an app
+ * that was found through the table of known apps alone.
+ */
 function whySkippedForOtherGateways(app: App, others: OtherGateways): string | undefined {
   const { ofEarlierRelease, ofEarlierRevision, ofOtherInstallation } = others;
   const older = isSuspended(app, others) ? ofEarlierRevision : ofEarlierRelease;
@@ -230,16 +237,16 @@ function whySkippedForOtherGateways(app: App, others: OtherGateways): string | u
 }
 
 /**
- * Returns why the app's pods may already belong to another ring. If they got a ring of their own, that ring's fences
- * would treat them as foreign members.
+ * Returns why the app's pods may already belong to another ring. If the pods got a ring of their own, the other ring's
+ * fences would treat them as foreign members.
  */
 function whyMayBeInOtherRing(app: App, allowlists: readonly ExtraAllowlist[]): string | undefined {
   const unannotatedPods = knownAppPods(app).filter(([{ annotations }]) => annotations['cluster'] === undefined);
   const fence = allowlists.find(({ port, cidrs, sources, namespace }) => {
     const pods = unannotatedPods.filter(([pod, { app }]) => gossipPorts(pod, app?.ports ?? []).includes(port));
     if (pods.length === 0) return false;
-    // Only fences resolve DNS names, so it is not known here which pods a name covers. Assume that it may cover any pod
-    // in the fence's namespace, or in a namespace that appears in the name.
+    // Only fences resolve DNS names, so this code does not know which pods a DNS name covers. Assume that the name may
+    // cover any pod in the fence's namespace, or in a namespace that appears in the name.
     const named = sources.flatMap(({ name }) => [namespace, ...name.toLowerCase().split('.').slice(1)]);
     const { admits } = createAdmission({ ...NO_ADMISSION_RULES, cidrs, byListing: true });
     return pods.some(([pod]) => named.includes(pod.namespace) || pod.addresses.some(admits));
@@ -261,7 +268,7 @@ interface AppRings {
 
 function appRingsOf(members: readonly PlannedMember[]): AppRings {
   const distinct = (some: readonly PlannedMember[]) => {
-    // An extra ring contains only the pods that have its port, not their siblings.
+    // An extra ring (one added by `extra-ports`) contains only the pods that have its port. Siblings never join it.
     const rings = some.flatMap(({ rings = [] }) => rings).filter(({ isExtra }) => !isExtra);
     return [...new Map(rings.map((ring) => [`${ring.port} ${ring.cluster}`, ring])).values()];
   };
@@ -282,14 +289,16 @@ function mayBeSibling(
     name !== undefined &&
     (unannotated.length > 0 || !names.has(name)) &&
     siblingOf.every(({ cluster }) => cluster !== name);
-  // A hostNetwork pod has its node's address, which must not be allowlisted on a guess.
+  // A hostNetwork pod has its node's address. Being a sibling is only a guess, which is not enough to put a node's
+  // address on the allowlist.
   return !hostNetwork && !namesOtherRing && !siblingOf.some(({ port }) => httpPorts?.includes(port));
 }
 
 /**
- * Returns the origin for the app's siblings. Rings from a pod's `cluster` annotation are used only if all members have
- * one, so that a single annotated pod, such as a canary, does not take the siblings out of their ring. A port with
- * several rings is skipped, because it is unknown which of them the siblings belong to.
+ * Returns the origin for the app's siblings, which lists the rings that they may belong to. A ring from a pod's
+ * `cluster` annotation counts only if all members have that kind of annotation. This keeps a single annotated pod, such
+ * as a canary, from taking the siblings out of their ring. If several rings use the same port, that port is skipped,
+ * because the siblings could belong to any of those rings.
  */
 function siblingOrigin([first]: readonly PlannedMember[], { all, unannotated }: AppRings): PodOrigin | undefined {
   const siblingOf = groups(unannotated.length > 0 ? unannotated : all, ({ port }) => `${port}`)

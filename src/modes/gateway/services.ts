@@ -7,8 +7,8 @@ import type { Service, ServicePort } from '../../inputs/kubernetes/service-watch
 import type { Membership } from './membership.ts';
 
 /**
- * The maximum number of pods that are kept as join targets for one Service. A join needs only one, and every fence of
- * the ring stores the list.
+ * The maximum number of pods that are kept as join targets for one Service. The list can be short, because a join needs
+ * only one target. It should be short, because every fence of the ring stores it.
  */
 export const SERVICE_PODS_MAX = 32;
 /** The maximum number of ClusterIP and port pairs per ring. A ring may have a Service for each pod. */
@@ -51,8 +51,8 @@ const indexGossipPods = memoize((members: readonly BackendPod[]) => {
     for (const { port } of rings) gossipPorts.add(port);
     for (const { name, port } of portsOf(pod)) if (rings.some((ring) => ring.port === port)) gossipPorts.add(name);
   }
-  // The members are ordered by their last change. Sort them, because every change of order would push new rules to the
-  // ring's fences.
+  // The members arrive ordered by their last change. Sort them by name, because every change in order would push new
+  // rules to the ring's fences.
   const pods = members.filter(({ rings = [] }) => rings.length > 0).sort((a, b) => (a.pod.name < b.pod.name ? -1 : 1));
   return { gossipPorts, pods };
 });
@@ -90,8 +90,8 @@ function ringForServicePort(
 }
 
 /**
- * Returns one entry for each ClusterIP that has pods of its address family. The entry lists the ready pods. If there
- * are none, it lists the running pods, or else all pods.
+ * Returns one entry for each ClusterIP that has pods in the same address family. The entry lists the ready pods. If no
+ * pod is ready, it lists the running pods. If none is running, it lists all pods.
  */
 function entriesOf(service: Service, { port }: ServicePort, targets: readonly ServiceTarget[]): readonly RingService[] {
   const ready = targets.filter(({ pod }) => pod.ready === true && !pod.leaving);

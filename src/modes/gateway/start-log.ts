@@ -1,6 +1,7 @@
 /**
- * Defers the log lines that a pod's fences write at startup. A gateway starts the fences before it installs their
- * rules. If the kernel rejects the rules, every retry would otherwise log that the fences have started.
+ * Defers the log lines that a pod's fences write at startup. A gateway starts the fences before it installs the
+ * nftables rules, and retries if the kernel rejects the rules. Without the deferral, every retry would log that the
+ * fences have started.
  */
 
 import type { FenceSink } from '../../control/fence/parts.ts';

@@ -11,7 +11,7 @@ import { selectPods } from './selection.ts';
 export interface Survey {
   /** Sorted by name. */
   readonly rings: readonly RingSurvey[];
-  /** The pods that have no ring, or whose ring's name is unknown. */
+  /** The pods that have no ring, and the pods for which the ring's name is unknown. */
   readonly others: readonly SurveyedPod[];
 }
 
@@ -21,11 +21,11 @@ export interface RingSurvey {
   /** The members, with unfenced ones first. */
   readonly members: readonly SurveyedMember[];
   /**
-   * Other pods of the same release, which are members if they listen on the gossip port. Only the gateway on their node
-   * can check that.
+   * The siblings (pods of the same release without the member label). A sibling is a member if it listens on the gossip
+   * port. Only the gateway on the sibling's node can check that.
    */
   readonly siblings: readonly SurveyedMember[];
-  /** A one-line reason why this may really be several rings. */
+  /** Set if this ring may really be several rings. It gives the reason in one line. */
   readonly doubt: string | undefined;
 }
 
@@ -34,8 +34,8 @@ interface SurveyedPod {
   readonly origin: PodOrigin;
   readonly plan: PodPlan;
   /**
-   * The gossip ports that a fenced pod lists in addition to those of its rings. Only the gateway on its node can check
-   * whether it listens on them.
+   * The gossip ports that a fenced pod lists in addition to the ports of its rings. Only the gateway on the pod's node
+   * can check whether the pod listens on these ports.
    */
   readonly unfencedPorts: readonly { readonly port: number; readonly isWan: boolean; readonly advice: string }[];
 }
@@ -100,9 +100,9 @@ export function qualifiedName({ namespace, name }: Pick<Pod, 'namespace' | 'name
 }
 
 /**
- * Returns a warning if a ring's members belong to several apps. Charts that are installed in one Helm release share its
- * name, so by default they also share a ring name. Pods with a `cluster` annotation are ignored, because they were put
- * in the ring on purpose.
+ * Returns a warning if a ring's members belong to several apps. One Helm release can contain several charts. They share
+ * the release's name, so by default they also share a ring name. Pods with a `cluster` annotation are ignored, because
+ * a user put them in the ring on purpose.
  */
 export function whyMayBeSeveralRings(members: readonly Pick<Pod, 'labels' | 'annotations'>[]): string | undefined {
   const unannotated = members.filter(({ annotations }) => annotations['cluster'] === undefined);

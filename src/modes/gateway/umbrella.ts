@@ -1,8 +1,8 @@
 /**
- * Decides which app keeps the ring name RELEASE.NAMESPACE if one Helm release contains several apps, as an umbrella
- * chart does. No I/O.
+ * One Helm release can contain several apps, as with an umbrella chart. This module decides which of them keeps the
+ * default ring name, `RELEASE.NAMESPACE`. No I/O.
  *
- * The app that ran first is named `RELEASE.NAMESPACE`. In a tie, Tempo wins, and then alphabetical order decides.
+ * The app that ran first gets the name. In a tie, Tempo gets it, or otherwise the first app in alphabetical order.
  */
 
 import { groups } from '../../base/process/group-by.ts';
@@ -12,18 +12,19 @@ import { APP_NAME_LABEL, appNamesOf, hasMemberLabel, KNOWN_APPS, RELEASE_LABEL }
 import { hasSidecar } from './plan.ts';
 
 /**
- * The app names that get separate rings. Rows from later revisions of the table are excluded: those apps may already
- * share a release's ring through MEMBER_LABEL, and an upgrade must not rename their ring.
+ * The names of the apps that get separate rings. Apps from later revisions of KNOWN_APPS are excluded. Such an app may
+ * already be in its Helm release's ring because its pods have MEMBER_LABEL, and a Ringfence upgrade must not rename
+ * that ring.
  */
 const SEPARATE_APPS = appNamesOf(KNOWN_APPS.filter(({ since }) => since === undefined));
 
 /**
- * Returns the IDs of the apps whose ring name must include the app's name. `apps` contains the pods by `appIdOf`, and
- * `namingOf` returns how an app's ring is currently named. Only known app names are considered, because the workloads
- * of a single app can have different names.
+ * Returns the IDs of the apps that need the app's name in their ring name. `apps` contains the pods, keyed by
+ * `appIdOf`. `namingOf` returns how an app's ring is currently named. Only the names of known apps are considered,
+ * because the workloads of a single app can have different names.
  *
- * An app that already has the default name keeps it. Among new apps, Tempo gets it, or else the first in alphabetical
- * order.
+ * An app that already has the default ring name keeps it. Among new apps, Tempo gets it, or otherwise the first app in
+ * alphabetical order.
  */
 export function appsNeedingOwnRing(
   apps: ReadonlyMap<string, readonly Pod[]>,

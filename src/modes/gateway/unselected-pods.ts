@@ -1,6 +1,6 @@
 /**
- * Identifies an unselected pod whose address gossips with a ring. The result is only used in messages, because gossip
- * never makes a pod a member.
+ * Identifies a pod that the gateway has not selected, but that gossips with a ring. The result is used only in
+ * messages, because gossiping never makes a pod a member.
  */
 
 import type { Clock } from '../../base/process/clock.ts';

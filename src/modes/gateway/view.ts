@@ -48,8 +48,8 @@ export function createGatewayView({
     },
     cluster,
     doubts: () => new Map([...podIndex.doubts()].map(([cluster, doubt]) => [escapeRingName(cluster), doubt])),
-    // Anyone can cause a rejection, so rejections must not trigger requests to the API server. Rejections always set
-    // `unlisted`, so the only peers that are looked up are members that block a stage change.
+    // Anyone can make a fence reject traffic, so a rejection must not trigger a request to the API server. A rejection
+    // always sets `unlisted`, and such peers are not looked up. That leaves only the members that block a stage change.
     peerText: (about) =>
       podIndex.peerText(about) ?? (about.unlisted === undefined ? unselectedAt?.(about.peer.address) : undefined),
     podAt: podIndex.podAt,

@@ -26,7 +26,10 @@ import {
 const QUERY_TIMEOUT_MS = 3_000;
 /** The size limit of a report, which needs about 300 bytes per fence. */
 const REPORT_MAX_BYTES = 4 * 1024 * 1024;
-/** The number of nodes that are queried concurrently. If a tenth of 500 nodes hang, a round takes two timeouts. */
+/**
+ * The number of nodes that are queried concurrently. If 50 of 500 nodes hang, querying all nodes takes twice
+ * QUERY_TIMEOUT_MS.
+ */
 const QUERY_CONCURRENCY = 32;
 /**
  * A node counts as unresponsive once it has not responded for this long. A gateway that misses a single request may
@@ -148,9 +151,10 @@ async function queryNode(node: string, round: Round): Promise<NodeResult> {
     report: await queryGateway(address, rosters),
   }));
   const all = await Promise.all(asked);
-  // Check the node name, because after a power cut the listed address may belong to another node's gateway. During an
-  // upgrade a node has two gateways, one of which is still opening or closing its fences, so use the report with more
-  // fences.
+  // Check the node name in the report. After a power cut, the listed address may belong to another node's gateway.
+  //
+  // During an upgrade a node has two gateways, and one of them is still opening or closing its fences. Use the report
+  // with more fences.
   const [last] = all
     .flatMap(({ address, report }) => (typeof report !== 'string' && report.node === node ? { address, report } : []))
     .sort((a, b) => countFences(b.report) - countFences(a.report));

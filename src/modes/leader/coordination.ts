@@ -28,15 +28,15 @@ import { Leader } from './leader.ts';
 import { digestOf, type RingStatus, readStatus } from './status.ts';
 
 /**
- * How often the gateway checks who the leader is, and retries pending stage changes on fences that were busy or are
- * new.
+ * How often the gateway checks who the leader is. At the same interval, it retries pending stage changes on new fences
+ * and on fences that were busy.
  */
 const TICK_MS = 1_000;
 /** How long a stopping gateway tries to release the Lease. */
 const LEASE_RELEASE_TIMEOUT_MS = 2_000;
 /**
- * If the CRD is still missing this long after startup, treat it as not installed and drop the specs cached in the pod
- * file.
+ * If the GossipRing CRD is still missing this long after startup, treat it as not installed. Then drop the specs that
+ * are cached in the pod file (the gateway's cache on disk).
  */
 const CRD_GRACE_MS = 120_000;
 const WHY_MAX_BYTES = 700;
@@ -85,7 +85,10 @@ export class Coordination implements GossipRingView {
   readonly #statusSources = new WeakMap<RingStatus, ClusterRing['object']>();
   #settings: { readonly digest: string; readonly byName: Readonly<Record<string, unknown>> } | undefined;
   #appRecords: readonly AppRecord[] = [];
-  /** The UID of the Lease that was used to filter `#appRecords`. */
+  /**
+   * `#appRecords` holds only the records of this installation, which the Lease's UID identifies. This is the UID that
+   * was used for that filter.
+   */
   #appRecordsLeaseUid: string | undefined;
   #term: { readonly leader: Leader; readonly gateways: PodWatch; readonly installation: string } | undefined;
   /** Whether the CRD has been missing since startup, for longer than an API server takes to start. */
@@ -234,8 +237,8 @@ export class Coordination implements GossipRingView {
       const settings = { ...status?.settings, ...readRingLabels(status ?? {}) };
       if (Object.keys(settings).length > 0 && !byName.has(object.name)) byName.set(object.name, settings);
     }
-    // If someone deletes the GossipRing of a running ring, its fences keep their cluster labels, and the leader writes
-    // them back.
+    // If someone deletes the GossipRing of a running ring, the ring's fences keep their cluster labels. The leader then
+    // writes those labels to a new GossipRing.
     for (const { name, fences } of this.#options.rings()) {
       const key = objectNameOf(name);
       const newest = fences.at(-1);
@@ -246,8 +249,8 @@ export class Coordination implements GossipRingView {
     this.#statusesWithoutPods = withoutPods;
     const settings = Object.fromEntries(byName);
     const { release } = this.#options.installation;
-    // Also compare the Lease's UID, because a previous installation may have had the same release name. If the Lease is
-    // deleted, each gateway's own records preserve the ring names.
+    // Compare the Lease's UID as well as the Helm release name, because a previous installation may have had the same
+    // release name. If someone deletes the Lease, each gateway's own records still preserve the ring names.
     this.#appRecordsLeaseUid = this.#election.uid();
     const isOurs = (status: RingStatus) =>
       status.release === release &&
@@ -330,8 +333,8 @@ export class Coordination implements GossipRingView {
 }
 
 /**
- * Whether one of the fences has just entered a stage that the status does not list yet. If the status lags for longer
- * than UNRESPONSIVE_AFTER_MS, it reports the node as unresponsive instead.
+ * Whether one of the fences has just entered a stage that the GossipRing's status does not list yet. Only stage changes
+ * within the last UNRESPONSIVE_AFTER_MS count. After that time, the status reports the node as unresponsive instead.
  */
 function isStatusOutdated({ stages = [] }: RingStatus, fences: readonly FenceState[], nowMs: number): boolean {
   return fences.some(({ adoption: { machine } }) => {

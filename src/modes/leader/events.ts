@@ -9,8 +9,11 @@ export interface RingEvent {
 }
 
 /**
- * Returns the Events for a status change. They cover the start and end of cut-offs, merges and splits, changes of stage
- * or cluster label, anything that stalls the ring, and new findings that have an Event reason in the findings table.
+ * Returns the Events for a change in a GossipRing's status. There are Events for:
+ * - The start and end of a cut-off, a merge or a split.
+ * - A change of stage or cluster label.
+ * - Anything that stalls the ring.
+ * - A new finding, if its row in the findings table has an Event reason.
  */
 export function eventsOf(before: RingStatus | undefined, after: RingStatus): readonly RingEvent[] {
   const conditionOf = (status: RingStatus | undefined, wanted: string) =>
@@ -28,7 +31,8 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
     else if (type === 'Isolated' && previous?.status === badStatus)
       events.push({ type: 'Normal', reason: current.reason, message: current.message });
   }
-  // If the ring has also merged, the Isolated condition reports the merge, so the cut-off needs its own Event.
+  // The Isolated condition normally reports a cut-off. If the ring has also merged, that condition reports the merge
+  // instead, so the cut-off needs its own Event.
   if (after.verdict === 'CutOff' && before?.verdict !== 'CutOff' && !events.some(({ reason }) => reason === 'CutOff'))
     events.unshift({ type: 'Warning', reason: 'CutOff', message: conditionOf(after, 'Ready')?.message ?? '' });
   const { step, label, allFindings = [] } = after;
@@ -36,11 +40,11 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
     const message = `The ring now uses ${label === undefined ? 'its name as its cluster label' : `its apps' cluster label, "${label}"`}.`;
     events.push({ type: 'Normal', reason: 'Label', message });
   }
-  // Earlier releases also store the findings in these two fields, and each distinct message in them gets an Event. Any
-  // other finding gets one Event per code, whichever pods it affects.
+  // Some findings also appear in the two fields below, which earlier Ringfence releases use. Each distinct message in
+  // those fields gets an Event. Any other finding gets one Event per code, regardless of which pods it affects.
   const legacyMessagesOf = (status?: RingStatus) => [status?.labelProblem, ...(status?.gatewayProblems ?? [])];
-  // A status from an earlier release or CRD lacks `allFindings`. It is then unknown which findings are new, so none is
-  // treated as new.
+  // A status lacks `allFindings` if an earlier Ringfence release wrote it, or if the CRD is older. In that case it is
+  // unknown which findings are new, so none is treated as new.
   const known = before?.allFindings ?? (before?.ring === undefined ? [] : allFindings);
   for (const { code, text } of allFindings) {
     const { reason, effect, hasEvent } = rowOf({ code }).object ?? {};

@@ -12,12 +12,15 @@ import type { QueryGateway } from './collect-reports.ts';
 import type { NodeReport } from './messages.ts';
 import type { RingStatus } from './status.ts';
 
-/** The number of members whose gateways are queried at a time. */
+/**
+ * A gateway without a leader reaches other gateways at the addresses of members. It queries this many addresses at a
+ * time.
+ */
 const QUERIED_PEERS_MAX = 2;
 
 /**
- * A command as it appears in a status or a report. Version 0.1.0 knows only `fleetStep`, which always lowers
- * the stage.
+ * A `--fleet` command as it appears in a GossipRing's status or in a gateway's report. Ringfence 0.1.0 knows only the
+ * field `fleetStep`, which always describes a command that lowers the stage.
  */
 export type FleetStepFields = Pick<RingStatus, 'manualStep' | 'fleetStep'>;
 
@@ -29,8 +32,8 @@ export function toFleetStepFields(step: FleetStep | undefined): FleetStepFields 
 /** Returns the command that takes precedence among those in `records`. */
 export function latestFleetStepOf(records: readonly (FleetStepFields | undefined)[]): FleetStep | undefined {
   const numbered = lastFleetStep(records.map((one) => one?.manualStep));
-  // Commands from earlier releases have no sequence number. The newest of them applies, unless a numbered command is
-  // more recent.
+  // Commands from earlier Ringfence releases have no sequence number. The newest such command applies, unless a
+  // numbered command is more recent.
   const unnumbered = records.flatMap((one) => (one?.manualStep === undefined ? (one?.fleetStep ?? []) : []));
   const atMs = Math.max(numbered?.atMs ?? 0, ...unnumbered.map((step) => step.atMs));
   const newest = unnumbered
@@ -63,8 +66,8 @@ export interface FleetStepFacts {
 }
 
 /**
- * Returns the last command, for the leader to store in the status. A command that lowered the stage also ends without
- * another `--fleet` command, once every fence has been advanced individually.
+ * Returns the last `--fleet` command, for the leader to store in the status. A command that lowered the stage normally
+ * ends through another `--fleet` command. It also ends once every fence has been advanced individually.
  */
 export function ringFleetStep({ before, reported, lowest }: FleetStepFacts): FleetStep | undefined {
   const step = latestFleetStepOf([before, ...reported]);
@@ -74,9 +77,9 @@ export function ringFleetStep({ before, reported, lowest }: FleetStepFacts): Fle
 }
 
 /**
- * The placeholder that the status holds if stage commands have been given only to individual gateways, never with
- * `--fleet`. Without it, the next `--fleet` command would look like an old one that a leader of an earlier release had
- * left out of the status.
+ * A placeholder command. The status holds it if users have given stage commands only to individual gateways, never with
+ * `--fleet`. A leader of an earlier Ringfence release may leave a command out of the status. Without the placeholder,
+ * the next `--fleet` command would look like such an omitted old command.
  */
 export const NO_FLEET_STEP: FleetStep = { kind: 'ended', stage: 'observe', sequence: 0, atMs: 0 };
 
@@ -95,8 +98,8 @@ export function isWithdrawn(records: FleetStepFields | undefined, last: FleetSte
 }
 
 /**
- * Passes the ring's last command to `fences`, taking into account the command that the leader or another gateway
- * reported.
+ * Passes the ring's last `--fleet` command to `fences`. That is either the command known on this node or the one in
+ * `reportedFields`, which comes from the leader or from another gateway.
  */
 export function applyFleetStep(
   ring: Ring,
@@ -109,7 +112,8 @@ export function applyFleetStep(
   const known = lastFleetStep([ring.lastFleetStep(), ...own]);
   const step = latestFleetStepOf([toFleetStepFields(known), reportedFields]);
   if (step === undefined) return;
-  // If the stage was raised manually at this gateway, that also applies to pods that start here afterwards.
+  // A user may have raised the stage manually at this gateway after the `--fleet` command. That overrides the command,
+  // also for pods that start on this node later.
   const isWithdrawnHere = ring.manualSteps().some((one) => !one.isFleet && one.kind === 'up' && isAfter(one, step));
   for (const machine of machines) {
     if (machine.manualStep() !== undefined || !isWithdrawnHere) void machine.applyFleetStep(step);
@@ -117,11 +121,12 @@ export function applyFleetStep(
 }
 
 /**
- * Queries the gateways of other nodes for the last command. It contacts them at the addresses of a few members, which
- * are known even without the API server. Only signed responses are accepted.
+ * Asks the gateways of other nodes for the last `--fleet` command. It contacts them at the addresses of a few members,
+ * because those addresses are known even without the API server. Only signed responses are accepted.
  *
- * The query is skipped if all fences are at their lowest stage, because they cannot have missed a command to lower it.
- * The exception is if a `--fleet` command put them there, because they may have missed its withdrawal.
+ * If all fences are at their lowest stage, they cannot have missed a command to lower the stage, so the query is
+ * skipped. But if a `--fleet` command put them at that stage, the query still runs, because they may have missed the
+ * withdrawal of that command.
  */
 export function queryPeersForFleetStep(ring: Ring, local: ReadonlySet<string>, queryGateway: QueryGateway): void {
   const isLoweredByFleet = ring.recordedFleetStep()?.kind === 'down';

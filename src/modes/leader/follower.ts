@@ -1,6 +1,7 @@
 /**
- * The follower side of the coordination, which runs in every gateway including the leader. It reports the local fences,
- * stores the rosters (rosters.ts), and applies the stage changes that the leader has decided.
+ * The follower side of the coordination. It runs in every gateway, including the leader. It reports on the local
+ * fences, stores the rosters (the leader's list of each ring's fences, see rosters.ts), and applies the stage changes
+ * that the leader has decided.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -82,8 +83,8 @@ interface CachedRoster {
   readonly gateways: readonly GatewayAddress[];
   readonly confirmedMs: number;
   /**
-   * When the leader collected this roster. It sends the data from its previous round, so this is the time of its
-   * previous request.
+   * When the leader collected this roster. The leader sends the data that it collected in its previous round, so this
+   * is the time of the leader's previous request.
    */
   readonly gatheredMs: number;
 }
@@ -145,8 +146,8 @@ export class Follower {
   }
 
   /**
-   * Applies the pending stage change to the given fences of one ring. They do not have to be registered with the ring
-   * yet.
+   * Applies the pending stage change to the given fences of one ring. The fences do not have to be registered with the
+   * ring yet.
    */
   applyStep(ring: Ring, fences: readonly FenceState[]): void {
     const status = this.#options.statusOf(ring.name);
@@ -171,8 +172,9 @@ export class Follower {
   }
 
   /**
-   * Handles a request that another gateway sent to a member's address. The response has no node name, so that a leader
-   * that dials a reused address cannot mistake it for a node's report.
+   * Handles a request that another gateway sent to a member's address. The leader may reach this handler by mistake, if
+   * a member has reused a gateway's address. The response has no node name, so the leader cannot take it for a node's
+   * report.
    */
   readonly handlePodRequest = async (body: string, token: string): Promise<AdminResponse> => {
     const request = parseRequest(body);
@@ -182,7 +184,7 @@ export class Follower {
 
   /**
    * Handles the leader's request, which was signed with `token`. The response is signed with the same token, because
-   * the leader may not know any other.
+   * that may be the only token that the leader knows.
    */
   async handleReportRequest(body: string, token: string): Promise<AdminResponse> {
     const request = parseRequest(body);
@@ -242,8 +244,8 @@ export class Follower {
   }
 
   /**
-   * Stores the rosters from a request. A new leader sends none in its first round, so the existing rosters of local
-   * rings are kept until they expire.
+   * Stores the rosters from the leader's request. A new leader sends no rosters in its first round, so the existing
+   * rosters of local rings are kept until they expire.
    */
   #storeRosters(sent: ReportRequest['rosters']): void {
     const confirmedMs = this.#options.clock.now();
@@ -297,8 +299,9 @@ function stepBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfe
   const names = new Set(
     unfenced.flatMap(({ hasLastingProof, name = '' }) => (hasLastingProof ? escapeText(name) : [])),
   );
-  // Whether a member is compatible with lowering the ring's stage. If its admin port refuses connections, its fence is
-  // down. The kernel's nftables rules then handle its gossip, and they are compatible with every stage.
+  // Whether this member allows the ring's stage to be lowered. A member with a fence that is down does allow it. Such a
+  // member's admin port refuses connections, and its gossip goes through the kernel fallback (nftables rules), which
+  // works with every stage.
   const isCompatible = ({ address, listed, fence }: Evidence) =>
     listed &&
     (ring.leader.fencesAt(address) !== undefined ||
@@ -313,8 +316,8 @@ function stepBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfe
 }
 
 /**
- * Whether there is any sign of a merge. Reports omit signs that have another explanation, but lowering the stage must
- * take all of them into account.
+ * Whether there is any sign that the ring has merged with another ring. Reports omit the signs that have another
+ * explanation. The decision to lower the stage must consider those signs too.
  */
 function hasSignsOfMerge(gossip: GossipView, nowMs: number): boolean {
   if (gossip.alarms(nowMs).length > 0) return true;
@@ -398,8 +401,8 @@ function reportOf(
         auto,
         isHeld: isManuallyLowered,
         floor: config.floor,
-        // The fence of a pod that does not gossip reports the step as not safe. Otherwise a leader of an earlier
-        // release would advance a ring in which no pod gossips.
+        // If a pod does not gossip, its fence reports the next stage change as not safe. Otherwise, a leader of an
+        // earlier Ringfence release would advance a ring in which no pod gossips.
         isSafe: step?.readiness === 'safe' && !needsFreshAnswers && !isIdle,
         settleMs,
         ...(needsFreshAnswers && { needsFreshAnswers }),

@@ -19,8 +19,9 @@ import { digestOf, type RingStatus, readStatus } from './status.ts';
 
 const APP_MAX_BYTES = 63;
 /**
- * The maximum number of entries in `status.namings`, which must stay small because every gateway watches every
- * GossipRing. A ring with more apps has an explicit name, which does not need to be recorded.
+ * The maximum number of entries in `status.namings`, which has one entry per app. The status must stay small, because
+ * every gateway watches every GossipRing. A ring with more apps than this has an explicit name, so its namings do not
+ * need to be recorded.
  */
 const NAMINGS_MAX = 20;
 const SPEC_ERROR_MAX_BYTES = 500;
@@ -31,11 +32,11 @@ export interface ListedRing {
   /** The ring's pods, excluding those in `siblings`. */
   readonly pods: readonly PlannedMember[];
   /**
-   * Other pods of the same release, which are members if they listen on the gossip port. Only the gateways on their
-   * nodes can check that.
+   * The siblings (pods of the same release without the member label). A sibling is a member if it listens on the gossip
+   * port. Only the gateway on the sibling's node can check that.
    */
   readonly siblings: readonly PlannedMember[];
-  /** The nodes whose gateways should run fences for the ring. */
+  /** The nodes that should run fences for the ring. */
   readonly nodes: readonly string[];
   /** The namespace in which the GossipRing exists or will be created. */
   readonly namespace: string;
@@ -46,8 +47,8 @@ export interface ListedRing {
 }
 
 /**
- * Lists the rings. In their own namespace, anyone can create a GossipRing with any name, or a pod that claims any ring.
- * So only GossipRings and pods in the ring's own namespaces are considered.
+ * Lists the rings. Anyone with access to a namespace can create a GossipRing with any name there, or a pod that claims
+ * to be in any ring. So a GossipRing or a pod counts only if it is in one of the ring's own namespaces.
  */
 export function listRings(pods: readonly PlannedMember[], objects: readonly RingObject[]): readonly ListedRing[] {
   const byName = groupBy(objects.toSorted(rulingFirst), ({ name }) => name);
@@ -80,11 +81,13 @@ export function listRings(pods: readonly PlannedMember[], objects: readonly Ring
 }
 
 /**
- * Returns the namespaces in which the ring's members run, or last ran. An automatically derived ring name contains the
- * namespace, so a pod in such a ring counts even before it is running.
+ * Returns the namespaces in which the ring's members run, or last ran. Normally only running pods add a namespace. But
+ * an automatically derived ring name already contains the namespace, so a pod in such a ring counts even before it
+ * runs.
  */
 function namespacesOf(ring: string, pods: readonly PlannedMember[], last: RingObject | undefined): readonly string[] {
-  // A status from an earlier release lists no namespaces. If its ring has ever run, assume the GossipRing's namespace.
+  // A status that an earlier Ringfence release wrote lists no namespaces. If the ring has ever run, assume that it ran
+  // in the GossipRing's namespace.
   const presumed = listOf(last?.status['stages']).length > 0 ? [last?.namespace] : [];
   const before = listOf(last?.status['namespaces'] ?? presumed).map(textOf);
   const counts = ({ pod, rings = [] }: PlannedMember): boolean =>
@@ -96,17 +99,18 @@ function namespacesOf(ring: string, pods: readonly PlannedMember[], last: RingOb
 }
 
 /**
- * Whether `namespace` is among a ring's `namespaces`. A ring that has never run has none, and any namespace may claim
- * it.
+ * Whether `namespace` is among a ring's `namespaces`. A ring that has never run has no namespaces yet, so any namespace
+ * may claim the ring.
  */
 export function isRingNamespace(namespaces: readonly string[], namespace: string): boolean {
   return namespaces.length === 0 || namespaces.includes(namespace);
 }
 
 /**
- * Chooses the GossipRing that represents a ring. A ring that spans namespaces keeps its GossipRing even while the
- * GossipRing's namespace has none of its pods, because the members may depend on its settings. In that state the
- * GossipRing accepts no new spec (`acceptSpec`), and it is replaced if someone sets a spec in one of `podNamespaces`.
+ * Chooses the GossipRing that represents a ring. A ring can span several namespaces, and the GossipRing's namespace may
+ * end up with none of the ring's pods. The ring still keeps that GossipRing, because the members may depend on its
+ * settings. In that state, the GossipRing accepts no new spec (`acceptSpec`). If someone sets a spec on a GossipRing in
+ * one of `podNamespaces`, that GossipRing takes over.
  */
 function chooseGossipRing(
   named: readonly RingObject[],
@@ -115,7 +119,7 @@ function chooseGossipRing(
 ): RingObject | undefined {
   const own = named.filter(({ namespace }) => podNamespaces.includes(namespace));
   if (last === undefined || own.includes(last)) return last ?? own[0];
-  // A status from an earlier release lists no namespaces.
+  // A status that an earlier Ringfence release wrote lists no namespaces.
   const hasSpanned = listOf(last.status['namespaces'] ?? podNamespaces).some((one) =>
     podNamespaces.includes(textOf(one)),
   );
@@ -128,8 +132,8 @@ function chooseGossipRing(
 }
 
 /**
- * Returns the GossipRings of the rings that have no fences while an older gateway is running. A pod can only suspend a
- * GossipRing in its own namespace.
+ * A ring may be suspended, which means that it has no fences while an older gateway is running. Returns the GossipRings
+ * of the suspended rings. A pod can cause the suspension of a GossipRing only in the pod's own namespace.
  */
 export function suspendedGossipRings(
   pods: readonly PlannedMember[],
@@ -140,7 +144,8 @@ export function suspendedGossipRings(
 }
 
 /**
- * Returns the nodes that have only possible members of the ring (`siblings`), and therefore may have no fence in it.
+ * Returns the nodes that have siblings of the ring but no definite members. Such a node might run no fence for the
+ * ring.
  */
 export function siblingNodesOf({ siblings, nodes }: ListedRing): readonly string[] {
   const all = new Set(siblings.flatMap(({ pod }) => pod.node ?? []));
@@ -162,8 +167,8 @@ export function configuredStagesOf({ ring, pods, siblings }: ListedRing): RingFa
 }
 
 /**
- * Returns the addresses of the explicitly selected pods, excluding those that were discovered only through the table of
- * known apps.
+ * Returns the addresses of the explicitly selected pods. Pods that were discovered only through the table of known apps
+ * are excluded.
  */
 export function selectedAddresses(pods: readonly PlannedMember[]): ReadonlySet<string> {
   return new Set(
@@ -174,9 +179,10 @@ export function selectedAddresses(pods: readonly PlannedMember[]): ReadonlySet<s
 /**
  * Returns how the ring was named, for each of its apps (gateway/app-namings.ts).
  *
- * An earlier release may have put several apps of an umbrella chart into one ring. They get separate rings here once
- * all fences are known to be at `observe`, where renaming cuts nobody off. A ring is not separated if its stage was
- * lowered manually or it has its own settings, because those would not carry over to the new rings.
+ * An earlier Ringfence release may have put several apps of an umbrella chart into one ring. This function gives those
+ * apps separate rings once all fences are known to be at `observe`. At that stage, renaming a ring cuts nobody off. A
+ * ring is not separated if a user lowered its stage, or if it has its own settings, because neither would carry over to
+ * the new rings.
  */
 export function namingsOf(
   { pods, siblings }: ListedRing,
@@ -184,8 +190,8 @@ export function namingsOf(
   nodes: readonly NodeFacts[],
   { stages = [], step, heldAt, settings = {} }: Pick<RingStatus, 'stages' | 'step' | 'heldAt' | 'settings'>,
 ): RingStatus['namings'] {
-  // Do not record a known app before its ring has had fences. Only its addresses show whether it already belongs to
-  // another ring, and a recorded naming would give it its own ring permanently.
+  // Do not record the naming of a known app before its ring has had fences. The app may already belong to another ring,
+  // and only its pods' addresses can show that. A recorded naming would give the app its own ring permanently.
   const apps = [...membersByApp([...pods, ...siblings])].filter(
     ([, members]) => stages.length > 0 || namingOf(members) !== 'table',
   );

@@ -1,6 +1,6 @@
 /**
- * The leader's main loop. It collects reports from all nodes and writes the results to the GossipRings. No other
- * gateway writes their status.
+ * The leader's main loop. In each round, it collects reports from all nodes and writes the results to the GossipRings.
+ * Only the leader writes the status of a GossipRing.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -52,15 +52,18 @@ import { digestOf, type RingStatus, readStatus } from './status.ts';
  * a spec has changed (`due`).
  */
 const PAUSE_MS = { rest: 5_000, step: 1_000, due: 250 } as const;
-/** The minimum pause per node. In a large cluster, it leaves CPU time for the leader's own fences. */
+/**
+ * The pause between two rounds is at least this long for each node. In a large cluster, that leaves CPU time for the
+ * leader's own fences.
+ */
 const PAUSE_PER_NODE_MS = 10;
 /** If only the numbers in a status's messages have changed, the status is written at most this often. */
 const COUNTS_REFRESH_MS = 300_000;
 /** A GossipRing with an empty spec is deleted once its ring has had no pods for this long. */
 export const DELETE_AFTER_MS = 600_000;
 /**
- * A GossipRing with an empty spec whose ring is above `observe` is deleted only after this long without pods, because
- * it preserves the stage while the ring is scaled to zero.
+ * Replaces DELETE_AFTER_MS for a ring above `observe`. The delay is much longer, because the GossipRing preserves the
+ * stage while the ring is scaled to zero.
  */
 const DELETE_ADVANCED_AFTER_MS = 30 * 24 * 3_600_000;
 /** The maximum number of gateway problems in one ring's status. Problems on the ring's own nodes come first. */
@@ -68,7 +71,8 @@ const GATEWAY_PROBLEMS_MAX = 3;
 /** The number of GossipRings that are written concurrently. */
 const WRITE_CONCURRENCY = 4;
 /**
- * The time budget per round for the GossipRings of one namespace. Those that are skipped go first in the next round.
+ * How long each round may spend on the GossipRings of one namespace. The GossipRings that a round has no time for go
+ * first in the next round.
  */
 const NAMESPACE_BUDGET_MS = 2_000;
 /** The backoff for a GossipRing after a failed write. */
@@ -117,7 +121,10 @@ interface ReconcileState {
 
 type Reconcile = (state: ReconcileState) => Promise<void>;
 
-/** Runs for one leadership term. A new leader needs no state from the previous one except the GossipRings. */
+/**
+ * The leader for one term of leadership. A new leader needs no state from the previous leader, except what is stored in
+ * the GossipRings.
+ */
 export class Leader {
   readonly #options: LeaderOptions;
   readonly #stopped = new AbortController();
@@ -219,7 +226,7 @@ export class Leader {
       jobs.set(keyOf({ ...listed, name }), (state) => this.#reconcileRing(listed, cluster, state));
     this.#states = new Map([...jobs.keys()].map((key) => [key, this.#states.get(key) ?? {}]));
     // If a roster (a ring's list of fences and their stages) has changed, run the next round soon. Until the nodes
-    // receive it, they evaluate the next stage change against the other fences' previous stages.
+    // receive the new roster, they check the next stage change against outdated stages of the other fences.
     this.#needsFastRounds = [...this.#rosters].some(([ring, { digest }]) => rosters.get(ring)?.digest !== digest);
     const byNamespace = groupBy([...jobs], ([key]) => key.slice(0, key.indexOf('/')));
     await inLanes(byNamespace, WRITE_CONCURRENCY, (ofOne) => this.#reconcileNamespace(...ofOne));
@@ -328,8 +335,8 @@ export class Leader {
   }
 
   /**
-   * Reconciles a GossipRing that represents no ring. `used` is the ring with the same name, if another GossipRing
-   * represents it.
+   * Reconciles a GossipRing that represents no ring. A ring with the same name may exist and be represented by another
+   * GossipRing. In that case, `used` is that ring.
    */
   async #reconcileUnused(
     object: RingObject,
@@ -338,8 +345,8 @@ export class Leader {
     state: ReconcileState,
   ): Promise<void> {
     const context = this.#statusContextOf(object);
-    // Leave a status from another installation alone, because it may belong to a ring of another Helm release of the
-    // chart.
+    // If another installation wrote the status, leave it alone. It may describe a ring that another Helm release of
+    // Ringfence manages.
     if (used === undefined && context.before === undefined && readStatus(object.status) !== undefined) return;
     const isDuplicate = used?.pods.some(({ pod }) => pod.namespace === object.namespace) === true;
     const idle = isDuplicate
@@ -352,8 +359,8 @@ export class Leader {
             : 'No selected pod in this namespace belongs to a ring with this name.',
           used === undefined,
         );
-    // A ring is suspended while an older gateway is running. Its members then gossip without fences, so the ring must
-    // start at `observe` when its fences return.
+    // A ring may be suspended while an older gateway is running. The members of a suspended ring gossip without fences,
+    // so the ring must start at `observe` when its fences return.
     const status: RingStatus = isSuspended ? { ...idle, stages: undefined, raisedTo: undefined } : idle;
     const sinceMs = Date.parse(
       context.before?.verdict === status.verdict ? (status.conditions[0]?.lastTransitionTime ?? '') : '',
@@ -382,8 +389,8 @@ export class Leader {
 
   #nodeFacts(node: string, { ring, namespaces }: ListedRing): NodeFacts {
     const { last, isFresh = false, whyUnresponsive } = this.#nodeResults.get(node) ?? {};
-    // Ignore pods outside the ring's namespaces: a Pending pod there may already have a fence. Both a fence's name and
-    // a `waiting` message begin with the pod's namespace.
+    // A Pending pod outside the ring's namespaces may already have a fence. Ignore such pods. The pod's namespace is
+    // the start of both a fence's name and a `waiting` message.
     const counts = (text: string): boolean => isRingNamespace(namespaces, text.slice(0, text.indexOf('/')));
     const waiting = last?.report.waiting.filter(({ rings, text }) => rings.includes(ring) && counts(text)) ?? [];
     const report = last?.report.rings.find((one) => one.ring === ring);
@@ -424,8 +431,8 @@ export class Leader {
       state.forbidden = undefined;
       state.messageDigest = messageDigest;
     } catch (error) {
-      // An admission policy also returns 403, and may affect only one namespace. Only the message distinguishes it from
-      // a missing RBAC permission.
+      // A 403 can come from a missing RBAC permission or from a Kubernetes admission policy, which may affect only one
+      // namespace. Only the error message tells the two apart.
       const lacksPermission =
         error instanceof ApiError && error.status === 403 && error.message.includes('cannot update resource');
       state.forbidden = lacksPermission ? error.message : undefined;

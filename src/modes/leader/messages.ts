@@ -1,6 +1,6 @@
 /**
- * The messages between the leader and the other gateways. Requests and reports are both signed with the write token.
- * They are still validated, because the gateways may run different releases.
+ * The messages between the leader and the other gateways. Both requests and reports are signed with the write token.
+ * The receiver still validates them, because the gateways may run different Ringfence releases.
  */
 
 import { createHmac, timingSafeEqual } from 'node:crypto';
@@ -24,7 +24,8 @@ export const LISTED_MAX = { against: 5, foreigners: 1_000, outsiders: 256, refus
 const stage = z.enum(STAGES);
 
 /**
- * What other fences learn about a fence. `label` is its cluster label in hex, and `member` is its app's name in gossip.
+ * A fence's entry in a roster, which the leader sends to the other fences. `label` is the fence's cluster label in hex,
+ * and `member` is the app's name in gossip.
  */
 const rosterFence = z.object({
   addresses: z.array(z.string()),
@@ -40,8 +41,9 @@ const rosterFence = z.object({
   /** The cluster label that the app was found to use, in hex. Empty if the app uses none. */
   appLabel: z.string().max(510).optional(),
   /**
-   * The cluster labels, in hex, of joins from the ring's own pods that this fence has rejected. The app in such a pod
-   * may send nothing further, so its own fence may have no other way to learn its label.
+   * This fence may have rejected joins from the ring's own pods. These are the cluster labels of those joins, in hex.
+   * After a rejected join, the joining app may send nothing more. This field may then be the only way for that app's
+   * own fence to learn the app's label.
    */
   refusedLabels: z.array(z.string().max(510)).max(LISTED_MAX.refusedLabels).optional(),
   stage,
@@ -53,7 +55,10 @@ const rosterFence = z.object({
 });
 export type RosterFence = z.output<typeof rosterFence>;
 
-/** A ring's fences, any other fences at its members' addresses, and the gateways that run the ring's fences. */
+/**
+ * A roster lists a ring's fences, any other fences at the addresses of the ring's members, and the gateways that run
+ * the ring's fences.
+ */
 const roster = z.object({
   fences: z.array(rosterFence),
   gateways: z.array(z.object({ node: z.string(), address: z.string() })),
@@ -64,7 +69,8 @@ export const reportRequestSchema = z.object({
   /** A random value, so that an old report cannot be replayed. */
   nonce: z.string().max(64),
   /**
-   * One entry for each ring on the node. `roster` is omitted if the node has reported that it already has this digest.
+   * One entry for each ring on the node. The leader omits `roster` if the node has reported that it already has the
+   * roster with this digest.
    */
   rosters: z.array(z.object({ ring: z.string(), digest: z.string(), roster: roster.optional() })),
   /**
@@ -93,9 +99,9 @@ const reportedFence = rosterFence.extend({
   /** Whether it is safe for the fence to advance to its next stage. */
   isSafe: z.boolean(),
   /**
-   * Set if advancing looks safe, but only on the basis of stale responses from peers. `isSafe` is then false, because a
-   * leader of an earlier release reads only that field. The fence queries its peers again once the ring's target stage
-   * is above its own.
+   * Set if advancing looks safe, but only according to stale responses from peers. In that case `isSafe` is false,
+   * because a leader of an earlier Ringfence release reads only `isSafe`. The fence queries its peers again once the
+   * ring's target stage is above the fence's current stage.
    */
   needsFreshAnswers: z.boolean().optional(),
   /** How long advancing must stay safe before the leader does it. */
@@ -111,7 +117,7 @@ const reportedRing = z.object({
   /** The digest of the roster (the leader's list of the ring's fences) that the gateway currently has. */
   roster: z.string().optional(),
   verdict: verdictSchema,
-  /** One finding per code, without purely informational notes. Earlier releases omit this field. */
+  /** One finding per code, without purely informational notes. Earlier Ringfence releases omit this field. */
   findings: z.array(findingSchema).optional(),
   knocks: answerSchema,
   /** Whether there is a confirmed merge, which the verdict's text mentions. */
@@ -120,11 +126,12 @@ const reportedRing = z.object({
   foreigners: z.array(z.string()),
   /**
    * The addresses of alive foreign members (`foreignAddressesIn`), including those that quarantine would remove.
-   * Earlier releases omit this field.
+   * Earlier Ringfence releases omit this field.
    */
   foreignAddresses: z.array(z.string()).optional(),
   /**
-   * Whether `quarantine: true` is configured for all the ring's fences on this node. Earlier releases omit this field.
+   * Whether `quarantine: true` is configured for all the ring's fences on this node. Earlier Ringfence releases omit
+   * this field.
    */
   hasQuarantine: z.boolean().optional(),
   /** The addresses of alive members that are not pods of the ring. */
@@ -132,35 +139,40 @@ const reportedRing = z.object({
   /** The addresses of alive members that are not on the allowlist. Omitted while no fence knows the members. */
   unadmitted: z.array(z.string()).optional(),
   /**
-   * `needsListing`: the cluster label alone does not allow a peer. `outsideMembers`: the members that are not on the
-   * allowlist. The latter is omitted while they are unknown, and if `needsListing` is set.
+   * `needsListing` is set if a peer needs to be on the allowlist even when it has the cluster label. `outsideMembers`
+   * holds the members that are not on the allowlist. It is omitted while those members are unknown, and whenever
+   * `needsListing` is set.
    */
   needsListing: z.boolean().optional(),
   outsideMembers: z.array(z.string().max(64)).optional(),
   /** The details of the ring's first `cut_off` finding, escaped. */
   cutOff: z.object({ ring: z.string(), who: z.array(z.string()), why: z.string() }).optional(),
   /**
-   * The escaped names of members that are confirmed to belong to this ring, and are cut off only because they have no
-   * fence while the ring is above `accept`.
+   * The escaped names of members that are cut off only because they have no fence while the ring is above `accept`.
+   * Only members that are confirmed to belong to this ring are listed.
    */
   unfencedMembers: z.array(z.string()).optional(),
   /**
    * Whether the fences allow only the ring's pods, and the leader controls every running fence of the alive members.
    */
   canGoBack: z.boolean().optional(),
-  /** The stages of members' fences that are not in the leader's list of the ring's fences. */
+  /**
+   * The stages of fences that belong to members, but are missing from the roster (the leader's list of the ring's
+   * fences).
+   */
   otherStages: z.array(stage),
-  /** The next stage change of the fences that are at the node's lowest stage. */
+  /** The next stage change for the fences that have the lowest stage on this node. */
   next: z
     .object({
       to: stage,
       isUnsafe: z.boolean(),
       against: z.array(z.string()),
-      /** The reasons that block the stage change. Earlier releases omit this field. */
+      /** The reasons that block the stage change. Earlier Ringfence releases omit this field. */
       objections: objectionsSchema,
       againstTotal: z.number(),
       /**
-       * The remaining wait, if the stage change only needs more time on this node. Earlier releases omit this field.
+       * The remaining wait, if nothing but time blocks the stage change on this node. Earlier Ringfence releases omit
+       * this field.
        */
       waitMs: z.number().min(0).optional(),
     })
@@ -172,8 +184,8 @@ export const reportSchema = z.object({
   node: z.string(),
   rings: z.array(reportedRing),
   /**
-   * The pods that are waiting for their fence or for new settings. `text` is escaped. `isOnlyStage` means that only the
-   * annotated stage has not been applied.
+   * The pods that are waiting for their fence or for new settings. `text` is escaped. `isOnlyStage` means that the only
+   * pending setting is a stage from an annotation.
    */
   waiting: z.array(
     z.object({
@@ -181,14 +193,18 @@ export const reportSchema = z.object({
       text: z.string(),
       isPortTaken: z.boolean().optional(),
       isOnlyStage: z.boolean().optional(),
-      /** What the node's kernel lacks for the pod's rules, escaped. Earlier releases omit this field. */
+      /**
+       * What the node's kernel lacks for the pod's nftables rules, escaped. Earlier Ringfence releases omit this field.
+       */
       kernelProblem: z.string().optional(),
     }),
   ),
   /** The rings in which no pod on this node listens on the gossip port. */
   idleRings: z.array(z.string()).optional(),
   hasPod: z.boolean().optional(),
-  /** The values of `manualStep` and `fleetStep` for each ring's status. Earlier releases omit `manualSteps`. */
+  /**
+   * The values of `manualStep` and `fleetStep` for each ring's status. Earlier Ringfence releases omit `manualSteps`.
+   */
   manualSteps: z.array(manualStepSchema.extend({ ring: z.string() })).optional(),
   fleetSteps: z.array(fleetStepSchema.extend({ ring: z.string() })).optional(),
 });
@@ -197,8 +213,8 @@ export type NodeReport = z.output<typeof reportSchema>;
 export const SIGNATURE_HEADER = 'ringfence-signature';
 
 /**
- * Signs `body` as the response to the request with `nonce`. The signature is needed because the address that the API
- * server lists for a gateway does not prove who responded.
+ * Signs `body` as the response to the request with `nonce`. A response from the address that the API server lists for a
+ * gateway might not come from that gateway, so the response needs a signature.
  */
 export function signReport(token: string, nonce: string, body: string): string {
   return createHmac('sha256', token).update(`report ${nonce}\n${body}`).digest('hex');

@@ -12,8 +12,8 @@ import type { ReportedRing } from './messages.ts';
 import type { RingStatus } from './status.ts';
 
 /**
- * The maximum number of outside members in a status. When listed ones are added to the allowlist, unlisted ones take
- * their places.
+ * The maximum number of outside members that a status shows. When a user adds some of them to the allowlist, other
+ * outside members take their places in the status.
  */
 const OUTSIDE_MEMBERS_MAX = 32;
 /**
@@ -24,8 +24,9 @@ const OBSERVATION_MS = 60_000;
 export type AllowlistStatus = Pick<RingStatus, 'needsListing' | 'outsideMembers'>;
 
 /**
- * Returns the addresses that the fences of one node allow only because of the cluster label, plus those in `recorded`
- * that are still not allowlisted. Undefined while the addresses are unknown.
+ * Returns the outside members' addresses for one node. These are the addresses that the node's fences allow only
+ * because of the cluster label. The result also keeps each address in `recorded` that is still not on the allowlist.
+ * Returns undefined while the addresses are unknown.
  */
 export function findOutsideMembers(
   fences: readonly FenceState[],
@@ -34,8 +35,8 @@ export function findOutsideMembers(
   const isNotAllowlisted = (address: string): boolean =>
     fences.every(({ adoption }) => !adoption.own.has(address) && adoption.admission.namedBy(address) === undefined);
   const found = new Set(fences.flatMap(memberAddressesOf).filter(isNotAllowlisted));
-  // The previous address of a pod that has stopped or moved is remembered for a while, and is not counted. But if it
-  // keeps sending, it may now belong to an outside member.
+  // When a pod stops or moves, the gateway remembers its previous address for a while. Such an address does not count
+  // as an outside member. But if traffic keeps coming from the address, it may now belong to an outside member.
   const previousAddresses = (fences[0]?.env.pods?.at(found) ?? []).filter(
     ({ pod, isPrevious }) => isPrevious || pod.listing !== 'placed',
   );
@@ -62,8 +63,9 @@ function memberAddressesOf(fence: FenceState): readonly string[] {
 }
 
 /**
- * Whether the fence has observed enough traffic to know the members. At `observe` one full member table is enough: a
- * member that appears later is not rejected, and blocks the next stage change.
+ * Whether the fence has observed enough traffic to know the members. At `observe`, one full member table is enough. If
+ * another member appears later, the fence does not reject it at that stage, and the member blocks the next stage
+ * change.
  */
 function hasObservedEnough({ adoption: { machine, evidence }, context }: FenceState): boolean {
   const { tableMs, watchedSinceMs } = evidence.situation();
@@ -89,7 +91,8 @@ export function decideAllowlistStatus({
   selectedAddresses,
 }: AllowlistFacts): AllowlistStatus {
   if (hasExplicitName) return {};
-  // The fences still report `needsListing` after someone has deleted the GossipRing.
+  // Check the reports as well as the previous status. If someone has deleted the GossipRing, the fences still report
+  // `needsListing`.
   if (before?.needsListing || reports.some(({ needsListing }) => needsListing)) return { needsListing: true };
   const isKnown =
     isComplete && reports.length > 0 && reports.every(({ outsideMembers }) => outsideMembers !== undefined);

@@ -1,9 +1,10 @@
 /**
- * Queries the gateway on a pod's node for whether the pod has a given address. It works without a leader, because it is
+ * Asks the gateway on a pod's node whether the pod has a given address. The check works without a leader, because it is
  * needed after power cuts.
  *
- * If the API server does not list a new pod yet, a gateway can confirm the pod to the others for up to a minute. If the
- * pod is deleted meanwhile, its address stays allowed for that time.
+ * The API server may not list a new pod yet. In that case, the gateway on the pod's node can confirm the pod to the
+ * other gateways for up to a minute. If the pod is deleted during that minute, its address stays allowed for the rest
+ * of it.
  */
 
 import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
@@ -20,7 +21,10 @@ const LIST_TIMEOUT_MS = 3_000;
 interface PodAddressCheckOptions extends Pick<FollowerOptions, 'node' | 'queryGateway' | 'isPlacedHere'> {
   readonly api: KubernetesApi;
   readonly clock: Clock;
-  /** Undefined if the chart did not install the gateway. Only pods on this node can then be confirmed. */
+  /**
+   * Undefined if the Helm chart did not install the gateway. In that case, the check can confirm only pods on this
+   * node.
+   */
   readonly installation: Installation | undefined;
 }
 

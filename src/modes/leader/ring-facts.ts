@@ -18,9 +18,11 @@ export interface NodeFacts extends FleetStepFields {
    * been checked for these pods.
    */
   readonly waiting: readonly string[];
-  /** The number of waiting pods whose gossip port another program intercepts. */
+  /** The number of pods in `waiting` that have no fence because another program intercepts their gossip port. */
   readonly interceptedPods?: number;
-  /** The entries of `waiting` whose pods have a fence with all settings applied except the annotated stage. */
+  /**
+   * The entries of `waiting` for pods that already have a fence, and are waiting only for a stage from an annotation.
+   */
   readonly waitingForStage?: readonly string[];
   /** What the node's kernel lacks for the rules of the waiting pods, and how to fix it. Escaped. */
   readonly kernelProblem?: string | undefined;
@@ -51,7 +53,10 @@ export interface RingFacts {
   readonly gatewayProblems?: readonly Finding[];
   /** Whether all the ring's pods have opted out of a gateway's fence. */
   readonly hasOptedOut?: boolean;
-  /** Why one of the ring's pods may already belong to another ring, starting with the pod's name. Escaped. */
+  /**
+   * Set if one of the ring's pods may already belong to another ring. The escaped text starts with the pod's name and
+   * gives the reason.
+   */
   readonly doubt?: string | undefined;
   /** The accepted spec in its raw form (`rawSpec`) and in its parsed form (`spec`). */
   readonly rawSpec: RingStatus['settings'];

@@ -30,8 +30,8 @@ export function assessRing(
   const cutOff = cutOffOverNodes(reports);
   const verdicts = [
     ...cutOff.map((one) => headlineOf([one])),
-    // The first of several equally bad verdicts wins. Sort by stage, because a ring is only as well protected as its
-    // lowest fence.
+    // If several verdicts are equally bad, the first one wins. Put the node with the lowest stage first, because a ring
+    // is only as well protected as its fence with the lowest stage.
     ...withoutIdleNodes(reports)
       .toSorted((a, b) => lowestIndex(a) - lowestIndex(b))
       .map(({ verdict }) => verdict),
@@ -68,8 +68,8 @@ export function assessRing(
       ),
     ...gatewayProblems,
   ]);
-  // Drop the `isolated` finding unless the worst verdict agrees. That verdict may come from a gateway of an earlier
-  // release, which reports no findings.
+  // Keep the `isolated` finding only if the worst verdict also says that the ring is isolated. A worse verdict may come
+  // from a gateway of an earlier Ringfence release, which reports a verdict but no findings.
   return {
     verdict: { ...worst, text },
     findings: findings.filter(({ code }) => code !== 'isolated' || worst.kind === 'own'),
@@ -77,8 +77,8 @@ export function assessRing(
 }
 
 /**
- * Drops the reports of nodes on which none of the ring's pods gossips, unless there are no other reports. Such a node
- * knows nothing about the ring.
+ * Drops the reports of idle nodes, where none of the ring's pods gossips. An idle node knows nothing about the ring. If
+ * all nodes are idle, all reports are kept.
  */
 function withoutIdleNodes(reports: readonly ReportedRing[]): readonly ReportedRing[] {
   const active = reports.filter(({ verdict }) => verdict.code !== 'idle');
@@ -97,7 +97,7 @@ function cutOffOverNodes(reports: readonly ReportedRing[]): Finding[] {
   ).map((group) => found('cut_off', { ...group[0], who: [...new Set(group.flatMap(({ who }) => who))].sort() }));
 }
 
-/** Returns one finding for each group of nodes whose kernels lack the same modules. */
+/** Groups the nodes by which kernel modules they lack, and returns one finding for each group. */
 function unsupportedKernels(nodes: readonly NodeFacts[]): Finding[] {
   const affected = nodes.flatMap(({ node, kernelProblem: why }) => (why === undefined ? [] : { node, why }));
   return groups(affected, ({ why }) => why).map((group) =>
@@ -106,8 +106,8 @@ function unsupportedKernels(nodes: readonly NodeFacts[]): Finding[] {
 }
 
 /**
- * Returns a finding if the reports do not cover the whole ring, which includes the case that no node has reported. A
- * ring is called isolated only if every node has confirmed that.
+ * Returns a finding if the reports do not cover the whole ring, or if no node has reported at all. A ring counts as
+ * isolated only if every node has confirmed that.
  */
 function coverageFinding({ ring, nodes, hasOptedOut }: RingFacts): Finding | undefined {
   const isUnfenced = nodes.every(({ report }) => report === undefined);

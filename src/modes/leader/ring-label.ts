@@ -3,10 +3,10 @@
  * Pure.
  *
  * At `observe`, fences neither add nor require a label, so the label changes immediately. At higher stages the change
- * has three phases, and each starts once all fences have completed the previous one:
- * 1. The fences also accept the new label.
- * 2. They send the new label. This replaces each fence, at its current stage.
- * 3. They stop accepting the previous label.
+ * has three phases. Each phase starts once all fences have completed the previous one:
+ * 1. The fences accept the new label as well as the old one.
+ * 2. The fences send the new label. To do that, the gateway replaces each fence with a new one at the same stage.
+ * 3. The fences stop accepting the old label.
  */
 
 import { groupBy } from '../../base/process/group-by.ts';
@@ -64,16 +64,16 @@ interface WireLabels {
   readonly second?: string | undefined;
 }
 
-/** Returns the label fields of the status. `isApplied` is true if all fences already use them. */
+/** Returns the label fields for the GossipRing's status. `isApplied` is true if all fences already use these values. */
 export function decideLabel(facts: LabelFacts): { readonly status: LabelStatus; readonly isApplied: boolean } {
   const { ring, fences, allowedOnlyByLabel, othersWith } = facts;
   const [first] = fences;
   const before: LabelStatus = facts.before ?? (first === undefined ? {} : wireLabelsOf(first));
   const current = { label: before.label ?? ring, second: before.secondLabel };
   const { label, second } = nextLabels(facts, current);
-  // If the label is marked as shared with another ring, it no longer allows a peer on its own. That would cut off
-  // members that are allowed only by the label. At `observe` this is harmless, because such members block the next
-  // stage change instead.
+  // Once the label is marked as shared with another ring, the label alone no longer allows a peer. Marking it would
+  // therefore cut off members that are allowed only by the label. At `observe` the mark is harmless: such members are
+  // not cut off, and block the next stage change instead.
   const isSafeToMarkShared = before.isLabelShared || isObserving(facts) || allowedOnlyByLabel?.length === 0;
   const isShared =
     othersWith(label).length > 0 ? isSafeToMarkShared : second !== undefined && before.isLabelShared === true;
@@ -98,7 +98,7 @@ function nextLabels(facts: LabelFacts, current: WireLabels): WireLabels {
   const { fences, isComplete, configuredStages, isFullyFenced, othersWith } = facts;
   const { label, second } = current;
   const wanted = wantedLabel(facts) ?? label;
-  // Changing the label replaces the fences, and that must not change their stages as a side effect.
+  // To change the label, the gateways replace the fences. That must not change the fences' stages as a side effect.
   const keepsStages = fences.every((fence) => keepsStage(fence, configuredStages));
   if (keepsStages && isObserving(facts)) return { label: wanted };
   if (!isComplete || !fences.every((fence) => usesLabels(fence, current))) return current;
@@ -108,9 +108,9 @@ function nextLabels(facts: LabelFacts, current: WireLabels): WireLabels {
 }
 
 /**
- * Whether the fence would keep its stage if it were replaced. It does, unless its pod's annotation specifies a lower
- * stage. A gateway that does not report `isRaised` does not report annotations either, so the configured stages are
- * compared instead.
+ * Whether the fence would keep its stage if the gateway replaced it. A fence keeps its stage unless its pod's
+ * annotation specifies a lower one. Some gateways do not report `isRaised`, and those do not report annotated stages
+ * either. For their fences, compare the stage with `configuredStages` instead.
  */
 function keepsStage({ stage, ownStage = stage, isRaised }: LabelFence, configuredStages: readonly Stage[]): boolean {
   return isRaised === undefined ? configuredStages.every((one) => one === stage) : !isBelow(ownStage, stage);
@@ -125,8 +125,8 @@ function wantedLabel({ ring, hasExplicitName, fences }: LabelFacts): string | un
 }
 
 /**
- * Whether this fence can change its label above `observe`. A fence with keys cannot: encrypted frames are bound to
- * their label, and it decrypts peers' frames only with the ring's label.
+ * Whether this fence can change its cluster label above `observe`. A fence with encryption keys cannot. An encrypted
+ * frame is bound to its label, and the fence decrypts its peers' frames only with the ring's label.
  */
 function mayChangeLabel({ starting, isUnused, appLabel, hasKeys }: LabelFence): boolean {
   return isUnused === true || (!starting && appLabel !== undefined && !hasKeys);
@@ -172,8 +172,9 @@ function sharedLabelProblem(
 }
 
 /**
- * Returns a function that finds the rings other than `ring` that use a label. It reads the GossipRings instead of the
- * nodes' reports, because addresses are reused when nodes reboot, which is exactly when reports are missing.
+ * Returns a function that finds the rings other than `ring` that use a cluster label. It reads the GossipRings rather
+ * than the nodes' reports. Addresses are reused when nodes reboot, and that is exactly when the nodes' reports are
+ * missing.
  */
 export function labelUsers(objects: readonly RingObject[]): (ring: string, label: string) => readonly string[] {
   const rows = objects.map(({ name, status }) => {

@@ -45,7 +45,7 @@ export function ringStatusOf(facts: RingFacts): {
   readonly settling: Settling | undefined;
   /** Whether some fences do not use the cluster labels in the status yet. */
   readonly isRelabelling: boolean;
-  /** A digest of the meaning of the status's messages, which ignores the counts and durations in them. */
+  /** A digest of what the status's messages mean. The digest ignores the counts and durations in the messages. */
   readonly messageDigest: string;
 } {
   const { nowMs, nodes, before, rawSpec } = facts;
@@ -53,8 +53,8 @@ export function ringStatusOf(facts: RingFacts): {
   const manualStep = manualStepOf(facts);
   const fences = nodes.flatMap((node) => reportedFencesOf(node, manualStep));
   const settings = digestOf(rawSpec);
-  // A pod that only waits for its annotated stage does not block the ring. That stage may become safe only after the
-  // ring's next change of stage or label.
+  // A pod may be waiting only until its annotated stage is safe. Such a pod does not block the ring, because that stage
+  // may become safe only after the ring changes its stage or cluster label.
   const blocking = nodes.flatMap((node) => node.waiting.filter((text) => !node.waitingForStage?.includes(text)));
   const waiting = [...blocking, ...unreportedAnnotations(facts, fences)];
   const isComplete =
@@ -86,7 +86,7 @@ export function ringStatusOf(facts: RingFacts): {
     fences: wentBack ? fences.map((fence) => ({ ...fence, ownStage: pinnedStage(fence) })) : fences,
     otherStages,
     unresponsiveStage: unresponsiveStageOf(facts, fences),
-    // Safety checks that the fences made under different cluster labels are not valid.
+    // A safety check is not valid if the fences used different cluster labels when they made it.
     isComplete: isComplete && labels.isApplied && labels.status.secondLabel === undefined && unconfirmed.length === 0,
     before,
     newCommand: newCommandSince(before, manualStep),
@@ -168,7 +168,8 @@ export function ringStatusOf(facts: RingFacts): {
 
 function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
   const started = nodes.flatMap(({ report }) => report?.fences ?? []).filter(({ starting }) => !starting);
-  // A gateway that has not opened its fences yet may have a manually lowered stage stored for them.
+  // A user may have lowered the stage manually, and a gateway may have stored that stage for fences that it has not
+  // opened yet.
   const isOpening = ({ report, waiting }: NodeFacts) =>
     waiting.length > 0 && !report?.fences.some(({ starting }) => !starting);
   const isComplete = nodes.every((node) => node.isFresh && !isOpening(node));
@@ -177,8 +178,9 @@ function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
 }
 
 /**
- * Returns the node's fences. If a manual lowering of the stage was withdrawn, `isHeld` is cleared right away, because a
- * gateway of this release clears it as soon as it learns of the withdrawal.
+ * Returns the node's fences. `isHeld` marks a fence that a user has lowered manually. If the user has withdrawn that
+ * change, this function clears `isHeld` right away. A gateway of this Ringfence release does the same as soon as it
+ * learns of the withdrawal.
  */
 function reportedFencesOf(node: NodeFacts, manualStep: FleetStep | undefined): ReportedRing['fences'] {
   const fences = node.report?.fences ?? [];
@@ -209,9 +211,10 @@ function allowedOnlyByLabel(
 }
 
 /**
- * Returns the names and addresses of the foreign members in a report. An earlier release reports an unfenced foreign
- * member only as an address that is in `outsiders` but not in `unadmitted`. An allowlisted outside member looks the
- * same, until that gateway is upgraded.
+ * Returns the names and addresses of the foreign members in a report. A gateway of an earlier Ringfence release reports
+ * an unfenced foreign member only as an address that is in `outsiders` but not in `unadmitted`. It reports an
+ * allowlisted member outside the ring's pods in the same way, so that member counts as foreign until the gateway is
+ * upgraded.
  */
 function foreignMembersOf({ foreigners, foreignAddresses, outsiders, unadmitted }: ReportedRing): readonly string[] {
   return [...foreigners, ...(foreignAddresses ?? outsiders.filter((address) => !unadmitted?.includes(address)))];
@@ -233,8 +236,9 @@ function unconfirmedSeparation({ spec, doubt }: RingFacts, reports: readonly Rep
 }
 
 /**
- * Returns a blocking reason if a pod has a stage annotation while a gateway of an earlier release is running. That
- * gateway reports neither `isRaised` nor `ownStage`, and would move the annotated pod along with every stage change.
+ * Returns a blocking reason if a pod has a stage annotation while a gateway of an earlier Ringfence release is running.
+ * Such a gateway reports neither `isRaised` nor `ownStage`. It would change the annotated pod's stage whenever the
+ * ring's stage changes.
  */
 function unreportedAnnotations({ podStages, spec }: RingFacts, fences: ReportedRing['fences']): readonly string[] {
   const isAnnotated = podStages.some((podStage) => podStage?.source === 'pod annotation' && podStage.stage !== 'auto');
@@ -278,8 +282,8 @@ function baseStatusOf({ wallMs, installation, generation, before }: StatusContex
 }
 
 /**
- * Returns one node's summary of rejected traffic. Traffic that would be rejected but was allowed is more important than
- * traffic that was rejected.
+ * Returns the most important of the nodes' summaries of rejected traffic. A summary of traffic that passed, but would
+ * be rejected, takes precedence over a summary of traffic that was really rejected.
  */
 function rejectionSummaryOf(reports: readonly ReportedRing[]): RingStatus['knocks'] {
   const [worst] = ['let_in', 'rejected'].flatMap(
@@ -320,15 +324,18 @@ function nextOf(
   };
 }
 
-/** Returns the remaining wait for the next stage change, if time is all that it needs on every node. */
+/**
+ * Returns how long the ring must still wait for its next stage change. Undefined if any node needs more than the
+ * passing of time.
+ */
 function waitOverNodes(reports: readonly ReportedRing[], next: RingStatus['next']): number | undefined {
   const steps = reports.flatMap((report) => report.next ?? []);
   return longestWait(steps.filter(({ to, againstTotal }) => to === next?.stage && againstTotal > 0));
 }
 
 /**
- * Formats the end of a wait, such as "14:05 UTC", rounded up. A duration would become wrong, because a status is not
- * rewritten as time passes.
+ * Formats the time at which a wait ends, rounded up to the minute, such as "14:05 UTC". The leader does not rewrite a
+ * status just because time passes, so a remaining duration would become wrong.
  */
 function timeOfDayText(wallMs: number): string {
   return `${new Date(Math.ceil(wallMs / MINUTE_MS) * MINUTE_MS).toISOString().slice(11, 16)} UTC`;
@@ -410,8 +417,8 @@ function whyReconciling(
 }
 
 /**
- * Whether two statuses differ in anything but their messages, whose numbers change constantly. Compare their
- * `messageDigest` to find out whether the messages have changed in meaning.
+ * Whether two statuses differ in anything but their messages. The messages are ignored because the numbers in them
+ * change constantly. To find out whether the messages have changed in meaning, compare `messageDigest`.
  */
 export function differsBeyondMessages(a: RingStatus | undefined, b: RingStatus): boolean {
   const comparable = (status: RingStatus | undefined) =>
@@ -420,7 +427,8 @@ export function differsBeyondMessages(a: RingStatus | undefined, b: RingStatus):
         ...status,
         conditions: status.conditions.map((one) => ({ ...one, message: '' })),
         findings: status.findings?.kind,
-        // An older CRD prunes these keys. Ignore them, or the status would be rewritten in every round.
+        // If the installed CRD is from an older Ringfence release, the API server prunes these keys. Ignore them, or
+        // the leader would rewrite the status in every round.
         allFindings: [],
         manualStep: undefined,
         knocks: status.knocks?.kind,

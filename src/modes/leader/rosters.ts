@@ -1,6 +1,6 @@
 /**
- * Builds the roster of each ring, which lists the fence at each address. Without it, every fence would have to query
- * port 9746 of every member. Pure.
+ * Builds each ring's roster: a list of which fence is at which address. Without a roster, every fence would have to
+ * query port 9746 of every member. Pure.
  */
 import { groupBy } from '../../base/process/group-by.ts';
 import type { DigestedRoster, NodeResult } from './collect-reports.ts';
@@ -28,8 +28,8 @@ export function rostersOf(answers: ReadonlyMap<string, NodeResult>): ReadonlyMap
   );
   const rosters = new Map<string, DigestedRoster>();
   for (const [ring, nodes] of groupBy(parts, (part) => part.ring)) {
-    // Include the fences of members that are not among the ring's pods, because they show which ring those members
-    // belong to.
+    // Some members are not among the ring's pods. Include their fences too, because a fence shows which ring its member
+    // belongs to.
     const outside = [...new Set(nodes.flatMap(({ outsiders }) => outsiders))].sort();
     const fences = [...nodes.flatMap((node) => node.fences), ...outside.flatMap((one) => byAddress.get(one) ?? [])];
     const roster: Roster = { fences: [...new Set(fences)], gateways: nodes.map(({ gateway }) => gateway) };

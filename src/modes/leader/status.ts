@@ -18,8 +18,8 @@ const condition = z.object({
 export type Condition = z.output<typeof condition>;
 
 /**
- * One summary in the web UI's overview, such as the verdict. `kind` is any string, because a later release may add
- * kinds.
+ * One summary in the web UI's overview, such as the verdict. `kind` accepts any string, because a later Ringfence
+ * release may add kinds.
  */
 export const answerSchema = z.object({ kind: z.string(), head: z.string(), text: z.string(), short: z.string() });
 

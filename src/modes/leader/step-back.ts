@@ -6,7 +6,7 @@ import type { ReportedFence, ReportedRing } from './messages.ts';
 import type { RingFacts } from './ring-facts.ts';
 import type { RingStatus } from './status.ts';
 
-/** The lowest stage that still rejects foreign members, which it does by their addresses. */
+/** The lowest stage that still rejects foreign members. At this stage a fence recognises them by their addresses. */
 export const STEP_BACK_STAGE = 'accept' satisfies Stage;
 
 /**
@@ -28,20 +28,20 @@ export function decideStepBack({
   if (isAbove && isAllowed && members.length > 0) return { members: nameList(members), isUnderWay: true };
   const isBackAtEnforce = stages.length > 0 && stages.every((stage) => stage === 'enforce');
   if (wentBack === undefined || isBackAtEnforce) return undefined;
-  // A fence whose annotation pins it to a higher stage is never lowered, so it must not keep the ring from advancing
-  // again.
+  // A pod annotation can pin a fence to a higher stage. Such a fence is never lowered, so it must not keep the ring
+  // from advancing again.
   const isDue = reports.some(({ fences }) =>
     fences.some((fence) => !fence.starting && isBelow(STEP_BACK_STAGE, fence.stage) && !isPinned(fence)),
   );
-  // The step also stays in progress while a gateway is down, because its fences would otherwise return at their
-  // previous stage.
+  // The lowering also stays in progress while any gateway is down. Otherwise that gateway's fences would come back at
+  // their previous stage.
   const isUnderWay = wentBack.isUnderWay && (isDue || nodes.some(({ isFresh }) => !isFresh));
   return { members: wentBack.members, ...(isUnderWay && { isUnderWay }) };
 }
 
 /**
- * Whether a node's report allows lowering the stage. A gateway of an earlier release does not report `canGoBack`, and
- * would not retry the member's join.
+ * Whether a node's report allows lowering the stage. A gateway of an earlier Ringfence release does not report
+ * `canGoBack`. Such a gateway would not retry the join of the member that was cut off.
  */
 function allowsStepBack({ canGoBack = false, fences, hasAlarms, findings = [] }: ReportedRing): boolean {
   const mayBeMerged = findings.some(

@@ -25,11 +25,14 @@ type StepFence = Pick<
 export interface StepFacts extends Pick<TargetStageFacts, 'specStage' | 'podStages' | 'newCommand'> {
   readonly nowMs: number;
   readonly fences: readonly StepFence[];
-  /** The stages of the members' fences that do not follow the leader: sidecars, and gateways of an earlier release. */
+  /**
+   * The stages of the fences that do not follow the leader. Those fences run in sidecars, or in gateways of an earlier
+   * Ringfence release.
+   */
   readonly otherStages: readonly Stage[];
   /**
-   * The highest annotated stage that a fence on an unresponsive node may have. That fence will return at its annotated
-   * stage.
+   * A fence on an unresponsive node will come back at the stage in its pod's annotation. This is the highest stage that
+   * such a fence may have.
    */
   readonly unresponsiveStage?: Stage | undefined;
   /** Whether every node of the ring responded in this round, with a report based on the ring's current settings. */
@@ -62,7 +65,7 @@ export interface StepDecision {
 
 export function decideStep(facts: StepFacts): StepDecision {
   const { nowMs, isComplete, before } = facts;
-  // A fence whose app has not gossiped yet does not know its stage, and must not delay the others.
+  // A fence does not know its stage until its app has gossiped. Such a fence must not delay the other fences.
   const started = facts.fences.filter(({ starting }) => !starting);
   const fences = started.length > 0 ? started : facts.fences;
   const stages = STAGES.filter((stage) => fences.some((fence) => fence.stage === stage));
@@ -74,8 +77,8 @@ export function decideStep(facts: StepFacts): StepDecision {
   const behind = (lowestMovableStage === undefined ? fences : movable).filter(
     ({ stage }) => stage === (lowestMovableStage ?? lowest),
   );
-  // If the only fences that know their stage belong to pods that do not gossip, use the evidence of the fences that are
-  // still starting. This happens in a ring with a single member, for example.
+  // Sometimes only the fences of pods that do not gossip know their stage, for example in a ring with a single member.
+  // In that case, use the evidence from the fences that are still starting.
   const evidenceFences = fences.some(isInUse) ? behind.filter(isInUse) : facts.fences.filter(isInUse);
   const isSafe =
     isComplete &&
@@ -103,8 +106,8 @@ export function decideStep(facts: StepFacts): StepDecision {
     target && isBelow(target.atMost, highest) ? { from: highest, to: stageBelow(highest) as Stage } : undefined;
   if (isDue(down)) return decided(down);
   const step = pendingStep(before?.step, target);
-  // Keep the step in the status until all nodes have reported it, so that a gateway that was down takes it when it
-  // returns.
+  // Keep the step in the status until all nodes report that they have taken it. A gateway that was down can then take
+  // the step when it comes back.
   if (step !== undefined && (!isComplete || isDue(step))) return decided(step);
 
   if (
@@ -159,10 +162,10 @@ export function needsStep(
 }
 
 /**
- * Returns a step that closes a gap of two or more stages between fences, which cuts members off.
+ * Members are cut off when fences are two or more stages apart. Returns a step that closes such a gap.
  *
- * The lower fences catch up if the ring had already reached that stage or a user has forced it, provided that `limit`
- * allows it. Otherwise the higher fences are lowered, which needs no safety check.
+ * The step raises the lower fences if `limit` allows the new stage, and either the ring had already reached that stage
+ * or a user has forced it. Otherwise the step lowers the higher fences, which needs no safety check.
  */
 function closeGap(
   { fences, otherStages, before }: StepFacts,
@@ -209,8 +212,9 @@ function previousHeldStage({ newCommand, before }: StepFacts): Stage | undefined
 }
 
 /**
- * Returns the value of `status.heldAt`. A manually lowered stage outlives the pods that it was applied to. It lasts
- * until it is withdrawn or all fences are above it.
+ * Returns the value of `status.heldAt`: the stage to which a user has manually lowered the ring. That stage still
+ * applies after the lowered pods are gone. It applies until the user withdraws the change, or until all fences are at a
+ * higher stage.
  */
 function heldStageOf(
   fences: readonly StepFence[],

@@ -24,8 +24,8 @@ export interface TargetStage {
   readonly stage: Stage;
   readonly source: string;
   /**
-   * Fences are raised to `atLeast` and lowered to `atMost`. The two differ after a manual stage change, which may be
-   * intended for only one gateway.
+   * The leader raises fences to `atLeast` and lowers them to `atMost`. The two values differ after a manual stage
+   * change, because the user may have intended that change for only one gateway.
    */
   readonly atLeast: Stage;
   readonly atMost: Stage;
@@ -42,9 +42,9 @@ export function targetStageOf(facts: TargetStageFacts): TargetStage | undefined 
   const { fences, heldAt } = facts;
   const configured = configuredStage(facts);
   const configuredEnd = configured && finalStageOf(configured.stage);
-  // A pod stays at its annotated stage, and fences two stages above it would cut it off, so the annotation limits the
-  // whole ring. A fence that started above its annotation is lowered together with the ring, unless it was raised
-  // manually.
+  // An annotated pod stays at the stage in its annotation. Fences two stages higher would cut that pod off, so the
+  // annotation limits the whole ring. A fence may also have started above its annotated stage. Such a fence is lowered
+  // together with the ring, unless a user raised it manually.
   const lowestOwnStage = lowestOf(
     fences.map(({ stage, ownStage, isRaised }) => (isRaised ? ownStage && highestOf([stage, ownStage]) : ownStage)),
   );
@@ -73,12 +73,14 @@ export function finalStageOf(stage: Stage | 'auto'): Stage {
 }
 
 /**
- * Returns the stage that is configured for the ring. If the pods differ, the lowest stage from the source with the
- * highest precedence wins. Pod annotations set the ring's stage only if every pod has one.
+ * Returns the stage that is configured for the ring. The pods may be configured with different stages. In that case
+ * only the source with the highest precedence counts, and its lowest stage wins. Pod annotations set the ring's stage
+ * only if every pod has one.
  */
 function configuredStage({ specStage, podStages, before }: TargetStageFacts): TargetStage['configured'] {
   if (specStage !== undefined) return { stage: specStage, source: 'spec' };
-  // Pods are planned only once they have addresses, so keep the previous value until then.
+  // `podStages` includes a pod only once the pod has an address. Until some pod has one, keep the previously configured
+  // stage.
   if (podStages.length === 0) return before?.configured;
   const general = podStages.filter((podStage) => podStage?.source !== 'pod annotation');
   const all = (general.length > 0 ? general : podStages).filter((podStage) => podStage !== undefined);
@@ -101,8 +103,8 @@ function raisedStage(
   const configuredEnd = finalStageOf(configured?.stage ?? 'observe');
   const stages = fences.map(({ stage }) => stage);
   const raised = fences.flatMap(({ stage, isRaised }) => (isRaised ? stage : []));
-  // A node that has not received the new configuration yet still reports a manual stage change from before that
-  // configuration. So only a fence that was newly raised counts.
+  // A node may not have received the new configuration yet. Such a node still reports a manual stage change that
+  // predates the new configuration. So only a newly raised fence counts.
   const previousHighest = highestOf(before?.stages ?? []) ?? configuredEnd;
   if (before?.raisedTo === undefined && !raised.some((stage) => isBelow(previousHighest, stage))) return undefined;
   // A fence that missed a `--fleet` command to raise the stage catches up one stage at a time, with safety checks.

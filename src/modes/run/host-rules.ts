@@ -1,6 +1,7 @@
 /**
- * Reinstalls a host's kernel rules when another program removes them or inserts its own ahead of them, as `nft flush
- * ruleset` and `wg-quick up` do. This requires CAP_NET_ADMIN. Without it, the problem is only logged.
+ * Reinstalls Ringfence's kernel rules on a host. Another program may remove those rules (`nft flush ruleset`), or
+ * insert its own rules ahead of them (`wg-quick up`). Reinstalling requires CAP_NET_ADMIN. Without that capability, the
+ * fence only logs the problem.
  */
 
 import { type Clock, every } from '../../base/process/clock.ts';
@@ -15,8 +16,9 @@ import { loadSyscalls } from '../../proxy/transparent/syscalls.ts';
 import { interceptOptionsOf } from './intercept-options.ts';
 
 /**
- * How often two cheap indicators are polled: whether the rules still accept the lease with which the fence signals that
- * it is running, and whether a routing rule has changed.
+ * How often the fence polls two cheap indicators of damage to its rules. The first is whether the kernel fallback (the
+ * nftables rules that handle gossip while the fence is down) is still installed. The second is whether a routing rule
+ * has changed.
  */
 export const POLL_INTERVAL_MS = 100;
 /** How often a self-test checks for other damage. This is also the delay before a failed repair is retried. */
@@ -99,8 +101,8 @@ export function maintainRules({
     void repair();
   });
   every(clock, CONFLICT_CHECK_INTERVAL_MS, async () => {
-    // The repair reports the conflict. Errors are ignored, because other programs' rules cannot be read without
-    // NET_ADMIN.
+    // If there is a conflict, request a repair, which logs the conflict. Ignore errors, because the fence cannot read
+    // other programs' rules without NET_ADMIN.
     if ((await findConflict().catch(() => undefined)) !== undefined) needsRepair = true;
   });
   every(clock, SELF_TEST_INTERVAL_MS, async () => {

@@ -12,8 +12,8 @@ export function transparentFences({ fences }: Config): readonly TransparentFence
 }
 
 /**
- * Returns the options for installing the rules. `stageOf` returns a fence's current stage, or the one that it will
- * start at. Rejects with a StartError.
+ * Returns the options for installing the kernel rules. `stageOf` returns a fence's current stage, or its initial stage
+ * if it has not started yet. On failure, rejects with a StartError.
  */
 export async function interceptOptionsOf(
   config: Config,

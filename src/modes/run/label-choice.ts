@@ -1,6 +1,6 @@
 /**
- * Chooses the cluster label of a sidecar whose ring has no explicit name, based on its app's label and on the ring's
- * other fences. Labels are in hex. Pure.
+ * Chooses a sidecar's cluster label when its ring has no explicit name. The choice depends on the label that the app
+ * uses, and on the ring's other fences. Labels are in hex. Pure.
  */
 
 import { groups } from '../../base/process/group-by.ts';
@@ -18,15 +18,16 @@ export interface Poll {
 }
 
 /**
- * Returns the label that the fence should use.
+ * Returns the cluster label that the fence should use.
  *
- * Fences above `observe` add or require their label, so if any peer is above `observe`, its label applies to all.
- * Otherwise the ring adopts the label on which all apps agree. A fence that does not adopt its app's label votes for
- * its current one.
+ * A fence above `observe` adds its label to traffic, or requires the label. So if any peer is above `observe`, all
+ * fences must use that peer's label. Otherwise the fences vote, and the ring adopts the label on which all apps agree.
+ * A fence that does not adopt its app's label votes for the label that the fence uses now.
  */
 export function chooseLabel(own: Voter, { peers, isComplete }: Poll): string {
   const active = peers.filter(isAboveObserve);
-  // Prefer fences with a confirmed label. They never change it, and the others may have started with a guess.
+  // Prefer the fences that have a confirmed label. Those fences never change their label, whereas the other fences may
+  // have started with a guess.
   const confirmed = active.filter(({ isLabelConfirmed }) => isLabelConfirmed);
   if (active.length > 0) return mostCommonLabel(confirmed.length > 0 ? confirmed : active, own.label);
   const ownVote = isAboveObserve(own) ? [] : voteOf(own);
@@ -41,8 +42,8 @@ export function confirmsLabel({ peers, isComplete }: Poll, label: string): boole
 }
 
 /**
- * Whether a fence with a confirmed label still needs to poll its peers. At `accept` or higher it does not, so that no
- * peer can make it change its label.
+ * Whether a fence with a confirmed label still needs to poll its peers. At `accept` or higher the fence stops polling,
+ * so that no peer can make the fence change its label.
  */
 export function mayChangeLabel(own: Voter): boolean {
   return !isAboveObserve(own) && voteOf(own)[0] !== own.label;

@@ -12,7 +12,7 @@ export function openFilesWarning(fences: readonly Pick<FenceConfig, 'mode' | 'st
   try {
     limit = openFilesLimit(readFileSync('/proc/self/limits', 'utf8'));
   } catch {
-    // The file exists only on Linux.
+    // /proc/self/limits exists only on Linux.
   }
   const needed = openFilesNeeded(fences);
   if (limit === undefined || limit >= needed) return undefined;
@@ -26,8 +26,8 @@ const BASE_DESCRIPTORS = 64;
 const PER_STREAM = 2;
 
 /**
- * Returns the maximum number of open files that the limits of `fences` allow. In listen mode, every UDP session also
- * has a socket.
+ * Returns how many open files `fences` need when they reach their configured limits. In listen mode, every UDP session
+ * also needs a socket.
  */
 export function openFilesNeeded(fences: readonly Pick<FenceConfig, 'mode' | 'streams'>[]): number {
   return fences.reduce((sum, { mode, streams: { limits } }) => {

@@ -109,7 +109,7 @@ function fileProblem(code: 'config_refused' | 'state_not_saved', why: string | u
   return why === undefined ? [] : [found(code, escapeText(why, PROBLEM_MAX_BYTES))];
 }
 
-/** Returns the state that the admin API reads. Only `ringfence gateway` passes `gateway`. */
+/** Returns the state that the admin API reads. Only the `ringfence gateway` command passes the `gateway` argument. */
 export function processState(
   rings: Rings<Fence>,
   readiness: Pick<ReadyChecks, 'notReady' | 'notForwarding'>,
@@ -167,8 +167,8 @@ export function logSink(log: Log, clock: Clock, ringOf?: (fence: string) => stri
 const REACHABILITY_FAULTS: ReadonlySet<string> = new Set(['app_unreachable', 'app_reachable']);
 
 /**
- * The timeout for stopping a data path, so that a hung one cannot keep the process from exiting. It normally stops
- * within milliseconds.
+ * A data path normally stops within milliseconds. This timeout ensures that a hung data path cannot keep the process
+ * from exiting.
  */
 const STOP_TIMEOUT_MS = 5_000;
 

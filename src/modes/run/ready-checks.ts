@@ -27,13 +27,13 @@ const CHECK_WAIT_MS = 3_000;
 
 export interface ReadyChecks {
   /**
-   * Returns why the named fence was not ready at its last check. Empty if it was ready, or if a gateway has opened it
-   * since the last check.
+   * Returns why the named fence was not ready at its last check. Empty if the fence was ready. Also empty for a new
+   * fence that a gateway has opened since the last check.
    */
   notReady(fence: string): readonly string[];
   /**
-   * Like `notReady`, but without the reasons that concern the app. `stop` does not affect it, because a draining fence
-   * still forwards traffic.
+   * Like `notReady`, but without the reasons that concern the app. Calling `stop` does not change the result, because a
+   * draining fence still forwards traffic.
    */
   notForwarding(fence: string): readonly string[];
   /** Checks all data paths now. Resolves when all have responded, or after CHECK_WAIT_MS. */

@@ -72,8 +72,8 @@ interface Text {
 }
 
 async function watchText({ file, text }: ConfigWatchOptions, reload: Reload): Promise<WatchedFiles<Text>> {
-  // The first load returns the active text instead of reading the file. The second load then detects any change since
-  // the process read the file.
+  // The first load does not read the file, and returns the text of the active configuration instead. The second load
+  // can therefore detect any change that was made after the process first read the file.
   let first: Text | undefined = { text };
   let last = text;
   return openWatchedFiles<Text>({

@@ -1,8 +1,8 @@
 /**
- * Finds the cluster label for the fences of an injected sidecar whose ring has no explicit name. Sidecars have no
- * leader, so each one polls the fences at the addresses from its DNS or pod sources (label-choice.ts). It polls before
- * it starts, and again until the other fences confirm its label. A running fence cannot change its label, so a new
- * label replaces the fence.
+ * Finds the cluster label for the fences of an injected sidecar when the ring has no explicit name. Sidecars have no
+ * leader. So each sidecar polls the fences at the addresses that DNS or the API server lists (label-choice.ts). The
+ * sidecar polls before its fences start, and keeps polling until the other fences confirm its label. A running fence
+ * cannot change its label, so the sidecar replaces the fence if it chooses a new label.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -24,14 +24,14 @@ import { startFence } from './process.ts';
 const LOOKUP_TIMEOUT_MS = 3_000;
 
 /**
- * The delay between polls is random, between one and two times this value. The jitter keeps two fences from swapping
- * their labels forever.
+ * The delay between polls is random, from one to two times this value. Without the jitter, two fences could keep
+ * adopting each other's label forever.
  */
 const POLL_INTERVAL_MS = 2_000;
 
 /**
- * How long to wait for open streams to finish before a fence is replaced, and how often to check. One of the streams
- * may be the app's only join attempt.
+ * Before a fence is replaced, its open streams get time to finish, because one of them may be the app's only join
+ * attempt. These values are the maximum wait, and the interval between checks.
  */
 const IDLE_WAIT_MS = 5_000;
 const IDLE_CHECK_MS = 20;
@@ -51,8 +51,8 @@ export class SidecarLabels {
   }
 
   /**
-   * Returns the configuration with which a fence starts. After a restart it uses the label from the state file without
-   * polling, because the app may be waiting.
+   * Returns the configuration with which a fence starts. After a restart the app may already be waiting for its fence,
+   * so the fence uses the label from the state file and does not poll.
    */
   async initialConfig(config: FenceConfig): Promise<FenceConfig> {
     const stored = this.#env.stateFile?.labelOf(config.name);
@@ -63,8 +63,8 @@ export class SidecarLabels {
   }
 
   /**
-   * Starts polling. If a fence cannot be replaced, the resulting unhandled rejection deliberately terminates the
-   * process.
+   * Starts polling. If replacing a fence fails, the promise rejection is deliberately left unhandled, so that it
+   * terminates the process.
    */
   start(): void {
     this.#cancel = this.#env.clock.after(POLL_INTERVAL_MS * (1 + Math.random()), async () => {
@@ -96,7 +96,10 @@ export class SidecarLabels {
     if (choose() !== label && !this.#isStopped) await this.#replace(fence, Buffer.from(choose(), 'hex'));
   }
 
-  /** Returns the addresses that the fence's sources list. Undefined if no source responds in time. */
+  /**
+   * Returns the peer addresses that the fence's sources (DNS or the API server) list. Undefined if no source responds
+   * in time.
+   */
   async #lookUp(config: FenceConfig): Promise<readonly string[] | undefined> {
     const listener = { clock: this.#env.clock, onChange() {}, onFault() {} };
     const subscription = this.#rings.of(config).discovery.subscribe(config.pods, listener);
@@ -139,14 +142,14 @@ export class SidecarLabels {
   }
 
   /**
-   * Replaces a fence with one that uses `label`. The new fence continues at the old one's stage. If that stage was only
-   * the default, the new fence queries its peers' fences, as the old one would have done.
+   * Replaces a fence with one that uses `label`. The new fence continues at the old fence's stage. If that stage was
+   * only the default, the new fence asks its peers' fences for their stage, as the old fence would have done.
    */
   async #replace(old: Fence, label: Uint8Array): Promise<void> {
     const { config, adoption, app } = old;
     const next = { ...withLabel(config, label), learned: app.learned };
     const replaced = predecessorOf(adoption.machine, config);
-    // If the app has not listened yet, its fence has merely copied its peers' stage.
+    // If the app has not listened on the gossip port yet, the fence has merely copied its stage from its peers.
     const isProvisional = replaced?.origin === 'default' || adoption.unusedPort.state() !== 'used';
     const predecessor = replaced && { ...replaced, isProvisional };
     const openJoins = old.inspection.gossip?.openJoins.all(old.context.now());
@@ -164,15 +167,16 @@ export class SidecarLabels {
 }
 
 /**
- * Returns `config` with the given label. A sidecar cannot know whether its app's label was copied from another ring. So
- * any label other than the ring's name is treated as shared with other rings, and does not allow a peer on its own.
+ * Returns `config` with the given cluster label. A sidecar cannot know whether its app's label was copied from another
+ * ring. So the fence assumes that other rings share any label that differs from the ring's name. A shared label alone
+ * is not enough to allow a peer.
  */
 function withLabel(config: FenceConfig, label: Uint8Array): FenceConfig {
   const isLabelShared = !Buffer.from(config.cluster).equals(label);
   return { ...config, label, isLabelShared, takesAppLabel: true, isLabelConfirmed: false };
 }
 
-/** Returns `next` with the label of the running fence, which the configuration file does not contain. */
+/** Returns `next` with the cluster label of the running fence. The configuration file does not contain that label. */
 export function withLabelOf(next: FenceConfig, running: FenceConfig): FenceConfig {
   return running.takesAppLabel
     ? { ...withLabel(next, running.label), isLabelConfirmed: running.isLabelConfirmed }

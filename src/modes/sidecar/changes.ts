@@ -1,6 +1,6 @@
 /**
- * Computes the difference between two JSON values, either as changes that can be applied to a text all at once, or as a
- * JSON Patch (RFC 6902).
+ * Computes the difference between two JSON values. The result is either a JSON Patch (RFC 6902), or a list of changes
+ * that can all be applied at once to a document's text.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Path } from '../../inputs/config/problem.ts';
@@ -60,8 +60,8 @@ function fieldChanges(before: Fields, after: Fields, path: Path): Change[] {
 }
 
 /**
- * Returns the changes between two lists. Undefined unless items were only modified in place, only inserted at one
- * position, or only removed.
+ * Returns the changes between two lists. Three cases are supported: items were modified in place, inserted at one
+ * position, or removed. Returns undefined for anything else.
  */
 function listChanges(before: readonly unknown[], after: readonly unknown[], path: Path): Change[] | undefined {
   const growth = after.length - before.length;

@@ -23,8 +23,8 @@ import {
 } from './target.ts';
 
 /**
- * A variable that the fence expands to its pod's namespace. Manifests often specify no namespace, or are later applied
- * to a different one.
+ * A variable that the fence expands to its pod's namespace. The variable is needed because manifests often specify no
+ * namespace, or are later applied to a different one.
  */
 const OWN_NAMESPACE = `\${NAMESPACE}`;
 const FIRST_PROXY_PORT = 17946;
@@ -32,7 +32,7 @@ const FIRST_PROXY_PORT = 17946;
 const DRAIN_MARGIN_SECONDS = 2;
 const DRAIN_MAX_SECONDS = 3_600;
 
-/** The annotations that affect only the generated file. */
+/** The annotations that affect only the generated configuration file. */
 const FILE_ANNOTATIONS = [
   'cluster',
   'extra-ports',
@@ -66,7 +66,10 @@ export interface FencedRing {
 }
 
 export interface SidecarConfiguration {
-  /** Undefined if the configuration comes from a ConfigMap; `rings` is then empty. */
+  /**
+   * The text of the generated configuration file. Undefined if the configuration comes from a ConfigMap. In that case
+   * `rings` is empty.
+   */
   readonly text: string | undefined;
   readonly rings: readonly FencedRing[];
   /** Whether the fence queries the API server, and therefore needs a token and a Role. */
@@ -93,7 +96,7 @@ function byConfigMap({ values }: InjectionTarget): SidecarConfiguration {
   return { text: undefined, rings: [], readsPods: Boolean(values['admit-pods']), warnings };
 }
 
-/** Returns a Service's DNS name without the cluster domain, which the pod's DNS search list supplies. */
+/** Returns a Service's DNS name without the cluster domain. The pod's DNS search list supplies that domain. */
 export function serviceDnsName(service: string, namespace: string = OWN_NAMESPACE): string {
   return `${service}.${namespace}.svc`;
 }
@@ -119,8 +122,8 @@ function planRings(
 }
 
 /**
- * Returns the ring's allowlist. It comes from the annotations if there are any, otherwise from the ring's Service, and
- * otherwise from its pods.
+ * Returns the ring's allowlist. Annotations that configure an allowlist take precedence. Without them, the allowlist
+ * uses the ring's Service, or else the ring's pods.
  */
 function allowlistOf(target: InjectionTarget, ring: Membership, options: SidecarOptions): Admit | Failure | undefined {
   const { pod, context } = target;
@@ -175,10 +178,12 @@ function configFileOf(target: InjectionTarget, rings: readonly FencedRing[]): Fi
 }
 
 /**
- * Returns the annotation values for an extra ring (from `extra-ports`), which starts at `observe`. The annotations for
- * the app's transport, and for whether its traffic carries a cluster label, apply only to the first ring. The same goes
- * for a DNS name or a selector: they list pods that never join the extra ring, and those pods would block its stage
- * changes.
+ * Returns the annotation values for an extra ring, which is a ring that the `extra-ports` annotation adds. An extra
+ * ring starts at `observe`.
+ *
+ * Some annotations apply only to the pod's first ring. These include the app's transport, and whether its traffic
+ * carries a cluster label. They also include a DNS name or a selector for the allowlist. Such a name or selector lists
+ * pods that never join the extra ring, and those pods would block the extra ring's stage changes.
  */
 function valuesOfExtraRing({ values }: InjectionTarget): AnnotationValues {
   const { wire, sends, takes, transport, 'admit-dns': names, 'admit-pods': byPods, ...shared } = values;

@@ -70,8 +70,8 @@ function rulesContainer(target: InjectionTarget, options: SidecarOptions): Field
 }
 
 /**
- * None of the probes uses /readyz. That endpoint checks the app's gossip port, so it would take a pod out of service
- * whose app works without gossip.
+ * None of the probes uses /readyz, because that endpoint checks the app's gossip port. An app may work without gossip,
+ * and a probe of /readyz would take its pod out of service.
  */
 function fenceContainer(target: InjectionTarget, options: SidecarOptions): Fields {
   const port = adminPortOf(target);
@@ -114,7 +114,8 @@ function securityContext(uid: number, add: readonly string[]): Fields {
     runAsUser: uid,
     runAsGroup: uid,
     runAsNonRoot: uid !== 0,
-    // A non-root user gets its capabilities from the image's file capabilities, which counts as privilege escalation.
+    // A non-root user gets its capabilities from the file capabilities in the image. Gaining capabilities in that way
+    // counts as privilege escalation.
     allowPrivilegeEscalation: uid !== 0 && add.length > 0,
     readOnlyRootFilesystem: true,
     capabilities: { drop: ['ALL'], ...(add.length > 0 && { add }) },
@@ -123,8 +124,8 @@ function securityContext(uid: number, add: readonly string[]): Fields {
 }
 
 /**
- * Returns the container's environment. It uses only references, because Kubernetes would expand `$(NAME)` in a literal
- * value.
+ * Returns the container's environment. Every variable uses `valueFrom`, because Kubernetes would expand `$(NAME)` in a
+ * literal value.
  */
 function environmentOf(target: InjectionTarget): Fields[] {
   const { 'config-map': configMap, 'token-secret': secret } = target.values;
@@ -142,8 +143,8 @@ function environmentOf(target: InjectionTarget): Fields[] {
 type ResourceQuantities = { readonly cpu?: string; readonly memory?: string };
 
 /**
- * Returns the sidecar's resources. A pod with pod-level resources gets no defaults, because the defaults could exceed
- * them.
+ * Returns the sidecar's resource requests and limits. If the pod has pod-level resources, the sidecar gets no defaults,
+ * because the defaults could exceed the pod-level values.
  */
 export function resourcesOf({ values, spec }: InjectionTarget): {
   readonly requests: ResourceQuantities;
@@ -175,8 +176,8 @@ function volumesOf({ values: { 'config-map': configMap, secret } }: InjectionTar
 }
 
 /**
- * Returns a volume that gives only the fence a service account token, regardless of automountServiceAccountToken on the
- * pod or its account.
+ * Returns a volume with a service account token that only the fence's container mounts. The volume works regardless of
+ * automountServiceAccountToken on the pod or its service account.
  */
 function accountVolume(): Fields {
   const sources = [

@@ -20,7 +20,7 @@ export interface Patched extends Omit<SidecarConfiguration, 'text'> {
 export type Injection =
   | Patched
   | { readonly kind: 'already-injected' }
-  /** `unfit` is a member that cannot have a sidecar. The caller denies or skips it. */
+  /** `unfit` means that the pod is a member but cannot have a sidecar. The caller denies or skips such a pod. */
   | { readonly kind: 'opted-out' | 'no-member' | 'unfit'; readonly why: string };
 
 export function injectPod(object: unknown, options: SidecarOptions, context: InjectionContext = {}): Injection {

@@ -1,6 +1,6 @@
 /**
- * Checks whether anything prevents a member from having a sidecar. Each check returns undefined, or a message that
- * follows the pod's name and ends with the fix.
+ * Checks whether anything prevents a member from having a sidecar. Each check returns undefined or a message. The
+ * message continues a sentence that starts with the pod's name, and it ends with the fix.
  */
 
 import { valueAt } from '../../inputs/config/file/fields.ts';
@@ -65,8 +65,8 @@ export function meshObstacle(target: InjectionTarget): string | undefined {
 }
 
 /**
- * Any invalid annotation prevents injection. Its value is not guessed, because a sidecar keeps its settings for the
- * life of the pod.
+ * Any invalid annotation prevents injection. The injector does not guess the intended value, because a sidecar keeps
+ * its settings for the life of the pod.
  */
 function annotations({ errors }: InjectionTarget): string | undefined {
   return [...errors.values()][0];

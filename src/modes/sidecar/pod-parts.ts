@@ -74,8 +74,8 @@ export function withSidecar(
   const insert = (path: readonly string[], at: number, items: readonly Fields[]) => {
     if (items.length > 0) pod = withValue(pod, path, listOf(valueAt(pod, path)).toSpliced(at, 0, ...items));
   };
-  // Ordinary init containers run as before. Another native sidecar may be the member, so the fence must start before it
-  // and stop after it.
+  // Ordinary init containers run as they did before injection. If the pod has a native sidecar of its own, that sidecar
+  // may be the member. So the fence must start before that sidecar, and stop after it.
   const firstSidecar = listOf(valueAt(pod, FIELDS.initContainers)).findIndex(isNativeSidecar);
   const start = isNative && firstSidecar >= 0 ? firstSidecar : Infinity;
   insert(FIELDS.initContainers, start, [...(rules ? [rules] : []), ...(isNative ? [fence] : [])]);

@@ -26,7 +26,10 @@ export interface SidecarOptions {
   readonly image: string;
   /** Use an ordinary container instead of a native sidecar. */
   readonly plainContainer?: boolean;
-  /** Also give a transparent fence NET_ADMIN, which it needs to mark its sockets before Linux 5.17. */
+  /**
+   * Also give NET_ADMIN to a fence in transparent mode. On Linux before 5.17, the fence needs that capability to mark
+   * its sockets.
+   */
   readonly netAdmin?: boolean;
   /** If a pod configures no allowlist, allow the pods of its ring. This requires a Role. */
   readonly admitPods?: boolean;
@@ -42,8 +45,8 @@ export interface InjectionContext {
   readonly namespaceAnnotations?: StringMap;
   readonly namespaceMesh?: MeshSettings | undefined;
   /**
-   * Annotations from the command line, without their prefix. They override the namespace's annotations, and are stored
-   * in the pod for later runs.
+   * Annotations from the command line, without their prefix. They override the namespace's annotations. The injector
+   * stores them in the pod for later runs of `ringfence inject`.
    */
   readonly settings?: StringMap;
   /**
@@ -104,12 +107,15 @@ export function readTarget(object: unknown, context: InjectionContext): Injectio
   return { object, spec: fieldsOf(spec), containers, pod, context, app, values: safe, errors: allErrors };
 }
 
-/** Namespace annotations that are ignored for a known app, because they may be intended for another ring. */
+/**
+ * A known app ignores these annotations when they are set on its namespace, because they may be intended for another
+ * ring.
+ */
 const RING_SPECIFIC_ANNOTATIONS = ['cluster', 'port', 'app-port', 'config-map', 'sends', 'takes', 'wire'];
 
 /**
- * Returns the pod's row in the table of known apps. Undefined for a pod that qualifies for a sidecar without the table,
- * so that it keeps its existing ports and cluster label.
+ * Returns the pod's row in the table of known apps. Returns undefined if the pod would get a sidecar even without the
+ * table. Such a pod must keep its existing ports and cluster label.
  */
 function knownAppFor(pod: Pod, values: AnnotationValues): KnownApp | undefined {
   const isMember =
@@ -119,22 +125,25 @@ function knownAppFor(pod: Pod, values: AnnotationValues): KnownApp | undefined {
   const hasName = values.cluster !== undefined || RELEASE_LABEL in pod.labels;
   if (isMember && hasName) return undefined;
   const app = knownAppOf(pod);
-  // Before the app was added to the table, its pods could only get a sidecar with an explicitly configured ring. Those
-  // settings must not change.
+  // This app may have been added to the table in a later Ringfence release. Before that, its pods got a sidecar only if
+  // a user configured the ring explicitly. The table must not change the settings of those pods.
   return app?.since !== undefined && !hasDefaultName({ values }) ? undefined : app;
 }
 
 /**
- * Removes a configured stage above `observe`. An upgrade of the injector may give a known app its first fences, and
- * those must start at `observe`. `enforce` becomes `auto`. `accept` and `label` are dropped, because a sidecar's `auto`
- * cannot stop below `enforce`.
+ * Removes a configured stage above `observe`. After an upgrade of the injector, a known app may get fences for the
+ * first time, and those fences must start at `observe`. So `enforce` becomes `auto`. The stages `accept` and `label`
+ * are removed entirely, because a sidecar with `auto` cannot stop below `enforce`.
  */
 export function withoutFixedStage({ stage, ...values }: AnnotationValues): AnnotationValues {
   if (stage === undefined || stage === 'accept' || stage === 'label') return values;
   return { ...values, stage: stage === 'enforce' ? 'auto' : stage };
 }
 
-/** Returns the gossip ports and the template for the ring's name that apply if no annotation sets them. */
+/**
+ * Returns the default gossip ports, and the default template for the ring's name. The defaults apply if no annotation
+ * sets these values.
+ */
 function defaultsOf({ app, pod }: InjectionTarget): Pick<KnownApp, 'ports' | 'cluster'> {
   if (app === undefined) return GATEWAY_DEFAULTS;
   return { ports: app.ports, cluster: RELEASE_LABEL in pod.labels ? GATEWAY_DEFAULTS.cluster : app.cluster };
@@ -192,7 +201,7 @@ export function withoutAppPorts({ pod, values }: InjectionTarget): Pod {
 
 /**
  * Returns the Kubernetes labels that all members of the pod's ring share. Undefined if the ring's name is not derived
- * from any. An extra ring contains only the pods of one component.
+ * from Kubernetes labels. An extra ring (from the `extra-ports` annotation) contains only the pods of one component.
  */
 export function ringSelectorLabels(
   target: InjectionTarget,
@@ -225,7 +234,10 @@ export function imageNames({ spec }: InjectionTarget): readonly string[] {
   );
 }
 
-/** Whether the pod's ring has no explicit name, so that it may adopt its apps' cluster label. */
+/**
+ * Whether the pod's ring has no explicit name. The fences of such a ring may adopt the cluster label that their apps
+ * use.
+ */
 export function hasDefaultName({ values }: Pick<InjectionTarget, 'values'>): boolean {
   return values.cluster === undefined && values['config-map'] === undefined;
 }
@@ -250,14 +262,14 @@ export function adminPortOf({ values }: InjectionTarget): number {
   return values['admin-port'] ?? 9746;
 }
 
-/** Returns the user IDs in the pod's spec. Those that its images set are not visible here. */
+/** Returns the user IDs in the pod's spec. A user ID that is set in a container image is not visible here. */
 export function appUids({ spec, containers }: InjectionTarget): readonly unknown[] {
   return [spec, ...containers].map((one) => valueAt(one, ['securityContext', 'runAsUser']));
 }
 
 /**
- * Returns the fence's user ID. It must differ from the app's, because the nftables rules do not redirect that user's
- * traffic.
+ * Returns the fence's user ID. The nftables rules do not redirect traffic from the fence's user, so the app must run as
+ * a different user.
  */
 export function uidOf(target: InjectionTarget): number {
   let uid = target.values.uid ?? 7946;

@@ -1,8 +1,9 @@
 /**
  * Adds an init container that delays a new member's app until the gateway has fenced its pod. No I/O.
  *
- * The API server sends the webhook only pods that match `gateway.namespaces` and `gateway.selector` (by default,
- * members and known apps). If one of these two settings contains a `${VARIABLE}`, it matches all pods for this purpose.
+ * The API server sends the webhook only the pods that match both `gateway.namespaces` and `gateway.selector`. By
+ * default those are members and known apps. If one of the two settings contains a `${VARIABLE}`, the API server's
+ * filter treats that setting as matching all pods.
  */
 
 import { valueAt } from '../../inputs/config/file/fields.ts';
@@ -20,8 +21,8 @@ import type { NewPod } from './review.ts';
 const WAIT_TIMEOUT = '60s';
 
 /**
- * The command needs about 40 MB of its own memory and maps 50 MB of files. An init container that runs out of memory
- * would keep the app from starting.
+ * The init container runs `ringfence await`, which needs about 40 MB of its own memory and maps 50 MB of files. If the
+ * init container ran out of memory, the app would not start.
  */
 const MEMORY_MIN_BYTES = 100e6;
 
@@ -40,19 +41,19 @@ export function awaitGatewayPatch(
   const app = listOf(spec['containers']).find(hasEnoughMemory);
   if (app === undefined || !hasEnoughMemory(spec)) return [];
   const container = containerOf(image, app, spec);
-  // The container goes first, because one of the others may be a native sidecar that also gossips.
+  // The new init container goes first, because another init container may be a native sidecar that gossips.
   return jsonPatch(pod.object, withValue(pod.object, ['spec', 'initContainers'], [container, ...others]));
 }
 
-/** Whether the memory limit of a container or pod is high enough for the command. */
+/** Whether the memory limit of a container or pod is high enough to run `ringfence await`. */
 function hasEnoughMemory(owner: unknown): boolean {
   const bytes = parseQuantity(textOf(valueAt(owner, ['resources', 'limits', 'memory'])));
   return !bytes || bytes >= MEMORY_MIN_BYTES;
 }
 
 /**
- * Builds the init container. It copies the resources and user of the app's container, so that any LimitRange, quota or
- * OpenShift SCC that allows the app also allows it.
+ * Builds the init container, with the same resources and user as the app's container. Any LimitRange, quota or
+ * OpenShift SCC that allows the app therefore also allows the init container.
  */
 function containerOf(image: string, app: unknown, spec: unknown): object {
   const amounts = (kind: 'requests' | 'limits'): object =>
@@ -61,7 +62,8 @@ function containerOf(image: string, app: unknown, spec: unknown): object {
   return {
     name: AWAIT_CONTAINER,
     image,
-    // The gateway has already pulled the image to the node, and this pod may lack the pull secret.
+    // Avoid pulling the image, because this pod may lack the pull secret. The image is already on the node, because the
+    // gateway uses it.
     imagePullPolicy: 'IfNotPresent',
     command: ['sh', '-c', `ringfence await --timeout ${WAIT_TIMEOUT} || echo 'The app starts without a fence.'`],
     // An init container's resources are not added to the app's, so the pod keeps its totals and its QoS class.

@@ -75,8 +75,8 @@ function siblingWarning({ object, summary }: NewPod): Pick<Decision, 'warnings'>
 }
 
 /**
- * Returns the context for injection. Listing a gossip port is enough to count as a member, because an unfenced member
- * would be cut off once its ring advances.
+ * Returns the context for injection. Any pod that lists a gossip port counts as a member. If a real member were left
+ * without a fence, it would be cut off when its ring advances.
  */
 function injectionContextOf({ name, labels, annotations, mesh }: Namespace): InjectionContext {
   return {
@@ -89,8 +89,8 @@ function injectionContextOf({ name, labels, annotations, mesh }: Namespace): Inj
 }
 
 /**
- * Handles a pod that already has a sidecar. The sidecar stays, unless another webhook has since added the pod to a
- * service mesh that intercepts its gossip port.
+ * Handles a pod that already has a sidecar. The sidecar normally stays. The exception is that another webhook has since
+ * added the pod to a service mesh, and that mesh intercepts the gossip port.
  */
 function recheckInjected(pod: NewPod, namespace: Namespace, policy: Policy): Decision {
   const why =
@@ -119,8 +119,9 @@ function denyOrSkip({ object }: NewPod, reason: string, { unfit }: Policy): Deci
 }
 
 /**
- * Returns why a sidecar would conflict with the pod's gateway. A gateway skips pods that have a sidecar, so the pod
- * must request the sidecar explicitly, and the sidecar must use the cluster label of the pod's current ring.
+ * Returns why a sidecar would conflict with the gateway that would otherwise fence the pod. A gateway skips any pod
+ * that has a sidecar. So the pod itself must request the sidecar, and the sidecar must use the cluster label of the
+ * pod's current ring.
  */
 function gatewayConflict(
   pod: Pod,
@@ -128,8 +129,8 @@ function gatewayConflict(
   injection: Injection,
   gateway: GatewayFile | undefined,
 ): string | undefined {
-  // Known apps are exempt from this check. A known app that has opted in may have had sidecars before gateways were
-  // able to discover it.
+  // Known apps are exempt from this check. If a known app has opted in, it may have had sidecars since before gateways
+  // could discover that app.
   const rings = gateway && isSelectedPod(pod, gateway) ? gatewayRingsOf(pod, namespace, gateway) : undefined;
   if (rings === undefined) return undefined;
   if (parseAnnotations(pod.annotations, namespace.annotations).values.inject === undefined) {
@@ -161,8 +162,8 @@ export function gatewayRingsOf(
 }
 
 /**
- * Warns if the sidecar takes a pod of a known app out of a ring that a gateway may be fencing under another cluster
- * label.
+ * A gateway may already be fencing a known app's ring under a different cluster label from the sidecar's. Warns if the
+ * sidecar would take the pod out of such a ring.
  */
 function leavesGatewayRingWarning(
   pod: Pod,

@@ -20,7 +20,10 @@ export interface WebhookState {
   lastAnswerMs(): number;
 }
 
-/** A certificate that expires within this time is reported as a finding. cert-manager renews it earlier. */
+/**
+ * The webhook reports a finding if its certificate expires within this time. cert-manager renews a certificate before
+ * that point.
+ */
 const EXPIRY_WARNING_MS = 7 * 24 * 3_600_000;
 
 export const WEBHOOK_METRICS: readonly MetricSpec<WebhookState>[] = [

@@ -13,9 +13,9 @@ export const LOOKUP_TIMEOUT_MS = 3_000;
 
 export interface NamespaceLookup extends Omit<NamespaceWatch, 'namespaces'> {
   /**
-   * Looks up a namespace. Namespaces are often created or labelled just before their pods, and the watch may lag. So
-   * this queries the API server unless the watch has the namespace and `isCurrent` accepts it. Rejects with an
-   * ApiError.
+   * Looks up a namespace. Namespaces are often created or labelled just before their pods, so the watch's cached copy
+   * may be missing or stale. This method returns the cached copy if `isCurrent` accepts it, and otherwise queries the
+   * API server. On failure, rejects with an ApiError.
    */
   find(name: string, isCurrent: (known: Namespace) => boolean): Promise<Namespace>;
 }

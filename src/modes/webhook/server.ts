@@ -17,8 +17,8 @@ import { listen, readBody } from '../../report/admin/server.ts';
 /** The size limit of a review. The API server accepts objects of up to 3 MiB, and a review adds little to that. */
 export const REVIEW_MAX_BYTES = 4 * 1024 * 1024;
 /**
- * The limit on the total size of the request bodies that are being received. The same limit applies separately to those
- * that are being processed.
+ * The limit on the total size of the request bodies that the webhook is still receiving. A separate limit of the same
+ * size applies to the bodies that the webhook is processing.
  */
 export const BODIES_MAX_BYTES = 16 * 1024 * 1024;
 /**
@@ -26,11 +26,14 @@ export const BODIES_MAX_BYTES = 16 * 1024 * 1024;
  * up to 500 pods at once.
  */
 export const CONNECTIONS_MAX = 1_024;
-/** The timeout for a TLS handshake, and for receiving a request. The API server has timed out by then. */
+/**
+ * The timeout for a TLS handshake, and for receiving a request. After this long, the API server has stopped waiting
+ * anyway.
+ */
 const REQUEST_TIMEOUT_MS = 10_000;
 /**
- * How long an idle connection stays open. It exceeds the API server's idle timeout of 90 s, because the API server does
- * not retry a review that it sent on a closing connection.
+ * How long an idle connection stays open. If the webhook closed a connection just as the API server sent a review on
+ * it, the API server would not retry that review. So this value exceeds the API server's own idle timeout of 90 s.
  */
 const KEEP_ALIVE_MS = 120_000;
 

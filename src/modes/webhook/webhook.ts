@@ -119,7 +119,8 @@ async function decideSidecar(
   { reviews }: WebhookState,
   { policy, log }: WebhookOptions,
 ): Promise<Decision> {
-  // The API server sends only selected pods, so a cached namespace that does not select this pod is stale.
+  // The API server sends only pods that have opted in. If this pod does not appear to have opted in, the cached copy of
+  // its namespace is stale.
   const namespace = await namespaces.find(pod.summary.namespace, (known) => hasOptedIn(pod, known));
   const decision = decide(pod, namespace, policy);
   if (!isDryRun) {
@@ -130,8 +131,8 @@ async function decideSidecar(
 }
 
 /**
- * Decides whether to add the init container that waits for the gateway. It never denies a pod, because the container
- * only avoids a few seconds without a fence.
+ * Decides whether to add the init container that waits for the gateway. This function never denies a pod. Without the
+ * container, the app merely runs without a fence for a few seconds.
  */
 async function decideAwaitGateway(
   pod: NewPod,

@@ -18,9 +18,9 @@ import { BPF, BpfProgram, INTERFACE_INDEX, NETWORK_AT, RANDOM } from './bpf.ts';
 import { IPV4_SOURCE, IPV6_SOURCE } from './interpreter.ts';
 
 /**
- * The maximum number of individual addresses per family in a filter. If net.core.optmem_max is 20 KiB, the IPv4
- * addresses fit even with the longest label, but the IPv6 addresses do not. The guard then attaches a filter without
- * addresses.
+ * The maximum number of individual addresses per family in a filter. If net.core.optmem_max is 20 KiB, this many IPv4
+ * addresses fit even with the longest cluster label, but the IPv6 addresses do not fit. When the addresses do not fit,
+ * the flood guard attaches a filter without addresses.
  */
 export const BLOCKED_MAX = { 4: 256, 6: 64 } as const;
 /** The maximum number of allowed networks in a filter. */
@@ -52,7 +52,10 @@ export type UnlabelledFilter =
   | { readonly kind: 'all' }
   /** Packets from these addresses (16 bytes each). Addresses beyond BLOCKED_MAX are ignored. */
   | { readonly kind: 'from'; readonly sources: readonly Uint8Array[] }
-  /** Packets from any source except these networks (at most NETWORKS_MAX) and addresses (see `fitsFilter`). */
+  /**
+   * Packets from any source that is in neither `networks` (at most NETWORKS_MAX) nor `addresses` (limited by
+   * `fitsFilter`).
+   */
   | { readonly kind: 'outside'; readonly networks: readonly Network[]; readonly addresses: readonly Uint8Array[] };
 
 /** Whether a filter can list all of these addresses. */
@@ -98,8 +101,8 @@ export function buildFloodFilter(filter: FloodFilter): Buffer {
 }
 
 /**
- * Passes packets with the ring's label. Jumps to `unlabelled` for packets without a label header, and to `drop` for
- * foreign and malformed headers.
+ * Adds instructions that pass packets with the ring's cluster label. They jump to `unlabelled` if the packet has no
+ * label header, and to `drop` if the header is foreign or malformed.
  */
 function addLabelled(program: BpfProgram, header: Uint8Array): void {
   const bodyAt = UDP_HEADER_BYTES + header.length;
@@ -133,7 +136,7 @@ function addLabelled(program: BpfProgram, header: Uint8Array): void {
   program.goto('drop');
 }
 
-/** Passes an unlabelled packet, or jumps to `drop`. */
+/** Adds instructions that either pass an unlabelled packet, or jump to `drop`. */
 function addUnlabelled(program: BpfProgram, unlabelled: UnlabelledFilter): void {
   if (unlabelled.kind === 'none') program.add(BPF.ret, LET_IN);
   else if (unlabelled.kind === 'all') program.goto('drop');
@@ -158,8 +161,8 @@ function addFamilies(program: BpfProgram): void {
 }
 
 /**
- * An address as 32-bit words. The search uses the last word, in which addresses differ most. `words` are the preceding
- * words of an IPv6 address.
+ * An address as 32-bit words. The binary search uses `last`, because addresses differ most in their last word. For an
+ * IPv6 address, `words` holds the words before the last one.
  */
 interface Key {
   readonly last: number;
@@ -236,7 +239,9 @@ function addLeaf(program: BpfProgram, keys: readonly Key[], found: Verdict): voi
   addVerdict(program, found === 'drop' ? 'let in' : 'drop');
 }
 
-/** Passes packets from one of the networks or addresses, and jumps to `drop` for all others. */
+/**
+ * Adds instructions that pass packets from any of `networks` or `addresses`, and jump to `drop` for all other packets.
+ */
 function addAdmitted(program: BpfProgram, networks: readonly Network[], addresses: readonly Uint8Array[]): void {
   if (!fitsFilter(addresses)) throw new RangeError(`${addresses.length} addresses`);
   if (networks.length > NETWORKS_MAX) throw new RangeError(`${networks.length} networks`);
@@ -250,7 +255,10 @@ function addAdmitted(program: BpfProgram, networks: readonly Network[], addresse
   }
 }
 
-/** Compares the words that the prefix covers, starting at word `first`. */
+/**
+ * Adds instructions that compare the source address with the network. They compare only the 32-bit words that the
+ * prefix covers, starting at word `first`.
+ */
 function addNetwork(program: BpfProgram, { address, prefix }: Network, first: number): void {
   const bytes = Buffer.from(address);
   const source = first === 0 ? IPV6_SOURCE : IPV4_SOURCE - 12;

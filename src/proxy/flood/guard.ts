@@ -1,8 +1,8 @@
 /**
- * The flood guard of a fence. While the rate of foreign packets exceeds a limit, the kernel drops all but a sample of
- * them at the fence's UDP sockets (filter.ts). They then cost the fence no time, and leave the receive buffer free for
- * the ring's own traffic. The guard also counts the kernel's drops at those sockets. It runs in the thread that owns
- * the sockets.
+ * The flood guard of a fence. While the rate of foreign packets exceeds a limit, the guard attaches a filter
+ * (filter.ts) to the fence's UDP sockets. The filter makes the kernel drop all foreign packets except a sample. The
+ * dropped packets cost the fence no time, and leave the receive buffer free for the ring's own traffic. The guard also
+ * counts the kernel's drops at those sockets. The guard runs in the thread that owns the sockets.
  */
 import { createAdmission } from '../../core/policy/admission.ts';
 import { type Counters, createRejectedCount } from '../../core/policy/counters.ts';
@@ -19,23 +19,23 @@ import { FloodMeter, FloodSources } from './meter.ts';
 /** The interval between rate checks while packets are being rejected. */
 export const TICK_MS = 100;
 /**
- * A burst is the number of rejections that the rate limit allows in BURST_MS, and at least BURST_MIN. The guard reacts
- * to a burst immediately, because a flood would fill the receive buffer before the next regular check. Until V8 has
- * optimised the code, that backlog would delay the ring's own packets by a second. The backlog of a fence that was
- * paused can also look like a burst.
+ * These values define a burst of rejections. A burst has as many rejections as the flood rate would produce in
+ * BURST_MS, and at least BURST_MIN. The guard reacts to a burst immediately, because a flood would fill the receive
+ * buffer before the next regular check. Until V8 has optimised the code, a full buffer would delay the ring's own
+ * packets by a second. If a fence was paused, the packets that queued up meanwhile can also look like a burst.
  */
 export const BURST_MS = 20;
 export const BURST_MIN = 100;
 /**
- * The interval between rate checks while nothing is being rejected. While no filter is attached, it is also the
- * interval between reads of the kernel's drop counts, which cost one system call per socket.
+ * The interval between rate checks while the fence is rejecting nothing. While no filter is attached, the guard also
+ * reads the kernel's drop counts at this interval. Each read costs one system call per socket.
  */
 const CALM_TICK_MS = 1_000;
 /** The minimum interval between updates of the blocked addresses, unless a burst gets past the filter. */
 const REFRESH_MS = 1_000;
 /**
- * How many of every 1,000 droppable packets the filter passes. At 60,000 packets per second, the fence still sees the
- * rejection reasons of 60.
+ * How many of every 1,000 droppable packets the filter passes. In a flood of 60,000 packets per second, the fence still
+ * receives 60 per second, and can report why it rejects them.
  */
 const SAMPLE_PER_THOUSAND = 1;
 
@@ -56,7 +56,7 @@ interface FloodGuardOptions {
   readonly packetsPerSecond: number;
   /** Whether packets on the loopback interface come from the app itself, as in transparent mode. */
   readonly loopbackPasses: boolean;
-  /** The buffer in which only this thread counts the fence's packets. */
+  /** The buffer that holds this thread's packet counters for the fence. No other thread writes to it. */
   readonly counterBuffer: ArrayBufferLike;
   readonly counters: Pick<Counters, 'dropped'>;
   /** Called when a flood begins and when it ends. */
@@ -75,21 +75,21 @@ export class FloodGuard {
   /** The watched sockets, each with its drop count at the last check. */
   #sockets: { readonly fd: number; drops: number }[] = [];
   /**
-   * The filter of each socket whose queue may still hold datagrams from before the filter was attached, keyed by file
-   * descriptor.
+   * A socket's queue may still hold datagrams that arrived before its filter was attached. This map holds the filter of
+   * each such socket, keyed by file descriptor.
    */
   readonly #backlogFilters = new Map<number, Uint32Array>();
   readonly #burstPackets: number;
   /**
-   * The start of a potential burst: the time of its first rejection, and the rejection count before that. The burst's
-   * window is closed by a timer instead of by comparing times. Timers fire only between reads, so even a thread that is
-   * short of CPU and reads slowly detects the burst.
+   * The start of a potential burst: the time of its first rejection, and the number of rejections before that one. A
+   * timer ends the burst's time window, and the guard does not compare times. Timers fire only between socket reads, so
+   * the thread detects the burst even if it is short of CPU and reads slowly.
    */
   #burst: { readonly fromMs: number; readonly before: number; readonly timer: Timer } | undefined;
   #timer: Timer | undefined;
   /**
-   * Whether nothing was rejected in the last interval. Checks are then infrequent until the next rejection, which cuts
-   * the cost of a hundred idle fences to a tenth.
+   * Whether the fence rejected nothing in the last interval. If so, the guard checks less often until the next
+   * rejection. With a hundred idle fences, this cuts the cost to a tenth.
    */
   #calm = false;
   /** Whether the sockets have a filter. */
@@ -101,8 +101,8 @@ export class FloodGuard {
   #dropped = 0;
   #countedAtMs = 0;
   /**
-   * The problem with the last filter, if any. During a flood, attaching is retried at every check, but each problem is
-   * reported only once.
+   * The problem with the last attempt to attach a filter, if any. During a flood the guard retries at every check, but
+   * it reports each problem only once.
    */
   #problem: string | undefined;
 
@@ -143,10 +143,10 @@ export class FloodGuard {
   }
 
   /**
-   * Returns the filter that the caller must run (interpreter.ts) on the datagrams just read from `fd`, because they may
-   * have been queued before the filter was attached. Running it is far cheaper than evaluating the datagrams. Returns
-   * undefined if the kernel already filtered them, or there is no filter. `wereLast` is true if this read emptied the
-   * queue.
+   * The datagrams that the caller has just read from `fd` may have been queued before the filter was attached. Returns
+   * the filter, which the caller must run on those datagrams (interpreter.ts). Running the filter is far cheaper than
+   * evaluating the datagrams. Returns undefined if the kernel has already filtered them, or if there is no filter.
+   * `wereLast` is true if this read emptied the queue.
    */
   backlogFilter(fd: number, wereLast: boolean): Uint32Array | undefined {
     const filter = this.#backlogFilters.get(fd);
@@ -245,8 +245,8 @@ export class FloodGuard {
   }
 
   /**
-   * Attaches a filter for the current rules and sources to every socket. Returns false if nothing may be dropped, or if
-   * the kernel refused the filter. In that case no socket has a filter.
+   * Attaches a filter to every socket, based on the current rules and the flooding addresses. Returns false if nothing
+   * may be dropped, or if the kernel refused the filter. In both cases no socket has a filter afterwards.
    */
   #attach(): boolean {
     const unlabelled = droppable(this.#rules, this.#sources.list(), this.#sources.isScattered);
@@ -298,14 +298,15 @@ export class FloodGuard {
   #detach(): void {
     for (const { fd } of this.#sockets) detachFilter(this.#options.calls, fd);
     this.#backlogFilters.clear();
-    // Count before `#attached` is cleared, so that the filter's last drops are attributed to it.
+    // Count before clearing `#attached`, so that the last drops are still attributed to the filter.
     this.#countDrops();
     this.#attached = false;
   }
 
   /**
-   * Counts the sockets' drops. The kernel has one count for both filter drops and buffer overflows. While a filter is
-   * attached, every drop that the namespace's overflow count does not explain is attributed to the filter.
+   * Counts the sockets' drops. For each socket, the kernel has a single count that includes both filter drops and
+   * buffer overflows. The network namespace has a separate count of overflows alone. While a filter is attached, the
+   * guard attributes all drops beyond the namespace's overflows to the filter.
    */
   #countDrops(): void {
     const { calls, counters } = this.#options;
@@ -361,9 +362,10 @@ const DROPPABLE_REASONS = [
 ] as const satisfies readonly RejectReason[];
 
 /**
- * Returns which unlabelled packets the kernel may drop in addition to those with a foreign label, or undefined if it
- * may drop nothing. This never includes a packet that `decide` would pass, whoever its peer turns out to be. `flooders`
- * are the addresses that send the most. `isScattered` is true if blocking them does not stop the flood.
+ * A filter drops packets with a foreign label. This function returns which unlabelled packets the filter may drop as
+ * well, or undefined if the filter may drop nothing at all. The result never includes a packet that `decide` would
+ * pass, whoever the sender turns out to be. `flooders` are the addresses that send the most. `isScattered` is true if
+ * blocking those addresses does not stop the flood.
  */
 export function droppable(
   rules: FenceRules,
@@ -376,9 +378,10 @@ export function droppable(
   if (starting || policy.stage === 'observe' || policy.secondLabel !== undefined) return undefined;
   if (policy.stage === 'enforce') return { kind: 'all' };
   const { cidrs, byListing, dns } = admission;
-  // DNS may list an unknown peer at any moment, so its packets normally wait for a lookup, and the filter blocks only
-  // the flooding addresses. A flood from many addresses is different: it exhausts the lookups for unknown peers
-  // (pending-frames.ts). Their packets would be rejected without a lookup anyway, so the filter may drop them all.
+  // DNS may list an unknown peer at any moment. So packets from unknown peers normally wait for a lookup, and the
+  // filter blocks only the flooding addresses. However, a flood from many addresses exhausts the lookups for unknown
+  // peers (pending-frames.ts). The fence would reject all packets from unknown peers without a lookup in that case, so
+  // the filter may drop them all.
   if ((byListing ? isScattered : cidrs.length > 0) && cidrs.length <= NETWORKS_MAX) {
     const networks = cidrs.flatMap(({ address, prefix }) => networkOf(address, prefix) ?? []);
     const addresses = byListing ? dns.flatMap((address) => parseAddress(address) ?? []) : [];

@@ -1,6 +1,6 @@
 /**
- * Runs a socket filter (bpf.ts) as net/core/filter.c does, on datagrams that were queued before the filter was
- * attached.
+ * Runs a socket filter (bpf.ts) in user space, in the same way as the kernel does (net/core/filter.c). The fence uses
+ * this for datagrams that were queued before the filter was attached.
  */
 import { UDP_HEADER_BYTES } from '../../core/protocol/limits.ts';
 import { BPF, INTERFACE_INDEX, NETWORK_AT, RANDOM } from './bpf.ts';
@@ -35,8 +35,8 @@ export function wordsOf(program: Buffer): Uint32Array {
 }
 
 /**
- * Whether the program (from `wordsOf`) passes the datagram. The only header fields that it may read are the IP version
- * and the source address.
+ * Whether the program (from `wordsOf`) passes the datagram. The only header fields that the program may read are the IP
+ * version and the source address.
  */
 export function letsIn(program: Uint32Array, datagram: ReceivedDatagram): boolean {
   let value = 0;

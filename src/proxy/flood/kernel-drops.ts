@@ -30,8 +30,8 @@ export function tableKey({ address, port }: Endpoint): TableKey | undefined {
 /** Returns the drops of the sockets with local address `key` in `table` (the text of /proc/net/udp or udp6). */
 export function dropsOf(table: string, key: string): number {
   let sum = 0;
-  // A line is `sl local_address rem_address st … drops`. The table has a line for every session of every fence, so
-  // split only the lines that contain the key.
+  // A line of the table has the form `sl local_address rem_address st … drops`. The table is long, because every
+  // session of every fence has a line. So split only the lines that contain the key.
   for (let at = table.indexOf(` ${key} `); at >= 0; at = table.indexOf(` ${key} `, at + key.length)) {
     const end = table.indexOf('\n', at);
     const fields = table
@@ -74,7 +74,7 @@ export function watchKernelDrops(at: Endpoint, counters: Pick<Counters, 'dropped
 async function readTables(): Promise<void> {
   if (reading || process.platform !== 'linux') return;
   reading = true;
-  // A socket that is added during the read may not be in the tables.
+  // Copy the set first. A socket that is added while the /proc tables are being read may be missing from them.
   const asked = [...watches];
   const families = new Set(asked.map(({ family }) => family));
   const tables = new Map<4 | 6, string>();
@@ -92,8 +92,9 @@ async function readTables(): Promise<void> {
 
 /**
  * Returns how many datagrams this network namespace has lost to full receive buffers (RcvbufErrors in /proc/net/snmp
- * and snmp6), or undefined if the kernel does not report it. A socket's own drop count also includes its filter's
- * drops. This number separates the two, as long as no other socket overflows. Tests can replace `read`.
+ * and snmp6). Undefined if the kernel does not report that number. A socket's own drop count mixes buffer overflows
+ * with the drops of its filter. The namespace's number lets the caller separate the two, as long as no other socket
+ * overflows. Tests can replace `read`.
  */
 export function udpOverflows(read: (file: string) => string = readText): number | undefined {
   const v4 = overflowsOf(read('/proc/net/snmp'));

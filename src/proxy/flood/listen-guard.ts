@@ -27,8 +27,8 @@ export interface ListenGuard {
 }
 
 /**
- * Creates the guard. Without `flood`, or with a limit of 0, it filters nothing and only counts the kernel's drops. It
- * does the same if koffi is missing, and reports that as a fault.
+ * Creates the flood guard. Without `flood`, or with a limit of 0, the guard filters nothing and only counts the
+ * kernel's drops. If koffi is missing, the guard also only counts, and it reports the missing module as a fault.
  */
 export async function createListenGuard(context: FenceContext, flood?: FloodOptions): Promise<ListenGuard> {
   if (flood === undefined || flood.packetsPerSecond === 0) return countingGuard(context);
@@ -88,8 +88,9 @@ function countingGuard({ counters }: FenceContext): ListenGuard {
 }
 
 /**
- * Returns the file descriptor of a bound socket, or an empty list. Node.js does not expose it, so this searches the
- * process's descriptors for the socket's address.
+ * Returns a list with the file descriptor of a bound socket, or an empty list if the descriptor is not found. Node.js
+ * does not expose the descriptor, so this function searches the process's descriptors for one with the socket's
+ * address.
  */
 function descriptorsOf(calls: Syscalls, socket: UdpSocket): number[] {
   const { address, port } = socket.address();

@@ -100,18 +100,22 @@ const LISTED_MAX = 512;
 export const LISTED_REJECTIONS = 50;
 export const WINDOW_MS = 1_000;
 /**
- * A flood is scattered, which means that a block list cannot stop it, if one window has this many addresses, or this
- * many rejections from addresses that are not on the list.
+ * A flood is "scattered" if a block list cannot stop it. A flood counts as scattered if, within one window, it comes
+ * from SCATTERED_ADDRESSES addresses, or causes SCATTERED_REJECTIONS rejections from addresses that are not on the
+ * block list.
  */
 export const SCATTERED_ADDRESSES = 25;
 export const SCATTERED_REJECTIONS = 200;
 /**
- * An address is removed from the block list when none of its packets has been rejected for this long. While a filter is
- * attached, the fence sees only a sample of its packets.
+ * An address is removed from the block list when the fence has rejected none of its packets for this long. While a
+ * filter is attached, the fence sees only a sample of the packets from that address.
  */
 export const FORGIVEN_MS = 10_000;
 
-/** The block list: addresses whose unlabelled packets are rejected so often that the kernel should drop them. */
+/**
+ * The block list. An address is listed when the fence rejects its unlabelled packets so often that the kernel should
+ * drop them instead.
+ */
 export class FloodSources {
   readonly #counts = new Map<string, number>();
   /** When each listed address last had a packet rejected. */
@@ -157,8 +161,8 @@ export class FloodSources {
   }
 
   /**
-   * Whether the flood comes from too many addresses to list. The filter then hides the sources from the fence, so this
-   * stays true until the next flood starts.
+   * Whether the flood comes from too many addresses to list. The filter for such a flood hides the source addresses
+   * from the fence. So once this value is true, it stays true until the next flood starts.
    */
   get isScattered(): boolean {
     return this.#isScattered;

@@ -1,7 +1,14 @@
 /**
- * Serialises a FrameSource for the inspection queues (queue.ts). Layout: f64 atMs; one u8 each for direction,
- * transport, kind, label state, flags (1 rejected, 2 answer), address length, label length and padding; u16 port; 6
- * bytes of padding; the address as text; the label. It starts at a multiple of 8.
+ * Serialises a FrameSource for the inspection queues (queue.ts). A serialised FrameSource starts at a multiple of 8,
+ * and has this layout:
+ * - f64 atMs
+ * - one u8 each for direction, transport, kind, label state, flags, address length, label length and padding
+ * - u16 port
+ * - 6 bytes of padding
+ * - the address as text
+ * - the label
+ *
+ * The flags are 1 for a rejected frame and 2 for an answer.
  */
 
 import type { FrameSource } from '../../core/gossip/gossip.ts';

@@ -1,8 +1,8 @@
 /**
- * Inspection reads the payload of a frame after it was forwarded or rejected, so forwarding never waits for it. The
- * forwarding thread copies frames into its inspection queues (queue.ts), and the main thread reads them when it has
- * time (scheduler.ts). Packets and streams, passed and rejected, each have their own queue, so that a flood of foreign
- * frames cannot crowd out the ring's own gossip, or vice versa.
+ * Inspection reads the payload of a frame after the frame was forwarded or rejected, so forwarding never waits for
+ * inspection. The forwarding thread copies frames into its inspection queues (queue.ts), and the main thread reads the
+ * queues when it has time (scheduler.ts). There are four queues: passed packets, rejected packets, passed streams and
+ * rejected streams. So a flood of foreign frames cannot crowd out the ring's own gossip, or vice versa.
  */
 import { UDP_PAYLOAD_MAX_BYTES } from '../../core/protocol/limits.ts';
 import type { InspectionQueues, PayloadAccess } from '../contract.ts';
@@ -18,13 +18,13 @@ import {
 import type { InspectionScheduler } from './scheduler.ts';
 
 /**
- * The size of a packet queue. It holds more than a second of a busy member's packets. It is no larger because older
- * packets are less useful, and because a hundred overloaded fences would each fill their queues completely.
+ * The size of a packet queue. The queue holds more than a second of a busy member's packets. A larger queue has two
+ * drawbacks: older packets are less useful, and a hundred overloaded fences would each fill their queues completely.
  */
 const PACKET_QUEUE_BYTES = 256 * 1024;
 /**
- * The size of a stream queue. A push/pull arrives faster than it is inspected, so it must fit completely, even with ten
- * thousand members or several MB of dskit's KV data.
+ * The size of a stream queue. A push/pull arrives faster than it is inspected, so the whole push/pull must fit in the
+ * queue. That must hold even with ten thousand members, or several MB of dskit's KV data.
  */
 const STREAM_QUEUE_BYTES = 8 * 1024 * 1024;
 const REJECTED_STREAM_QUEUE_BYTES = 1024 * 1024;
@@ -33,8 +33,8 @@ const REJECTED_STREAM_QUEUE_BYTES = 1024 * 1024;
 export const INSPECTED_REJECTED_MAX = 64;
 
 /**
- * How many bytes of passed packets may wait for the reader's regular run. Above that the reader is woken, and the rest
- * of the queue holds the packets that arrive until it runs.
+ * How many bytes of passed packets may wait in the queue until the reader's next regular run. If more bytes are
+ * waiting, the writer wakes the reader. The rest of the queue holds the packets that arrive before the reader runs.
  */
 const PATIENT_BYTES = (PACKET_QUEUE_BYTES / 8) * 3;
 

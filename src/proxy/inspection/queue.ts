@@ -38,8 +38,8 @@ export interface Inspector {
 /** Reads one direction of a stream to its end. */
 interface StreamInspector {
   /**
-   * Receives the next bytes, and the time at which they were forwarded, because frames are not read in order of
-   * arrival. Returns false if the rest is not needed.
+   * Receives the next bytes, and the time at which the fence forwarded them. The time is needed because inspection does
+   * not read frames in their order of arrival. Returns false if the inspector does not need the rest of the stream.
    */
   push(chunk: Uint8Array, atMs: number): boolean;
   end(complete: boolean): void;
@@ -53,8 +53,9 @@ const FRAME_TOO_LARGE = 3;
 const STREAMS_LIMIT = 4;
 const STREAM_CUT_SHORT = 5;
 /**
- * The index of the header word that holds the value of WRITTEN at the start of the buffer. That word changes only while
- * the queue is empty, so never while the reader is using it.
+ * The index of the ORIGIN word in the queue header. That word holds the write position (a value of WRITTEN) that
+ * corresponds to the start of the buffer. The word changes only while the queue is empty, so it never changes while the
+ * reader is using it.
  */
 const ORIGIN = 6;
 const SLOTS_AT = 16;
@@ -83,8 +84,8 @@ const AGE_MAX_MS = 0xffff_ffff;
 /** Longer chunks of a stream are split into several records, because inspecting a record cannot be interrupted. */
 const CHUNK_MAX_BYTES = 16 * 1024;
 /**
- * When the queue is empty and the writer is at least this far into the buffer, it returns to the start. A queue that is
- * rarely full therefore touches little memory.
+ * When the queue is empty and the write position is at least this far into the buffer, the writer returns to the start
+ * of the buffer. A queue that is rarely full therefore touches little memory.
  */
 const RESTART_BYTES = 4 * 1024;
 /** Up to this length, copying byte by byte is cheaper than making a view and calling `set`. */
@@ -98,8 +99,8 @@ const PEER_PART = 1 / 4;
 const sizeOf = (contentBytes: number): number => (RECORD_BYTES + contentBytes + RECORD_BYTES - 1) & -RECORD_BYTES;
 
 /**
- * Allocates a queue for `capacity` bytes of records, which must be a power of two. Physical memory is used only up to
- * the highest level that the queue has reached.
+ * Allocates a queue for `capacity` bytes of records. `capacity` must be a power of two. The queue uses physical memory
+ * only for the part of the buffer that has been written to.
  */
 export function createInspectionQueue(capacity: number): SharedArrayBuffer {
   return new SharedArrayBuffer(HEAD_BYTES + capacity);
@@ -151,15 +152,18 @@ export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterO
   let next = 0;
 
   /**
-   * Only this thread writes the counters, so it needs no atomic addition, which would be the largest cost of a full
-   * queue.
+   * Only this thread writes the skip counters, so the addition need not be atomic. While the queue is full, an atomic
+   * addition would be the writer's largest cost.
    */
   const skip = (reason: number): void => {
     words[reason] = ((words[reason] ?? 0) + 1) | 0;
   };
   const waitingBytes = (): number => ((words[WRITTEN] ?? 0) - Atomics.load(words, TAKEN)) >>> 0;
 
-  /** Returns how many bytes must be skipped before a record of `size`, or -1 if the record does not fit. */
+  /**
+   * Returns how many bytes of the buffer the writer must leave unused before a record of `size`. Returns -1 if the
+   * record does not fit.
+   */
   const gapFor = (size: number): number => {
     const used = waitingBytes();
     const written = words[WRITTEN] ?? 0;
@@ -329,7 +333,8 @@ export function createQueueReader(buffer: ArrayBufferLike, inspector: Inspector)
 
   return {
     /**
-     * Whether the queue has a record. Every queue is polled constantly, so this is a non-atomic read and may be stale.
+     * Whether the queue has a record. Every queue is polled constantly, so this uses a cheap non-atomic read. The
+     * result may be stale.
      */
     waiting: (): boolean => words[WRITTEN] !== words[TAKEN],
     /** Inspects the next packet, chunk or end of a stream. Returns its length, or undefined if the queue is empty. */

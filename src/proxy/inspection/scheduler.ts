@@ -1,8 +1,9 @@
 /**
- * Schedules inspection in runs of a few milliseconds, so that forwarding in the same thread is not delayed. One
- * scheduler serves all fences of the process. It may use a share of the thread's time, which is small under load and
- * larger while the thread is idle. If a frame overruns that share, the next frame waits until the excess is paid back.
- * The queues take turns (deficit round robin), so a flood in one does not starve the others.
+ * Schedules inspection in runs of a few milliseconds, so that inspection does not delay forwarding in the same thread.
+ * One scheduler serves all fences of the process. Inspection may use a share of the thread's time. The share is small
+ * under load, and larger while the thread is idle. If inspecting a frame exceeds the share, the next frame waits until
+ * enough time has been earned to cover the excess. The queues take turns (deficit round robin), so a flood in one queue
+ * does not starve the others.
  */
 import { monotonicNow, untilMultiple } from '../../base/process/clock.ts';
 
@@ -10,30 +11,32 @@ import { monotonicNow, untilMultiple } from '../../base/process/clock.ts';
 export const BUSY_SHARE = 0.04;
 /**
  * Inspection may also use spare idle time. Time is idle if this thread waited and no other thread of the process ran.
- * Only idle time above the fraction IDLE_FROM of the elapsed time is spare, and inspection gets IDLE_SHARE of it.
+ * Idle time is spare only as far as it exceeds a threshold, which is the fraction IDLE_FROM of the elapsed time.
+ * Inspection gets the fraction IDLE_SHARE of the spare time.
  *
- * The threshold exists because a late wake-up by the kernel also looks like idle time. On an overloaded machine, a
- * thread below the threshold may be forwarding as fast as it can.
+ * The threshold exists because the thread also looks idle when the kernel wakes it late. On an overloaded machine, a
+ * thread with less idle time than the threshold may already be forwarding as fast as it can.
  */
 const IDLE_SHARE = 0.6;
 const IDLE_FROM = 0.5;
 
 /**
- * The maximum duration of one run, although a frame is never interrupted. It also caps the unused time that inspection
- * can save up, so that an idle period does not build up credit for a flood.
+ * The maximum duration of one run. A run can exceed it, because the inspection of a frame is never interrupted. This
+ * value also caps the unused time that inspection can save up, so that an idle period does not build up credit for a
+ * flood.
  */
 export const RUN_MS = 4;
 /** The interval between runs while frames are queued. */
 const BUSY_INTERVAL_MS = 10;
 /**
- * The interval between runs while the queues are empty. Other threads wake the scheduler only for urgent frames, so
- * their queues must be polled. Each poll evicts CPU caches that the next datagrams on this core need, so a few long
- * runs are better than many short ones.
+ * The interval between runs while the queues are empty. Other threads wake the scheduler only for urgent frames, so the
+ * scheduler must poll their queues. Each poll evicts data from the CPU caches, which slows down the next datagrams on
+ * this core. So a few long runs are better than many short ones.
  */
 const IDLE_INTERVAL_MS = 1_000;
 /**
- * The interval between runs while a fence has used up its byte budget, so that it continues soon after the budget
- * refills.
+ * The interval between runs while a fence has used up its byte budget. It lets the inspection of that fence continue
+ * soon after the budget refills.
  */
 const THROTTLED_INTERVAL_MS = 100;
 /** How many bytes are read from one queue before the next queue's turn. */
@@ -90,7 +93,7 @@ interface Budget {
 interface Turns {
   readonly budget: Budget;
   readonly queue: InspectionQueue;
-  /** How many bytes the last turn overran by, as a negative number. */
+  /** The number of bytes by which the queue's last turn exceeded its allowance, as a negative number. */
   deficit: number;
 }
 
@@ -175,11 +178,11 @@ export class InspectionScheduler {
     const last = this.#last;
     this.#last = this.#clocks();
     const passedMs = this.#last.nowMs - last.nowMs;
-    // Use CPU time, not elapsed time. On an overloaded machine time passes while the thread waits for a core, and a
-    // share of that time would be a large part of the CPU that the thread gets.
+    // Use CPU time, not elapsed time. On an overloaded machine, much of the elapsed time is spent waiting for a core.
+    // Even a small share of the elapsed time would be a large part of the CPU time that the thread really gets.
     const ranMs = Math.min(passedMs, this.#last.cpuMs - last.cpuMs);
-    // While another thread of the process is forwarding, this thread's idle time does not count, because the two may
-    // share a core.
+    // While another thread of the process is forwarding, this thread's idle time does not count, because the two
+    // threads may share a core.
     const idleMs = Math.min(this.#last.idleMs - last.idleMs, passedMs - ranMs);
     const earnedMs = ranMs * BUSY_SHARE + Math.max(0, idleMs - passedMs * IDLE_FROM) * IDLE_SHARE;
     this.#allowanceMs = Math.min(RUN_MS, this.#allowanceMs + earnedMs);
@@ -189,7 +192,10 @@ export class InspectionScheduler {
     }
   }
 
-  /** Inspects up to TURN_BYTES of one queue, minus its deficit, stopping at `endMs`. Returns the current time. */
+  /**
+   * Gives one queue its turn. Inspects up to TURN_BYTES, minus the bytes by which the queue's last turn overran. Stops
+   * at `endMs` at the latest. Returns the current time.
+   */
   #turn(turns: Turns, startMs: number, endMs: number): number {
     let nowMs = startMs;
     let left = TURN_BYTES + turns.deficit;

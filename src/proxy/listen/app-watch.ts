@@ -1,7 +1,7 @@
 /**
- * Checks whether the app is up by probing its TCP port. A probe connects and closes without sending anything. So the
- * app is probed only while real connections do not reveal its state: before the first connection, while it is down, and
- * while the fence drains.
+ * Checks whether the app is up by probing its TCP port. A probe connects and closes without sending anything. The fence
+ * sends probes only while real connections do not reveal the app's state: before the first connection, while the app is
+ * down, and while the fence drains.
  */
 import { connect } from 'node:net';
 import type { AppHealth } from '../app.ts';
@@ -17,8 +17,8 @@ const PROBE_INTERVAL_MS = 1_000;
 const DRAIN_PROBE_INTERVAL_MS = 250;
 
 /**
- * Errors that prove that the app is gone. A timeout may only mean that it is slow, and running out of file descriptors
- * is the fence's own problem.
+ * Errors that prove that the app is gone. Other errors do not prove that. A timeout may only mean that the app is slow,
+ * and running out of file descriptors is the fence's own problem.
  */
 const GONE: ReadonlySet<string> = new Set(['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH']);
 
@@ -26,8 +26,8 @@ const GONE: ReadonlySet<string> = new Set(['ECONNREFUSED', 'EHOSTUNREACH', 'ENET
 function probeApp(app: Endpoint): Promise<NodeJS.ErrnoException | undefined> {
   return new Promise((resolve) => {
     const socket = connect({ host: app.address, port: app.port });
-    // If this process was stalled, the connection may be established already. Node.js then reports it after the timer,
-    // so wait for that.
+    // If this process was stalled, the connection may already be established when the timer fires. Node.js runs timers
+    // before it reports connections, so use setImmediate to let that report arrive first.
     const timer = setTimeout(
       () => setImmediate(finish, new Error(`no connection within ${PROBE_INTERVAL_MS} ms`)),
       PROBE_INTERVAL_MS,

@@ -1,7 +1,8 @@
 /**
- * The data path for listen mode, on Node.js sockets. The fence binds the advertised address, and forwards peers'
- * traffic to the app, which binds a different address. It needs no capabilities, runs on any platform, and filters only
- * inbound gossip. An app in the same process, such as one of the demo's members, can also send through it.
+ * The data path for listen mode, on Node.js sockets. The fence binds the advertised address, and the app binds a
+ * different address. The fence forwards peers' traffic to the app. This data path needs no capabilities, runs on any
+ * platform, and filters only inbound gossip. An app in the same process, such as one of the demo's members, can also
+ * send its outbound gossip through this data path.
  */
 import type { Socket as UdpSocket } from 'node:dgram';
 import { connect, isIPv6, type Server, type Socket } from 'node:net';
@@ -22,8 +23,8 @@ import { type Remote, Remotes, Sessions } from './sessions.ts';
 import { type BoundSockets, bindBoth, LocalSockets } from './sockets.ts';
 
 /**
- * The minimum interval between fault reports for the listening sockets. When file descriptors run out, every accept
- * fails.
+ * The minimum interval between fault reports for the listening sockets. The limit is needed because every accept fails
+ * when file descriptors run out.
  */
 const FAULT_INTERVAL_MS = 1_000;
 
@@ -34,7 +35,7 @@ interface Arrived {
   readonly packet: Uint8Array;
   readonly direction: Direction;
   readonly remote: Remote;
-  /** For an inbound packet, the socket that received it, from which replies must be sent. */
+  /** For an inbound packet, the socket that received it. Replies must be sent from the same socket. */
   readonly asked: BoundedSender | undefined;
   readonly atMs: number;
 }
@@ -211,7 +212,7 @@ export class ListenPath implements DataPath {
     return this.#guard?.active();
   }
 
-  /** Only the flood guard needs to be notified. Everything else reads the rules for every frame. */
+  /** Only the flood guard needs to be notified of new rules. All other code reads the current rules for every frame. */
   rulesChanged(): Promise<void> {
     this.#guard?.takeRules();
     return Promise.resolve();

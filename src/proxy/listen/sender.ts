@@ -29,16 +29,16 @@ export class SentCounter {
   }
 
   /**
-   * Sets the arrival time for the datagrams that are sent next. A datagram that Node.js has to queue is counted with
-   * the arrival time of a later one.
+   * Sets the arrival time for the datagrams that are sent next. If Node.js has to queue a datagram, the counters use
+   * the arrival time of a later datagram for it.
    */
   arrived(atMs: number): void {
     this.#arrivedMs = atMs;
   }
 
   /**
-   * Records that the kernel accepted a datagram. Node.js runs the send callbacks of one iteration back to back, and the
-   * next tick counts them together.
+   * Records that the kernel accepted a datagram. Node.js runs all send callbacks of one event loop iteration back to
+   * back. So a single `process.nextTick` callback can count their datagrams together.
    */
   sent(): void {
     if (this.#count++ === 0) process.nextTick(this.#report);

@@ -1,7 +1,7 @@
 /**
- * Forwards UDP to the app in listen mode. Each remote peer has a session: a dedicated socket that is connected to the
- * app, so that the fence knows which peer the app is replying to. When there are too many sessions, the least recently
- * used one is closed. Idle sessions expire.
+ * Forwards UDP to the app in listen mode. Each remote peer has a session, which is a dedicated socket that is connected
+ * to the app. The socket on which a reply arrives tells the fence which peer the reply is for. When there are too many
+ * sessions, the fence closes the least recently used one. Idle sessions expire.
  */
 import { createSocket, type Socket } from 'node:dgram';
 import { isIPv6 } from 'node:net';
@@ -23,8 +23,8 @@ interface SessionsOptions {
 }
 
 /**
- * The socket through which one remote peer's datagrams reach the app. It is open as long as `remote.session` refers to
- * it.
+ * The socket through which one remote peer's datagrams reach the app. The session is open as long as `remote.session`
+ * refers to it.
  */
 interface Session extends Listed<Session> {
   readonly remote: Remote;
@@ -184,8 +184,9 @@ const PORTLESS: ReadonlySet<string> = new Set(['EAGAIN', 'EADDRINUSE']);
 
 /**
  * Backs off when ephemeral ports run out. Sessions share the ephemeral ports of the network namespace (28,232 by
- * default) with all other sockets. Once all are taken, the kernel spends milliseconds on each failed search. Without a
- * backoff that would happen for every datagram from a peer without a session, and delay all other peers' datagrams.
+ * default) with all other sockets. Once all ports are taken, the kernel spends milliseconds on each failed search for a
+ * free one. Without a backoff, every datagram from a peer without a session would cause such a search. The searches
+ * would delay all other peers' datagrams.
  */
 class PortSearch {
   readonly #context: Pick<FenceContext, 'counters' | 'onFault'>;
@@ -212,8 +213,8 @@ class PortSearch {
 }
 
 /**
- * How many peers without a session are cached. A peer has no session if its packets are rejected, or if an app in this
- * process only sends to it.
+ * The cache holds up to this many peers that have no session. A peer has no session if the fence rejects its packets.
+ * It also has none if traffic only flows to it, from an app in this process.
  */
 const IDLE_REMOTES_MAX = 1_024;
 
@@ -224,8 +225,8 @@ export class Remote {
   readonly socketAddress: string;
   session: Session | undefined;
   /**
-   * The socket that received this peer's last passing packet, from which replies must be sent. Undefined until a packet
-   * has passed.
+   * The socket that received the last packet from this peer that passed. Replies to the peer must be sent from this
+   * socket. Undefined until a packet has passed.
    */
   asked: BoundedSender | undefined;
 
@@ -240,10 +241,10 @@ export class Remotes {
   /** Keyed by address, then by port, so that a lookup does not have to build a key. */
   readonly #known = new Map<string, Map<number, Remote>>();
   #count = 0;
-  /** The count at which peers without a session are evicted. */
+  /** When the cache holds this many peers, the peers without a session are evicted. */
   #sweepAt = IDLE_REMOTES_MAX;
 
-  /** Returns the peer at an address and port. If it has no session, the next call may evict it. */
+  /** Returns the peer at an address and port. If the peer has no session, the next call may evict it from the cache. */
   of(socketAddress: string, port: number): Remote {
     let ports = this.#known.get(socketAddress);
     const known = ports?.get(port);

@@ -106,15 +106,16 @@ function startError(protocol: 'TCP' | 'UDP', at: Endpoint, cause: unknown): Star
 }
 
 /**
- * The most local addresses that get their own socket. Replies from any further address use the source address that the
- * kernel chooses.
+ * The maximum number of local addresses that get their own socket. For any further local address, the kernel chooses
+ * the source address of replies.
  */
 const LOCAL_SOCKETS_MAX = 64;
 
 /**
- * One UDP socket per local address, for a fence that listens on a wildcard. A reply must come from the address that the
- * peer sent to, or the peer and any firewalls on the way will not recognise it. Node.js does not report a datagram's
- * destination address, but the kernel prefers a socket bound to that exact address over the wildcard socket.
+ * One UDP socket per local address, for a fence that listens on a wildcard address. A reply must come from the address
+ * that the peer sent to. Otherwise the peer, and any firewall on the way, will not recognise the reply. Node.js does
+ * not report a datagram's destination address. However, the kernel prefers a socket that is bound to that exact address
+ * over the wildcard socket. So the receiving socket reveals the destination address.
  */
 export class LocalSockets {
   readonly #at: Endpoint;
@@ -135,14 +136,14 @@ export class LocalSockets {
   }
 
   /**
-   * Opens a socket for `address`, unless one exists. Also call it with the local address of each accepted connection,
-   * because that address may be new, or may not be listed on any interface (such as 127.0.0.2). If the socket cannot be
-   * opened, the wildcard socket keeps serving the address.
+   * Opens a socket for `address`, unless one exists. Callers should also pass the local address of each accepted
+   * connection. That address may be new, or may not be listed on any interface (such as 127.0.0.2). If the socket
+   * cannot be opened, the wildcard socket keeps serving the address.
    */
   async open(address: string): Promise<void> {
     const local = socketAddressFor(address, this.#at.address);
-    // Skip the other address family. Also skip link-local addresses: an interface has only one, so the kernel chooses
-    // the right source address anyway.
+    // Skip the other address family. Also skip link-local addresses. An interface has only one link-local address, so
+    // the kernel chooses the right source address anyway.
     if (isIPv6(local) !== isIPv6(this.#at.address) || local.startsWith('fe80:')) return;
     if (this.#addresses.has(local) || this.#addresses.size >= LOCAL_SOCKETS_MAX) return;
     this.#addresses.add(local);

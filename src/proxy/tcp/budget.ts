@@ -1,12 +1,12 @@
 /**
- * Memory budgets that the streams of one direction share. If a budget is full, a stream waits for capacity, and is only
- * refused when it times out.
+ * Memory budgets that the streams of one direction share. If a budget is full, a stream waits for capacity. The stream
+ * is refused only if that wait times out.
  */
 import { LinkedList, type Listed } from '../collections.ts';
 
 /**
- * The streams of one peer may together use a quarter of a budget, so that one peer cannot starve the others. A single
- * stream may use more.
+ * The streams of one peer may together use a quarter of a budget, so that one peer cannot starve the others. If a peer
+ * has only one stream, that stream may use more than a quarter.
  */
 const PEERS_TO_FILL = 4;
 
@@ -22,9 +22,10 @@ export interface HoldClaim {
 }
 
 /**
- * Limits the bytes that are buffered while a rule waits for more of a stream. Streams that together fill the budget
- * would deadlock, so capacity for one whole stream is reserved, and only one stream at a time may use that reserve. The
- * budget may be exceeded by one read per stream. Once a peer has used its share, its streams proceed one at a time.
+ * Limits the bytes that are buffered while a rule waits for more of a stream. If several incomplete streams filled the
+ * budget, none of them could finish. So the budget reserves capacity for one whole stream, and only one stream at a
+ * time may use that reserve. Each stream may exceed the budget by one read. Once a peer has used its share, its streams
+ * proceed one at a time.
  */
 export class HoldBudget {
   readonly #sharedBytes: number;
@@ -104,7 +105,8 @@ export class HoldBudget {
       if (this.#hasRoom(claim)) this.#resume(claim);
       else if (next === undefined || (!this.#isWithinShare(next) && this.#isWithinShare(claim))) next = claim;
     }
-    // The streams that were just resumed may have released `next`, or taken the reserve.
+    // While the streams above were being resumed, they may have released `next`, or one of them may have taken the
+    // reserve.
     if (next?.waiting !== true || this.#reserveUser !== undefined) return;
     this.#reserveUser = next;
     this.#resume(next);
@@ -180,8 +182,8 @@ const NOTHING_ANNOUNCED: AnnouncedClaim = { release: () => undefined };
 
 /**
  * Limits the memory that open streams make their receiver allocate. memberlist allocates according to the counts and
- * lengths that a message announces (StreamShield). When capacity is freed, the oldest stream that fits gets it. Each
- * peer is limited to a share.
+ * lengths that a message announces (StreamShield). Freed capacity goes to the oldest waiting stream that fits. Each
+ * peer may use only a share of the budget.
  */
 export class AnnouncedBudget {
   readonly #totalBytes: number;

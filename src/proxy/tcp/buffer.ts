@@ -25,8 +25,8 @@ export interface HoldSettings {
 }
 
 /**
- * One stream's share of the budgets. It is released in two steps: the buffered bytes once they are written, and the
- * memory that the message announces when the stream ends.
+ * One stream's share of the budgets. The share is released in two steps. The buffered bytes are released once they have
+ * been written. The memory that the message announces is released when the stream ends.
  */
 export interface Held {
   /** Signals that the buffered bytes have been written. */
@@ -224,8 +224,8 @@ export class HeldRequest extends Hold implements SocketOwner {
 
 /**
  * Returns a flow that buffers a response, then forwards it. `release` returns the bytes to write in place of the
- * buffered ones, or undefined if it has aborted the stream. `onHeld` receives a Held, which the caller must close when
- * the stream ends.
+ * buffered ones. If `release` aborts the stream, it returns undefined. `onHeld` receives a Held, which the caller must
+ * close when the stream ends.
  */
 export function holding(
   settings: HoldSettings,
@@ -242,8 +242,8 @@ export function holding(
 class HeldAnswer extends Hold implements Flow {
   readonly #sink: FlowSink;
   /**
-   * Returns the bytes to forward. It is cleared after its only call, because the closure may retain a lot of memory and
-   * this object lives as long as the stream.
+   * Returns the bytes to forward. The field is cleared after the only call of the function. The closure may retain a
+   * lot of memory, and this object lives as long as the stream.
    */
   #release: (() => readonly Uint8Array[] | undefined) | undefined;
   #flowing = false;

@@ -31,7 +31,7 @@ export class ExchangeRecord {
   readonly #context: FenceContext;
   readonly #stream: AcceptedStream;
   readonly #peer: CachedPeer;
-  /** When the header was complete, before any buffering. */
+  /** The time at which the stream's header had fully arrived. Any buffering of the stream happens after this time. */
   #headerAtMs: number | undefined;
   #judged: Judged | undefined;
   #verdict: { readonly frame: SeenFrame; readonly decision: Decision } | undefined;
@@ -58,16 +58,16 @@ export class ExchangeRecord {
   }
 
   /**
-   * Whether the member that the app dials must confirm its name before it receives broadcasts or ring state, in case
-   * its address was reassigned.
+   * Whether the fence must verify the name of the member that the app dials, before it sends broadcasts or ring state
+   * to that member. The check is needed because the member's address may have been reassigned.
    */
   checksMember(): boolean {
     return this.#stream.direction === 'outbound' && this.#context.admission().asksMembers;
   }
 
   /**
-   * Whether the peer will probably identify itself as a member in the TCP handshake (protocol/ring-tag.ts). The fence
-   * can then dial it without first verifying it with a ping.
+   * Whether the peer will probably identify itself as a member in the TCP handshake (protocol/ring-tag.ts). If so, the
+   * fence can dial the peer without pinging it first.
    */
   expectsTag(): boolean {
     return this.#peer.wasTagged && !this.#context.admission().hasNewOwner(this.#peer.address);
@@ -146,8 +146,8 @@ export class ExchangeRecord {
   }
 
   /**
-   * Counts bytes in either direction. The verdict determines which counter they belong to, so bytes that arrive before
-   * the verdict are counted after it.
+   * Counts bytes in either direction. The stream's verdict determines which counter the bytes belong to. So bytes that
+   * arrive before the verdict are added to a counter only once the verdict is known.
    */
   count(bytes: number): void {
     this.#bytes += bytes;
@@ -158,8 +158,8 @@ export class ExchangeRecord {
   }
 
   /**
-   * Counts and reports a stream that was aborted during forwarding. A stream that was never evaluated had sent no
-   * bytes, so it is treated as a port probe and not counted.
+   * Counts and reports a stream that was aborted during forwarding. If the stream was never evaluated, its client sent
+   * no bytes. Such a stream is treated as a port probe, and is not counted.
    */
   cut(reason: RejectReason): void {
     if (this.#judged === undefined) return;

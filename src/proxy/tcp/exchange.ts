@@ -33,8 +33,8 @@ const NO_BYTES = Buffer.alloc(0);
 const NOBODY: SocketOwner = new IdleOwner();
 
 /**
- * The longest dial after which an earlier check of the member still counts. During a slower dial, the address may have
- * been reassigned to another process.
+ * The fence may have verified a member before dialling it. That check still counts if the dial takes at most this long.
+ * During a slower dial, the address may have been reassigned to another process.
  */
 const PROMPT_CONNECT_MS = 20;
 
@@ -45,8 +45,8 @@ const PROMPT_CONNECT_MS = 20;
 const ONE_WAY_MAX_BYTES = 4_096;
 
 /**
- * How many pods a stream to a ClusterIP may wait for, one after the other. Each may take two seconds, and memberlist's
- * timeout for a join is ten seconds.
+ * The fence redirects a stream from a ClusterIP to a pod, and may have to try several pods in turn. This is the maximum
+ * number of pods to try. Each pod may take two seconds, and memberlist's timeout for a join is ten seconds.
  */
 const PODS_ASKED_MAX = 3;
 
@@ -88,7 +88,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   #waited = false;
   /** Whether the exchange has already waited for the app to confirm the stream's label. */
   #waitedForApp = false;
-  /** Whether only the member that the app dialled may receive the request (`#needsMember`). */
+  /** Whether the request must reach no one but the member that the app dialled (`#needsMember`). */
   #isForMember = false;
   /** Parses the header at `observe`, while the bytes are being relayed. */
   #headerTap: ((chunk: Uint8Array, ended: boolean) => void) | undefined;
@@ -97,8 +97,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   /** The data that has been read of a buffered request. */
   #holding: { readonly header: StreamHeader; readonly head: Buffer; readonly scan: StreamScan } | undefined;
   /**
-   * Whether the exchange was evicted for another one. It was counted as evicted, so the bytes that had arrived are not
-   * evaluated.
+   * Whether the exchange was evicted for another one. The eviction has already been counted, so the exchange does not
+   * evaluate the bytes that it had received.
    */
   #isDisplaced = false;
   #onDone: (() => void) | undefined;
@@ -186,9 +186,9 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   /**
-   * Waits, with the socket paused, until the peer has been looked up or the initial stage is known, and then calls
-   * `again`. An exchange waits at most once, or once for each pod that is tried in place of a ClusterIP. Returns
-   * whether it waits.
+   * Pauses the socket until the peer has been looked up or the initial stage is known, and then calls `again`. An
+   * exchange normally waits at most once. If it is redirected from a ClusterIP, it may wait once for each pod that it
+   * tries. Returns whether the exchange is now waiting.
    */
   #wait(again: () => void, mayHaveLeft = false, isUrgent = false): boolean {
     if (this.#waited) return false;
@@ -199,9 +199,10 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   /**
-   * If the app dialled a ClusterIP of its ring, picks the pod that the stream is evaluated against and sent to
-   * (policy/ring-services.ts). A later call picks another pod if the first turned out to be unsuitable. At `observe`
-   * the stream still goes to the ClusterIP. Returns whether the chosen pod is the app's own.
+   * If the app dialled a ClusterIP of its ring, picks a pod behind that ClusterIP (policy/ring-services.ts). The fence
+   * evaluates the stream against that pod, and sends the stream there. At `observe` the stream still goes to the
+   * ClusterIP. If the pod turns out to be unsuitable, a later call picks another one. Returns whether the chosen pod is
+   * the app's own pod.
    */
   #redirectToPod(): boolean {
     const { context, peers } = this.#parts;
@@ -226,8 +227,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   /**
-   * If the app's stream has an unexpected label, waits once while the fence checks whether the app has changed its
-   * label. Returns whether it waits.
+   * If the app's stream has an unexpected cluster label, the exchange waits while the fence checks whether the app has
+   * changed its label. An exchange waits for this at most once. Returns whether the exchange is now waiting.
    */
   #waitForApp({ label, transport, kind, bodyAt, malformed }: StreamHeader, head: Buffer, again: () => void): boolean {
     const { context } = this.#parts;
@@ -235,8 +236,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     if (this.#waitedForApp || this.#stream.direction === 'inbound' || !isReadable) return false;
     if (!isUnexpectedLabel(context.snapshot().settings, context.label, label)) return false;
     this.#waitedForApp = true;
-    // The fence's check of the app must be encrypted if the app's gossip is. This may be the app's first frame, so
-    // record now whether it is encrypted.
+    // The fence is about to query the app. That query must be encrypted if the app encrypts its gossip. This may be the
+    // app's first frame, so record now whether the frame is encrypted.
     noteDialOfApp(context, kind, head.subarray(bodyAt));
     const peer = {
       ...this.#record.unclearPeer(false),
@@ -334,18 +335,18 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   /**
-   * Whether to rely on the TCP handshake to identify the member. A pod behind a ClusterIP is always pinged first
-   * instead, so that another pod can be chosen if it has died.
+   * Whether to rely on the TCP handshake to identify the member. The fence never relies on it for a pod behind a
+   * ClusterIP. It pings such a pod first, so that it can choose another pod if this one has died.
    */
   #expectsTag(): boolean {
     return this.#pod === undefined && this.#record.expectsTag();
   }
 
-  /** Whether the request may carry broadcasts or ring state, which only the dialled member may receive. */
+  /** Whether the request may carry broadcasts or ring state. Only the member that the app dialled may receive those. */
   #needsMember({ kind }: StreamHeader, scan: StreamScan | undefined, isProbe = false): boolean {
     if (!this.#record.checksMember()) return false;
-    // If the TCP handshake will identify the member anyway, assume that the packet has broadcasts. That is cheaper than
-    // decoding it.
+    // If the TCP handshake will identify the member anyway, assume that the packet has broadcasts. That assumption is
+    // cheaper than decoding the packet.
     return kind === 'packet' ? this.#record.expectsTag() || scan?.hasBroadcasts() === true : !isProbe;
   }
 
@@ -377,7 +378,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
       const front = rewriteHead(header, head, rewrite, this.#headerToAdd());
       if (rest !== undefined)
         this.#pass(header, { first: inFewWrites(header, [...front, ...rest]), request: passing, seen, packet, ended });
-      // Quarantine has removed and counted the whole request, so there is no reason to dial.
+      // Quarantine has removed the whole request, and has counted the removal. There is nothing left to send, so do not
+      // dial.
       else reset(this.#socket);
     }
   }
@@ -510,9 +512,10 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   /**
-   * Calls `start` once it is certain that the expected member accepted the connection. The evidence is the ring's tag
-   * in the TCP window of the handshake (protocol/ring-tag.ts), or else a ping. An earlier ping counts only if the dial
-   * was fast: TCP retries a SYN for seconds, and the address may have been reassigned to another pod in that time.
+   * Calls `start` once it is certain that the expected member accepted the connection. The evidence is either the
+   * ring's tag, which a member announces as its TCP window size in the handshake (protocol/ring-tag.ts), or a ping. A
+   * ping from before the dial counts only if the dial was fast. TCP retries a SYN for seconds, and the address may have
+   * been reassigned to another pod in that time.
    */
   #confirmMember(upstream: StreamSocket, start: () => void): void {
     const { context, settings } = this.#parts;
@@ -559,8 +562,8 @@ function sendsLabel({ label }: StreamHeader, rewrite: Rewrite): boolean {
 }
 
 /**
- * Returns the bytes to send before the message, as non-empty views with the label header in a view of its own. `head`
- * is everything that has been read from the stream.
+ * Returns the bytes to send before the message, as a list of non-empty views. The label header gets a view of its own.
+ * `head` is everything that has been read from the stream.
  */
 function rewriteHead(
   { labelAt, bodyAt }: StreamHeader,

@@ -16,8 +16,9 @@ import { type Connection, createStreamsOf, type Streams } from './streams.ts';
 
 /**
  * Makes Node.js sockets about ten times cheaper to create (1 µs instead of 13) on V8 before version 12. The Socket
- * constructor copies its options. While V8 has seen only a few object shapes there, it gives every copy its own hidden
- * class, and each access misses the inline caches. Passing many different shapes up front avoids that.
+ * constructor copies its options object. As long as V8 has seen only a few object shapes in that constructor, V8 gives
+ * every copy its own hidden class. Each access to a copy then misses the inline caches. This function avoids the
+ * problem by passing many different shapes to the constructor up front.
  */
 function warmUpSocketOptions(): void {
   const [major = ''] = process.versions.v8.split('.');
@@ -37,12 +38,15 @@ warmUpSocketOptions();
 type Adapted = Socket & { adapter?: NodeSocket };
 
 /**
- * A StreamSocket over a Node.js socket. Pausing and resuming a Node.js socket is expensive, so when an owner does both
- * while it handles a chunk, only the last call takes effect.
+ * A StreamSocket over a Node.js socket. Pausing and resuming a Node.js socket is expensive. So if the owner calls both
+ * `pause` and `resume` while it handles one chunk, only the last call takes effect.
  */
 export class NodeSocket implements StreamSocket {
   owner: SocketOwner | undefined = undefined;
-  /** Set for TLS sockets, whose end is never a disguised reset (tls-socket.ts). */
+  /**
+   * Node.js can report a reset as an orderly end. This field is set for TLS sockets, where that never happens
+   * (tls-socket.ts).
+   */
   readonly endIsFin?: true;
   closed = false;
   readableEnded = false;
@@ -52,8 +56,8 @@ export class NodeSocket implements StreamSocket {
   #isTakingChunk = false;
 
   /**
-   * Takes ownership of `socket`. Any bytes already read from it must have been put back with `unshift`. A new socket
-   * starts reading immediately, and a paused socket when it is resumed.
+   * Takes ownership of `socket`. If the caller has already read bytes from the socket, it must have put them back with
+   * `unshift`. A new socket starts reading immediately. A paused socket starts reading when it is resumed.
    */
   constructor(socket: Socket) {
     this.#socket = socket;

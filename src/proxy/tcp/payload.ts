@@ -1,7 +1,8 @@
 /**
- * Handles the payload of one exchange, which is the part after the label. Before bytes are forwarded, it chooses the
- * scans that the rules need, and how to re-encrypt an encrypted message. After they are forwarded, it feeds inspection.
- * At `observe` it also lets the exploit scan (the shield) count what it would have rejected.
+ * Handles the payload of one exchange. The payload is the part after the cluster label. Before the bytes are forwarded,
+ * this module chooses the scans that the rules need, and decides how to re-encrypt an encrypted message. After the
+ * bytes are forwarded, it passes them to inspection. At `observe` it also runs the exploit scan (the shield), only to
+ * count what a later stage would reject.
  */
 
 import type { FrameSource } from '../../core/gossip/gossip.ts';
@@ -28,8 +29,8 @@ import { createStreamScan, joined, needsScan, PacketScan, type StreamRules, type
 
 const NO_BYTES = new Uint8Array(0);
 /**
- * The encryption version that members of protocol version 2 and later write, and that all can read (memberlist net.go
- * `encryptionVersion`).
+ * The encryption version that memberlist writes at protocol version 2 and later. Every member can read this encryption
+ * version (memberlist net.go `encryptionVersion`).
  */
 const SEAL_VERSION = 1;
 
@@ -48,8 +49,8 @@ export class StreamPayload {
   /** How the client encrypted its request. The client can read a response that is encrypted in the same way. */
   #requestSeal: OpenedSeal | undefined;
   /**
-   * Whether the response is already being buffered and scanned. If the stage is then lowered to `observe`, no second
-   * scan may start, because it would use budget that the first scan needs.
+   * Whether the response is already being buffered and scanned. If the stage is lowered to `observe` during that scan,
+   * a second scan must not start, because it would use budget that the first scan needs.
    */
   #holdsAnswer = false;
   #requestWatch: Watch | undefined;
@@ -118,9 +119,10 @@ export class StreamPayload {
   }
 
   /**
-   * Returns a function that encrypts the fence's own response so that the client can read it, or undefined without
-   * keys. If the request was decrypted, the response is encrypted in the same way. A stream that is rejected for its
-   * label was not decrypted, so its response uses the ring's key, and the associated data that matches the label.
+   * Returns a function that encrypts the fence's own response so that the client can read it. Returns undefined if the
+   * fence has no keys. If the fence decrypted the request, it encrypts the response in the same way as the request. The
+   * fence does not decrypt a stream that it rejects for its label. The response to such a stream uses the ring's key,
+   * with the associated data that matches the stream's label.
    */
   sealerOf(header: StreamHeader, scan: StreamScan | undefined): ((answer: Uint8Array) => Uint8Array) | undefined {
     const { payload, snapshot } = this.#parts.context;
@@ -159,7 +161,10 @@ export class StreamPayload {
     for (const bytes of seen) this.#requestWatch?.push(bytes);
   }
 
-  /** Submits a fully buffered dskit packet that passed for inspection. `body` is the part after its label. */
+  /**
+   * Submits a dskit packet for inspection, after the packet was fully buffered and has passed. `body` is the part after
+   * its label.
+   */
   passed(header: StreamHeader, body: Uint8Array): void {
     const { payload } = this.#parts.context;
     if (this.#stream.direction === 'outbound') noteDialOfApp(this.#parts.context, header.kind, body);
@@ -319,8 +324,8 @@ export class StreamPayload {
 }
 
 /**
- * Submits the first bytes of a connection that has no readable gossip for inspection. Inspection identifies the kind of
- * traffic, and adds that to the rejection.
+ * Some connections carry no readable gossip. Submits the first bytes of such a connection for inspection. Inspection
+ * identifies the kind of traffic, and adds the result to the rejection.
  */
 export function inspectHead(payload: PayloadAccess, source: FrameSource, head: Uint8Array = NO_BYTES): void {
   const tap = payload.stream(source);
@@ -337,7 +342,9 @@ export interface Watch {
   wantsMore(): boolean;
 }
 
-/** Feeds a stream of messages to the exploit scan, and to inspection for as long as inspection needs more. */
+/**
+ * Feeds a stream of messages to the exploit scan. Also feeds the stream to inspection, until inspection needs no more.
+ */
 function watchStream(source: FrameSource, tap: StreamTap | undefined, late: LateScan | undefined): Watch {
   const interest = createStreamInterest(source);
   let inspects = tap !== undefined;
@@ -358,8 +365,8 @@ function watchStream(source: FrameSource, tap: StreamTap | undefined, late: Late
 }
 
 /**
- * Buffers a dskit packet. Once it is complete, calls `onPacket` with the part after its label, unless the budget ran
- * out.
+ * Buffers a dskit packet. Once the packet is complete, calls `onPacket` with the part after the label. If the budget
+ * runs out first, `onPacket` is not called.
  */
 function watchPacket(
   budgets: StreamBudgets,
@@ -393,8 +400,8 @@ function watchPacket(
 }
 
 /**
- * Scans a stream that is not buffered, to find out whether a later stage would reject it. It uses the budget for
- * buffered bytes, and stops if that budget is full.
+ * Scans a stream that the fence forwards without buffering, to find out whether a later stage would reject the stream.
+ * The scan counts towards the budget for buffered bytes, and stops if that budget is full.
  */
 class LateScan implements Watch {
   /** The scan and its limits. Cleared at the end of the stream, because the scan may retain a lot of memory. */

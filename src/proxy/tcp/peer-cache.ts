@@ -2,9 +2,9 @@
 import { CachedPeer } from '../judge.ts';
 
 /**
- * The maximum number of cached peers in each direction, at half a kilobyte per peer. A whole ring must fit: after an
- * eviction the fence no longer knows that the member identifies itself in the TCP handshake, and pings it before the
- * next broadcast.
+ * The maximum number of cached peers in each direction. Each peer takes half a kilobyte. A whole ring must fit in the
+ * cache, because the cache records which members identify themselves in the TCP handshake. After a member is evicted,
+ * the fence has to ping that member before the next broadcast.
  */
 const PEERS_MAX = 10_000;
 

@@ -1,7 +1,7 @@
 /**
- * Tells the client of a rejected stream why it was rejected. A push/pull client writes its whole state before it reads,
- * so the fence must drain the rest of the request while the error waits in the client's receive buffer. Closing earlier
- * would reset the connection, and the error would be lost.
+ * Tells the client of a rejected stream why the stream was rejected. A push/pull client writes its whole state before
+ * it reads. So the fence must drain the rest of the request, while the error message waits in the client's receive
+ * buffer. If the fence closed the socket earlier, the connection would be reset and the error message would be lost.
  */
 import type { Direction } from '../../core/policy/decide.ts';
 import { type RejectReason, SHIELD_REASONS } from '../../core/policy/reason.ts';
@@ -39,7 +39,8 @@ export function rejectStream(socket: StreamSocket, stream: RejectedStream, setti
   const { header, seal } = stream;
   const { rejectStreams } = settings;
   const drain = new Drain(stream, settings);
-  // Only memberlist streams can read an error frame, and the client of an encrypted stream would refuse plaintext.
+  // Only the client of a memberlist stream can read an error frame. A client that encrypted its request would refuse an
+  // error frame in plaintext.
   const explainable =
     header.kind === 'stream' &&
     (header.transport === 'native' || header.transport === 'dskit' || isAlertmanagerStream(header)) &&
@@ -55,8 +56,8 @@ export function rejectStream(socket: StreamSocket, stream: RejectedStream, setti
 }
 
 /**
- * Whether the client sent an Alertmanager STREAM frame. Other Alertmanager clients may only write packets, so they are
- * reset instead of drained, which makes them reconnect.
+ * Whether the client sent an Alertmanager STREAM frame. Any other Alertmanager client might only write packets and
+ * never read. The fence resets such a connection instead of draining it, which makes the client reconnect.
  */
 function isAlertmanagerStream({ transport, labelAt }: StreamHeader): boolean {
   return transport === 'alertmanager' && labelAt > 0;

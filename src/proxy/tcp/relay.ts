@@ -11,7 +11,10 @@ import type { MalformedReason, Parsed } from '../../core/protocol/reason.ts';
 import type { Timer, Timers } from '../timers.ts';
 import { confirmFin, reset, type SocketOwner, type StreamSocket } from './socket.ts';
 
-/** Processes the bytes of one direction. A flow may buffer them, so it is responsible for writing to its sink. */
+/**
+ * Processes the bytes of one direction. A flow may buffer the bytes, so the flow itself is responsible for writing them
+ * to its sink.
+ */
 export interface Flow {
   /** Receives the next bytes. The caller must not modify them afterwards. */
   push(chunk: Uint8Array): void;
@@ -165,7 +168,10 @@ class Relay implements SocketOwner {
     if (chunk.length >= BULK_BYTES) this.#moveInKernel(socket);
   }
 
-  /** Lets the kernel forward the rest of one direction, once nothing needs to buffer, modify or read it. */
+  /**
+   * Lets the kernel forward the remaining bytes of one direction, once the fence no longer needs to buffer, modify or
+   * read them.
+   */
   #moveInKernel(from: StreamSocket): void {
     const relayed = this.#relayed;
     const isRequest = from === this.#downstream;
@@ -193,7 +199,10 @@ class Relay implements SocketOwner {
     else this.#answer.break();
   }
 
-  /** If one side closes before it has ended, the other is reset. After an error, `onError` has done that already. */
+  /**
+   * If one socket closes before it has received a FIN, reset the other socket. If the close was caused by an error,
+   * `onError` has already done that.
+   */
   onClose(socket: StreamSocket, hadError: boolean): void {
     const { downstream, upstream } = this.#relayed;
     const other = socket === downstream ? upstream : downstream;
@@ -212,8 +221,8 @@ class Relay implements SocketOwner {
   }
 
   /**
-   * Resets the idle timer, unless the destination is closed. Otherwise a sender that never reads could keep its half
-   * open forever.
+   * Restarts the idle timer, unless the destination is closed. Without that exception, a sender that never reads could
+   * keep its half of the connection open forever.
    */
   #notIdle(to: StreamSocket): void {
     if (!to.destroyed) this.#idle.refresh();

@@ -1,7 +1,7 @@
 /**
- * Scans a stream's message before it is forwarded, for exploits (the shield) and for quarantined members. An encrypted
- * message is decrypted first. Afterwards the scan returns the bytes to forward in place of the message. A scan does no
- * I/O: buffer.ts feeds it.
+ * Scans a stream's message for exploits (the shield) and for quarantined members, before the message is forwarded. An
+ * encrypted message is decrypted first. Afterwards the scan returns the bytes to forward in place of the message. A
+ * scan does no I/O: buffer.ts feeds it.
  */
 
 import { createHash, hash } from 'node:crypto';
@@ -55,8 +55,8 @@ export interface Released {
 /** Parses one message as it arrives. Never throws, whatever the input is. */
 export abstract class StreamScan {
   /**
-   * Receives the next bytes after the label. Returns true once it needs no more. It may retain the chunk, so the caller
-   * must not modify it.
+   * Receives the next bytes after the label. Returns true once the scan needs no more bytes. The scan may retain the
+   * chunk, so the caller must not modify the chunk.
    */
   abstract push(chunk: Uint8Array): boolean;
 
@@ -90,8 +90,8 @@ export abstract class StreamScan {
   }
 
   /**
-   * Returns the kind of associated data that decrypted the message, or `no_key`. Undefined if the message is not
-   * encrypted or is incomplete.
+   * Returns the kind of associated data with which the message was decrypted, or `no_key` if no key decrypts it.
+   * Undefined if the message is not encrypted or is incomplete.
    */
   sealed(): SealOutcome | undefined {
     return undefined;
@@ -126,15 +126,16 @@ export abstract class StreamScan {
   }
 
   /**
-   * Whether the message's own content shows that it is complete, so that it does not matter how the connection ended.
+   * Whether the message's own content shows that the message is complete. If so, it does not matter how the connection
+   * ended.
    */
   isWhole(): boolean {
     return false;
   }
 
   /**
-   * Returns the dskit packet after its label once it is complete, and undefined for anything else. Call it before
-   * `release`.
+   * Returns the part of a dskit packet that follows the label. Undefined if the message is not a dskit packet, or is
+   * not complete yet. Call this before `release`.
    */
   packet(): Uint8Array | undefined {
     return undefined;
@@ -156,7 +157,7 @@ export function sizeOf(chunks: readonly Uint8Array[]): number {
   return chunks.reduce((sum, { length }) => sum + length, 0);
 }
 
-/** The rules that a stream's message is scanned for. A rule that is false or undefined does not apply. */
+/** The rules to apply when scanning a stream's message. A rule that is false or undefined does not apply. */
 export interface StreamRules extends SealLabels {
   readonly shield: boolean;
   /** The size limits of a message, for both the exploit scan and quarantine. */
@@ -355,7 +356,8 @@ class SealedScan extends StreamScan {
     this.#bytes += chunk.length;
     this.#frameBytes ??= sealedStreamBytes(this.#chunks.length === 1 ? chunk : joined(this.#chunks));
     if (this.#frameBytes === undefined) return false;
-    // Every member rejects a frame that announces this size, so stop scanning (net.go decryptRemoteState).
+    // Every member rejects a frame that announces more than the maximum size (memberlist net.go `decryptRemoteState`),
+    // so stop scanning such a frame.
     if (this.#frameBytes > SEALED_STREAM_MAX_BYTES + SEALED_STREAM_HEADER_BYTES) return true;
     if (this.#bytes < this.#frameBytes) return false;
     this.#open();
@@ -445,8 +447,9 @@ export interface PacketScanOptions {
 }
 
 /**
- * Scans a dskit packet, which has a connection of its own. The packet is buffered up to the FIN that ends it, and then
- * processed like a datagram (proxy/packets.ts). If it is modified, its digest is updated.
+ * Scans a dskit packet. dskit sends each packet on a connection of its own, and ends the packet with a FIN. The scan
+ * buffers the packet up to that FIN, and then processes it like a datagram (proxy/packets.ts). If the scan modifies the
+ * packet, it also updates the packet's digest.
  */
 export class PacketScan extends StreamScan {
   readonly #options: PacketScanOptions;

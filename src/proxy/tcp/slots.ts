@@ -24,7 +24,10 @@ const RANKS = 6;
 /** The most connections that a member needs at once. It runs a push/pull, a ping, and dskit's three packet writers. */
 const USUAL_STREAMS = 8;
 
-/** Only this many of the oldest connections are searched, because during a flood the search runs for each new one. */
+/**
+ * The search for a connection to evict covers only this many of the oldest connections. During a flood, the search runs
+ * for every new connection.
+ */
 const SEARCHED_MAX = 4_096;
 
 interface Holder {
@@ -75,8 +78,8 @@ export class Slots<C extends { progress(): Progress }> {
   }
 
   /**
-   * Returns the oldest idle connection of an address, as a candidate for eviction. Behind NAT, another client's idle
-   * connections could otherwise block a member with the same address.
+   * Returns the oldest idle connection of an address, as a candidate for eviction. Behind NAT, a member can share its
+   * address with another client. Without this eviction, that client's idle connections could block the member.
    */
   idleOf(address: string): Slot<C> | undefined {
     const own = this.#holders.get(address);
@@ -92,8 +95,8 @@ export class Slots<C extends { progress(): Progress }> {
   }
 
   /**
-   * Among the connections that `mayGo` allows, returns the one with the least progress, then the lowest rank, then the
-   * oldest.
+   * Chooses a connection to evict from those that `mayGo` allows. The connection with the least progress wins. Ties go
+   * to the lowest rank, and then to the oldest connection.
    */
   #leastWorth(mayGo: (holder: Holder, progress: Progress) => boolean): Slot<C> | undefined {
     let found: Slot<C> | undefined;
@@ -114,8 +117,8 @@ export class Slots<C extends { progress(): Progress }> {
 function yields(holder: Holder, progress: Progress, newcomer: Holder): boolean {
   const lead = rankOf(newcomer) - rankOf(holder);
   if (lead > 0 || (lead === 0 && progress !== PROGRESS.passing)) return true;
-  // Even peers that sent the ring's label must not use up all slots, because an unknown peer may be a new member whose
-  // label has not been read yet.
+  // An unknown peer may be a new member, because the fence has not read its label yet. So even peers that have sent the
+  // ring's label must not use up all slots.
   return holdsMany(holder) && !holdsMany(newcomer) && (progress === PROGRESS.idle || newcomer.trust !== TRUST.unknown);
 }
 

@@ -1,7 +1,7 @@
 /**
  * The interface of a TCP connection. Node.js sockets (node-sockets.ts) and the Linux engine's sockets (raw-socket.ts)
- * both implement it, so the same code evaluates, buffers and relays streams for both. A socket delivers its events to
- * its owner, which is the same object for the connection's whole life.
+ * both implement it, so the same code evaluates, buffers and relays streams for both kinds. A socket delivers its
+ * events to its owner. The owner stays the same for the whole life of the connection.
  */
 
 const NO_BYTES = Buffer.alloc(0);
@@ -15,7 +15,7 @@ export interface SocketOwner {
    * memory.
    */
   onData(socket: StreamSocket, chunk: Buffer): void;
-  /** The other side has ended. */
+  /** The other side has finished sending. */
   onEnd(socket: StreamSocket): void;
   onDrain(socket: StreamSocket): void;
   onConnect(socket: StreamSocket): void;
@@ -60,8 +60,9 @@ export interface StreamSocket extends Resettable {
   pause(): this;
   resume(): this;
   /**
-   * Writes `bytes`, which must not be modified until they are written. Returns false if the queued data exceeds the
-   * high-water mark, and then calls `onDrain` later. `written` receives an error if the bytes cannot be written.
+   * Writes `bytes`. The caller must not modify them until they are written. Returns false if the queued data exceeds
+   * the high-water mark. In that case the socket calls `onDrain` later. `written` receives an error if the bytes cannot
+   * be written.
    */
   write(bytes: Uint8Array, written?: (error?: Error | null) => void): boolean;
   /** Sends a FIN after all written data, including `bytes`. */
@@ -75,8 +76,8 @@ export interface StreamSocket extends Resettable {
    */
   writeAndClose?(bytes: Uint8Array, written: (error?: Error | null) => void): void;
   /**
-   * Allows further bytes to be moved directly to `to`. `onMoved` receives the number of moved bytes, and `onData`
-   * receives any bytes that `to` does not accept immediately.
+   * Allows the socket to move further bytes directly to the socket `to`. `onMoved` receives the number of moved bytes.
+   * If `to` does not accept some bytes immediately, `onData` receives those bytes.
    */
   moveTo?(to: StreamSocket, onMoved: (bytes: number) => void): void;
   /**
@@ -87,9 +88,9 @@ export interface StreamSocket extends Resettable {
 }
 
 /**
- * Resets a connection (RST). A socket that is still connecting is only closed. So is a socket whose FIN is pending: all
- * of its bytes are already written, and libuv (uv_tcp_close_reset) would fail with EINVAL and leave the socket open
- * forever.
+ * Resets a connection (RST). Two kinds of socket are only closed: a socket that is still connecting, and a socket with
+ * a pending FIN. If the FIN is pending, all of the socket's bytes are already written. Resetting such a socket would
+ * fail with EINVAL in libuv (uv_tcp_close_reset), and would leave the socket open forever.
  */
 export function reset(socket: Resettable): void {
   if (socket.destroyed) return;
@@ -102,11 +103,12 @@ type FinSource = Pick<StreamSocket, 'writableEnded' | 'destroyed' | 'endIsFin' |
 
 /**
  * Calls `onFin` if the end that `socket` reported is really a FIN. When a reset arrives together with data, libuv
- * reports it as an orderly end (uv__stream_io, POLLHUP after a partial read). An empty write detects that case: it
- * fails, and the socket reports an error instead.
+ * reports the reset as an orderly end (uv__stream_io, POLLHUP after a partial read). This function detects that case
+ * with an empty write. After a reset the write fails, and the socket reports an error instead.
  *
- * Once our side has ended, nothing can be written, so the end counts as a FIN. The check is also skipped for sockets
- * with `endIsFin`: raw sockets, and TLS sockets (tls-socket.ts), whose peer may legitimately have disconnected by then.
+ * The function skips the write in two cases, and treats the end as a FIN. The first case is that the fence has already
+ * ended its own side, so nothing can be written. The second case is a socket with `endIsFin`, which means a raw socket
+ * or a TLS socket (tls-socket.ts). The peer of a TLS socket may legitimately have disconnected already.
  */
 export function confirmFin(socket: FinSource, onFin: () => void): void {
   if (socket.writableEnded || socket.destroyed || socket.endIsFin === true) onFin();

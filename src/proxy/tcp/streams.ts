@@ -77,11 +77,14 @@ export function createStreamsOf<S extends Resettable>(
   const labelHeader = encodeLabelHeader(context.label);
   const partsOf = () => ({ ...common, labelHeader, peers: createPeerCache(), budgets: createBudgets(settings.limits) });
   const parts = { inbound: partsOf(), outbound: partsOf() };
-  // Each direction has its own limits, so that unknown peers that keep connections open cannot prevent the app from
-  // dialling its peers.
+  // Unknown peers can keep inbound connections open. Each direction has its own limits, so that those connections
+  // cannot prevent the app from dialling its peers.
   const open = { inbound: new Slots<Connection>(), outbound: new Slots<Connection>() };
 
-  /** If a limit is reached, evicts a connection of lower priority. Returns the limit if none can be evicted. */
+  /**
+   * If a connection limit is reached, evicts a connection of lower priority. If no connection can be evicted, returns
+   * which limit was reached.
+   */
   const makeRoom = ({ direction, peer: { address } }: AcceptedStream<S>, view: number): LimitedReason | undefined => {
     const slots = open[direction];
     const isPeerFull = slots.heldBy(address) >= settings.limits.streamsPerPeer;

@@ -64,7 +64,10 @@ export class AlertmanagerPackets implements Connection {
   #needBytes = 0;
   /** Runs from the first bytes of a frame until the frame is complete. */
   #frameTimer: NodeJS.Timeout | undefined;
-  /** Runs while the other side is not reading, or has not yet read the remaining data after the sender has finished. */
+  /**
+   * Runs while the receiving side is not reading. Also runs after the sender has finished, until the receiving side has
+   * read the remaining data.
+   */
   #stallTimer: NodeJS.Timeout | undefined;
   #ended = false;
   /**
@@ -73,8 +76,8 @@ export class AlertmanagerPackets implements Connection {
    */
   #pending: 'waits' | 'waited' | undefined;
   /**
-   * Whether the received bytes were not a valid frame, so that everything after them is forwarded unparsed. This
-   * happens only at `observe`.
+   * Whether the connection has delivered bytes that are not a valid frame. If so, the fence forwards all further bytes
+   * without parsing them. This happens only at `observe`.
    */
   #isUnreadable = false;
 
@@ -102,7 +105,8 @@ export class AlertmanagerPackets implements Connection {
     socket.on('close', () => {
       clearTimeout(this.#frameTimer);
       const upstream = this.#upstream;
-      // Only whole frames were forwarded, but a broken connection must not look like one that closed cleanly.
+      // Reset the other side. It has received only whole frames, but a broken connection must not look like one that
+      // closed cleanly.
       if (upstream !== undefined && !this.#ended) reset(upstream);
       if (upstream === undefined || upstream.closed) onDone();
       else upstream.on('close', onDone);
@@ -152,7 +156,8 @@ export class AlertmanagerPackets implements Connection {
     if (waits || this.#isFull()) {
       this.#socket.pause();
       if (!waits) this.#startStallTimer();
-      // The frame is complete and waits for the fence, so stop the timeout for the sender.
+      // The frame is complete, and it is the fence that is delaying it. So stop the timer that limits how long the
+      // sender may take.
       else clearTimeout(this.#frameTimer);
       return;
     }
@@ -178,7 +183,7 @@ export class AlertmanagerPackets implements Connection {
     }
   }
 
-  /** Gives the other side the idle timeout to read what was sent to it. */
+  /** Starts the stall timer. The receiving side must read the pending data within the idle timeout. */
   #startStallTimer(): void {
     const { settings, context } = this.#parts;
     const { direction, peer } = this.#stream;
@@ -318,8 +323,9 @@ export class AlertmanagerPackets implements Connection {
       clearTimeout(this.#stallTimer);
       reset(this.#socket);
     });
-    // The other side never responds, but the socket must be read to detect that it has closed. The sender then has to
-    // reconnect. The stall timer keeps running, because a half-closed connection may still be stuck on unsent data.
+    // The receiving side never responds, but the fence must read the socket to detect that this side has closed. When
+    // it closes, reset the sender's connection so that the sender reconnects. The stall timer keeps running, because a
+    // half-closed connection may still be stuck on unsent data.
     upstream.on('end', () => reset(this.#socket));
     upstream.resume();
     return upstream;

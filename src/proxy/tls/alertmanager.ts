@@ -1,6 +1,6 @@
 /**
- * Handles an Alertmanager connection inside TLS. The first frame shows whether packets or one stream follow. Packets go
- * to AlertmanagerPackets. A stream, or anything else, goes to an Exchange.
+ * Handles an Alertmanager connection inside TLS. A connection carries either many packets or one stream, and its first
+ * frame shows which. AlertmanagerPackets handles packets. An Exchange handles a stream, or anything else.
  */
 import type { Socket } from 'node:net';
 import type { LimitedReason } from '../../core/policy/reason.ts';
@@ -62,8 +62,8 @@ export class AlertmanagerConnection implements Connection {
       clearTimeout(timer);
       onDone();
     };
-    // On timeout the exchange takes over. It counts the missing header, or silently closes a connection that never sent
-    // a byte.
+    // On timeout, an Exchange takes over the connection. The Exchange counts the missing header. If the client never
+    // sent a byte, the Exchange closes the connection silently.
     const timer = setTimeout(() => proceed(this.#exchange), this.#parts.settings.limits.headerTimeoutMs);
     socket.on('data', onData).once('end', onEnd).once('close', onClose);
     socket.resume();

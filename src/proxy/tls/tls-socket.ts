@@ -1,16 +1,19 @@
 /**
  * TLS server and client sockets that differ from those of Node.js in three ways.
  *
- * 1. They end only on close_notify, and any other end is an 'error'. Node.js treats a bare FIN under TLS as an orderly
- *    end, although an attacker can forge it. Go's crypto/tls reports it as unexpected (conn.go `Read`), but dskit would
- *    deliver a message that was truncated there. So the ciphertext passes through a stream that hides the connection's
- *    end from Node.js (Ciphertext). Anything after a close_notify is ignored: Go clients close without reading the
- *    server's session tickets, which Linux turns into a reset.
- * 2. A TLS 1.3 server delays its session tickets until it has something else to write. If the client has already
- *    closed, the tickets would trigger a reset. The next write would then fail, and Node.js would discard the data that
- *    had arrived but had not been read yet.
- * 3. Each write gets its own TLS records, because Alertmanager loses any data that shares a record with the end of a
- *    frame.
+ * First, they end only on close_notify, and any other end is an 'error'. Node.js treats a bare FIN under TLS as an
+ * orderly end, although an attacker can forge a FIN. Go's crypto/tls reports a bare FIN as unexpected (conn.go `Read`).
+ * If the fence turned it into an orderly end, dskit would deliver the truncated message. So the ciphertext passes
+ * through a stream that hides the connection's end from Node.js (Ciphertext). The sockets ignore anything after a
+ * close_notify. Go clients close without reading the server's session tickets, and Linux turns such a close into a
+ * reset.
+ *
+ * Second, a TLS 1.3 server delays its session tickets until it has something else to write. If the client has already
+ * closed, the tickets would trigger a reset. After that reset the next write would fail, and Node.js would discard the
+ * data that had arrived but had not been read yet.
+ *
+ * Third, each write gets its own TLS records, because Alertmanager loses any data that shares a record with the end of
+ * a frame.
  */
 import { isIP, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
@@ -28,7 +31,8 @@ export interface TlsTerms {
   readonly clientAuth: boolean;
   readonly verifyServer: VerifyServer;
   /**
-   * The name in every member's certificate. If empty, the name that the client requested is used, or else the address.
+   * The name in every member's certificate. If this is empty, the fence uses the name that the client requested. If the
+   * client requested no name, the fence uses the address.
    */
   readonly serverName: string;
 }
@@ -106,7 +110,8 @@ export function serveTls(
     tls.resetAndDestroy();
     onFailed(cause);
   };
-  // Node.js emits TLS errors as 'error' only for sockets that its own server accepted. Other sockets get this event.
+  // Node.js emits TLS errors as 'error' only for sockets that a Node.js TLS server accepted. For other sockets it emits
+  // '_tlsError'.
   tls.on('_tlsError', (error: Error) => tls.destroy(error));
   tls.on('error', (error) => fail(causeOf(error)));
   tls.on('close', () => fail(CLOSED));
@@ -142,9 +147,9 @@ function holdTickets(tls: TLSSocket, ciphertext: Ciphertext): void {
 }
 
 /**
- * Returns why the client's certificate is refused, or undefined if it is accepted. For a socket that was not accepted
- * by a Node.js TLS server, only an internal function provides this. If a future Node.js removes that function, every
- * certificate is refused.
+ * Returns why the client's certificate is refused, or undefined if it is accepted. This socket was not accepted by a
+ * Node.js TLS server, so only an internal Node.js function provides the verification result. If a future Node.js
+ * removes that function, the fence refuses every certificate.
  */
 function refusalOf(tls: TLSSocket): TlsCause | undefined {
   if (tls.getPeerX509Certificate() === undefined) return 'no client certificate';
@@ -189,14 +194,14 @@ function checkName(name: string, certificate: PeerCertificate): Error | undefine
 }
 
 /**
- * The limit on delayed bytes. It fits two session tickets that each contain the client's certificate chain. If it is
- * exceeded, as with key updates, everything is written immediately.
+ * The limit on delayed bytes. It is enough for two session tickets that each contain the client's certificate chain. If
+ * the delayed bytes exceed the limit, for example because of key updates, they are all written immediately.
  */
 const HELD_MAX_BYTES = 32 * 1024;
 
 /**
- * Carries the ciphertext between a TCP connection and its TLS socket. It never signals an end to its reader. Instead it
- * calls `onOver` when the connection has ended and all received bytes have been read.
+ * Carries the ciphertext between a TCP connection and its TLS socket. This stream never signals an end to the TLS
+ * socket. Instead it calls `onOver` when the connection has ended and the TLS socket has read all received bytes.
  */
 class Ciphertext extends Duplex {
   readonly #raw: Socket;
@@ -223,8 +228,8 @@ class Ciphertext extends Duplex {
   }
 
   /**
-   * Call this after the reader has added its 'data' listener, so that this listener runs second and counts only bytes
-   * that the reader has handled.
+   * Call this after the reader has added its 'data' listener. The listener that this method adds then runs second, so
+   * it counts only bytes that the reader has handled.
    */
   watch(): void {
     this.on('data', (chunk: Buffer) => {
@@ -271,8 +276,8 @@ class Ciphertext extends Duplex {
   }
 
   #end(why: Error | undefined): void {
-    // Keep the first result, except that an error replaces an earlier FIN, because it means that nothing more can be
-    // written.
+    // Keep the first reason why the connection ended, with one exception. An error replaces an earlier FIN, because an
+    // error means that nothing more can be written.
     if (this.#over !== undefined && (this.#over.why !== undefined || why === undefined)) return;
     this.#over = { why };
     this.#checkOver();

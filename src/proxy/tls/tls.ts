@@ -1,13 +1,15 @@
 /**
- * Terminates TLS at the fence, so that it can read and enforce the label inside. The fence is the TLS server for the
- * side that dialled, and the TLS client of the other side. This applies in both directions and at every stage, because
- * even `observe` must read the label to count it.
+ * Terminates TLS at the fence, so that the fence can read and enforce the cluster label inside. The fence is the TLS
+ * server for the side that dialled, and the TLS client of the other side. This applies in both directions and at every
+ * stage, because even `observe` must read the label to count it.
  *
- * Certificates are verified as the Go members verify them (dskit crypto/tls, Alertmanager's exporter-toolkit): a
- * server's against the requested name, and a client's if one is required. When the fence dials a peer, it requests and
- * verifies the name that the app requested. It dials the app by address, so there it verifies only the chain, plus the
- * name if one is configured. A remote peer's SNI is not passed on to the app: Go refuses some names (those with a
- * trailing dot), and a remote peer must not be able to make the app appear unreachable.
+ * The fence verifies certificates as the Go members do (dskit crypto/tls, Alertmanager's exporter-toolkit). It verifies
+ * a server's certificate against the requested name, and verifies a client's certificate if one is required. When the
+ * fence dials a peer, it requests and verifies the name that the app requested. The fence dials the app by address, so
+ * it verifies only the app's certificate chain, plus the name if one is configured.
+ *
+ * The fence does not pass a remote peer's SNI on to the app. Go refuses names with a trailing dot, so a remote peer
+ * could otherwise make the app appear unreachable.
  */
 import type { Socket } from 'node:net';
 import type { TrafficClass } from '../../core/policy/counters.ts';
@@ -27,8 +29,8 @@ import { causeOf, dialTls, type ServerCheck, serveTls, type TlsCause, type TlsTe
 const TLS_HANDSHAKE = 22;
 
 /**
- * The idle time before TCP keep-alive probes, the same as in Go's dialer. Only keep-alive closes Alertmanager's packet
- * connections to a dead peer.
+ * The idle time before TCP keep-alive probes, the same as in Go's dialer. When a peer dies, keep-alive is the only
+ * mechanism that closes Alertmanager's packet connections to that peer.
  */
 const KEEP_ALIVE_MS = 15_000;
 
@@ -132,9 +134,9 @@ export class TlsConnection implements Connection {
       ...this.#stream,
       dial: (to) => {
         const raw = this.#stream.dial(to).setKeepAlive(true, KEEP_ALIVE_MS);
-        // If the stream is redirected from a ClusterIP to a pod, the pod's certificate must still contain the
-        // ClusterIP, as the app would require without a fence. The pod's address would prove less, because another pod
-        // that reuses the address can have a certificate for it.
+        // The fence may have redirected the stream from a ClusterIP to a pod. The pod's certificate must still contain
+        // the ClusterIP, as the app would require without a fence. Checking the pod's address would prove less, because
+        // another pod that reuses the address can have a certificate for that address.
         const tls = dialTls(raw, terms, serverCheck(terms, direction, sni, peer.address));
         tls.on('error', (error) => this.#dialFailed(causeOf(error), to ?? peer));
         return tls;
@@ -143,8 +145,8 @@ export class TlsConnection implements Connection {
   }
 
   /**
-   * Reports a failed TLS handshake with the side that the fence dialled: one of the two did not accept the other.
-   * Connection failures are reported by the exchange instead.
+   * Reports a failed TLS handshake between the fence and the side that it dialled. Such a failure means that one of the
+   * two did not accept the other. The exchange reports failures of the TCP connection itself.
    */
   #dialFailed(cause: TlsCause, peer: Endpoint): void {
     if (!isTlsCause(cause)) return;
@@ -167,7 +169,10 @@ export class TlsConnection implements Connection {
     });
   }
 
-  /** Counts a failed TLS handshake. Its label is unknown, like that of TLS that the fence does not terminate. */
+  /**
+   * Counts a failed TLS handshake. The connection's cluster label is unknown, just as when the fence does not terminate
+   * TLS.
+   */
   #reject(reason: LimitedReason, peer: Endpoint): void {
     const { direction } = this.#stream;
     const bytes = this.#raw.bytesRead;
@@ -175,7 +180,9 @@ export class TlsConnection implements Connection {
     refuseUnread(this.#parts.context, frame, reason);
   }
 
-  /** Resets a connection that does not use TLS, even at `observe`. The other side expects TLS and could not read it. */
+  /**
+   * Resets a plaintext connection, even at `observe`. The other side expects TLS, so it could not read the plaintext.
+   */
   #plaintext(head: Uint8Array): void {
     const { context } = this.#parts;
     const { direction, peer } = this.#stream;

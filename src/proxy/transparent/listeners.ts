@@ -13,7 +13,7 @@ import { AF_INET, AF_INET6, type Syscalls } from './syscalls.ts';
 
 const NETLINK_SOCK_DIAG = 4;
 const SOCK_DIAG_BY_FAMILY = 20;
-/** NLM_F_REQUEST and NLM_F_DUMP. */
+/** The netlink flags NLM_F_REQUEST and NLM_F_DUMP, combined. */
 const REQUEST_DUMP = 0x301;
 const NLMSG_ERROR = 2;
 const NLMSG_DONE = 3;

@@ -11,11 +11,17 @@ export interface TransparentOptions {
   readonly proxyPort: number;
   /** The user id that the fence runs under. The rules exempt its traffic. */
   readonly uid: number;
-  /** Set on a host only: the app's user id, and the packet marks that replace those used in pods. */
+  /**
+   * These two are set only on a host. `appUid` is the app's user id, and `marks` replaces the packet marks that pods
+   * use.
+   */
   readonly appUid?: number | undefined;
   readonly marks?: Marks | undefined;
   readonly tcpSource: TcpSource;
-  /** The kernel fallback's settings. If undefined, the fence renews no lease and sends no commands to the kernel. */
+  /**
+   * The settings of the kernel fallback (the nftables rules that forward gossip while the fence is down). If undefined,
+   * the fence does not use the fallback: it renews no lease and sends no commands to the kernel.
+   */
   readonly hold?: HoldSettings | undefined;
   /** The app's network namespace. */
   readonly network: Network;

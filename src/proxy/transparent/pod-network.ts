@@ -1,4 +1,7 @@
-/** The network namespace of a pod, entered from outside for each socket that is opened there. Needs SYS_ADMIN. */
+/**
+ * Opens sockets in a pod's network namespace from a process outside the pod. The thread enters the namespace for each
+ * socket, which needs SYS_ADMIN.
+ */
 import { createSocket } from 'node:dgram';
 import { closeSync, openSync } from 'node:fs';
 import { Socket } from 'node:net';
@@ -21,7 +24,10 @@ export interface PodNetwork extends Network {
   readonly namespace: number;
   /** Opens a TCP socket on `port` of every address, for a server of node:net to take over. Throws a SystemError. */
   bindStream(port: number): number;
-  /** Releases the namespace, which otherwise outlives its pod. Its sockets must be closed already. */
+  /**
+   * Releases the namespace, which would otherwise outlive its pod. The caller must first close all sockets that it
+   * opened there.
+   */
   close(): void;
 }
 
@@ -32,7 +38,7 @@ export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
   const namespace = openSync(file, 'r');
   const there = inNamespace(calls, namespace);
   let isClosed = false;
-  /** Passes a new socket to `open`, which owns it if it returns normally. */
+  /** Opens a socket and passes it to `open`. If `open` returns without throwing, it takes ownership of the socket. */
   const withSocket = <T>(
     family: Family,
     type: number,

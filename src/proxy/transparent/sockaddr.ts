@@ -28,8 +28,8 @@ const CACHED_MAX = 1_024;
 const cached = new Map<string, Buffer>();
 
 /**
- * Returns the sockaddr for an address, or undefined if the text is not an IP address. The result is valid until the
- * next call. It is cached because the same peers are dialled repeatedly.
+ * Returns the sockaddr for an address, or undefined if the text is not an IP address. The fence dials the same peers
+ * repeatedly, so the buffers are cached. The result is valid only until the next call.
  */
 export function cachedSockaddr(text: string, port: number): Buffer | undefined {
   const known = cached.get(text);
@@ -38,7 +38,7 @@ export function cachedSockaddr(text: string, port: number): Buffer | undefined {
   const address = parseAddress(text);
   if (address === undefined) return undefined;
   if (cached.size >= CACHED_MAX) cached.clear();
-  // Copy it to its own memory, because a small Buffer keeps a pool of 8 KiB alive.
+  // A small Buffer keeps Node.js's whole 8 KiB pool alive, so copy the sockaddr to memory of its own.
   const made = Buffer.from(new Uint8Array(sockaddr(address, port)).buffer);
   cached.set(text, made);
   return made;

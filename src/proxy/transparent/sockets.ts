@@ -35,8 +35,9 @@ const NET_RAW_MISSING =
   'CAP_NET_RAW is missing: grant it to the container (capabilities.add: ["NET_RAW"], with the file capability of the image) or start with `setpriv --inh-caps +net_raw --ambient-caps +net_raw`';
 
 /**
- * Makes CAP_NET_RAW effective in this thread, or throws a StartError. Each thread has its own capabilities. A file
- * capability may be permitted but not effective, so that Node.js can still start in a container that does not grant it.
+ * Makes CAP_NET_RAW effective in this thread, or throws a StartError. Each thread has its own capabilities. The Node.js
+ * binary may have the file capability as permitted but not effective. That lets the binary start even in a container
+ * that does not grant the capability.
  */
 export function takeNetRaw(calls: Syscalls): void {
   if (!calls.raiseCapability(CAP_NET_RAW)) throw new StartError('no_net_raw', NET_RAW_MISSING);
@@ -97,9 +98,9 @@ export function routeMtu(calls: Syscalls, fd: number, family: Family): number | 
 }
 
 /**
- * The source ports for connections to the app from a peer's address. The peer's own connection has the same addresses
- * and destination port, so the source port must differ. These ports are therefore above Linux's ephemeral range
- * (32768–60999).
+ * The first source port for the connections that the fence opens to the app from a peer's address. The peer's own
+ * connection has the same addresses and destination port, so the source ports must differ. The fence therefore uses
+ * ports above Linux's ephemeral range (32768–60999).
  */
 export const PEER_PORT_FIRST = 61_000;
 const PEER_PORT_COUNT = 65_536 - PEER_PORT_FIRST;

@@ -68,7 +68,7 @@ export const EPOLLOUT = 0x4;
 export const EPOLLERR = 0x8;
 export const EPOLLHUP = 0x10;
 export const EPOLLRDHUP = 0x2000;
-/** Edge-triggered: epoll reports each change once, instead of a state at every wait. */
+/** Edge-triggered mode: epoll reports each change once, instead of reporting the current state at every wait. */
 export const EPOLLET = 0x8000_0000;
 const EPOLL_CLOEXEC = 0x80000;
 const EPOLL_CTL_ADD = 1;
@@ -137,10 +137,10 @@ const ARENAS_MAX = 2;
 const TRIM_EVERY_MS = 20_000;
 
 /**
- * Tunes glibc's malloc to use less memory. A fence's tables and queues are large and mostly empty, which costs nothing
- * as long as each has its own mmap. By default glibc raises its mmap threshold, and then allocates and zeroes them in
- * its heap. It also keeps a heap per thread. Environment variables cannot change this for a binary with file
- * capabilities.
+ * Tunes glibc's malloc to use less memory. A fence's tables and queues are large and mostly empty. The empty parts cost
+ * nothing as long as each allocation has its own mmap. But by default glibc raises its mmap threshold, and then places
+ * such allocations in its heap and zeroes them. glibc also keeps one heap per thread. Environment variables cannot
+ * change these defaults for a binary with file capabilities.
  */
 function tuneMalloc(koffi: typeof import('koffi')): void {
   try {
@@ -216,8 +216,8 @@ function bindCalls(koffi: typeof import('koffi')) {
     /** Returns the errno name of this thread's last failed call. */
     errno,
     /**
-     * Returns the address of a buffer's memory. The address does not keep the buffer alive, so hold a reference while
-     * it is in use.
+     * Returns the address of a buffer's memory. The address does not keep the buffer alive, so hold a reference to the
+     * buffer while the address is in use.
      */
     address: (buffer: Uint8Array): number => Number(koffi.address(buffer)),
     /** Undefined if this Node.js binary does not export OpenSSL's MD5. */
@@ -232,8 +232,8 @@ function bindCalls(koffi: typeof import('koffi')) {
     /** Opens a socket that sends IP packets on a link, and receives nothing. Throws a SystemError. */
     packetSocket: (): number => must('socket', raw.socket(AF_PACKET, SOCK_DGRAM | SOCK_NONBLOCK_CLOEXEC, 0)),
     /**
-     * Whether a later process of the same user may bind the same ports concurrently, in order to take over from this
-     * one.
+     * Whether a later process of the same user may bind the same ports while this process still has them open. That
+     * lets the later process take over.
      */
     sharesPorts: false,
     /** The packet marks that the kernel rules in the sockets' namespace use. */
@@ -290,14 +290,15 @@ function bindCalls(koffi: typeof import('koffi')) {
     /** Makes the next close send a RST. */
     lingerZero: (fd: number): void => void raw.setsockopt(fd, SOL_SOCKET, SO_LINGER, LINGER_ZERO, LINGER_ZERO.length),
     /**
-     * Sets TCP_DEFER_ACCEPT, which saves a packet and a wake-up with nothing to read. Failure is ignored.
+     * Sets TCP_DEFER_ACCEPT, which saves one packet and avoids a wake-up with nothing to read. Failure is ignored.
      *
-     * On a listener, accept returns a connection once its first bytes or its FIN have arrived. A silent connection is
-     * returned a second later, on the reply to the retransmitted SYN-ACK (Linux net/ipv4/tcp_minisocks.c
-     * `tcp_check_req`). It is counted at that point, and its timeouts start then.
+     * On a listener, accept then returns a connection only once its first bytes or its FIN have arrived. If the client
+     * sends nothing, accept returns the connection a second later, when the client replies to the retransmitted SYN-ACK
+     * (Linux net/ipv4/tcp_minisocks.c `tcp_check_req`). Only then does the fence count the connection and start its
+     * timeouts.
      *
-     * Before `connect`, it makes the final ACK of the handshake go out with the first bytes, or alone 200 ms later
-     * (tcp_input.c `tcp_rcv_synsent_state_process`).
+     * On a socket that is about to `connect`, the option delays the final ACK of the handshake. The ACK goes out with
+     * the first bytes, or alone 200 ms later (tcp_input.c `tcp_rcv_synsent_state_process`).
      */
     handshakeWithData(fd: number): void {
       int.writeInt32LE(DEFER_SECONDS);
@@ -367,9 +368,9 @@ function bindCalls(koffi: typeof import('koffi')) {
 const CAP_NET_ADMIN = 12;
 
 /**
- * Sets the mark that the kernel rules see on a socket's packets. Since Linux 5.17, NET_RAW allows that. Earlier kernels
- * require NET_ADMIN, which this function then makes effective in the calling thread. Throws a StartError if NET_ADMIN
- * is needed but not permitted, and a SystemError for other failures.
+ * Sets the mark that the kernel rules see on a socket's packets. Since Linux 5.17, NET_RAW is enough for that. Earlier
+ * kernels require NET_ADMIN, so on those this function makes NET_ADMIN effective in the calling thread. Throws a
+ * StartError if NET_ADMIN is needed but not permitted, and a SystemError for other failures.
  */
 export function markSocket(calls: Syscalls, fd: number, mark: number): void {
   try {
@@ -391,10 +392,12 @@ const MARK_REFUSED =
 let home: number | undefined;
 
 /**
- * Returns system calls that operate in the network namespace that the descriptor `fd` refers to, or in the thread's own
- * if `fd` is undefined. A socket belongs to the namespace that its thread is in when it is opened. Switching takes
- * microseconds, and affects only this thread. SYS_ADMIN must be effective in this thread, and NET_RAW too for the
- * socket mark.
+ * Returns system calls that operate in another network namespace, given by the descriptor `fd`. If `fd` is undefined,
+ * they operate in the thread's own namespace.
+ *
+ * A new socket belongs to the thread's current namespace, so the thread switches namespaces to open one. Switching
+ * takes microseconds, and affects only this thread. The thread needs SYS_ADMIN to be effective, and also NET_RAW to
+ * mark the socket.
  */
 export function inNamespace(calls: Syscalls, fd: number | undefined): Syscalls {
   if (fd === undefined) return calls;
@@ -449,8 +452,8 @@ const OF_ABC = '900150983cd24fb0d6963f7d28e17f72';
 
 /**
  * Binds the one-shot MD5 function of the OpenSSL inside Node.js (openssl/md5.h `MD5`). For a packet of a few hundred
- * bytes, node:crypto takes nearly twice as long. Returns undefined if Node.js was built without it (`bind` throws), or
- * if the function with that name is a different one.
+ * bytes, node:crypto takes nearly twice as long. Returns undefined if Node.js was built without the function (`bind`
+ * throws), or if the symbol `MD5` turns out to be a different function.
  */
 export function bindMd5(bind: (prototype: string) => Call): Md5 | undefined {
   let call: Call;

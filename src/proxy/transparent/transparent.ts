@@ -38,21 +38,21 @@ import {
 } from './thread/messages.ts';
 
 /**
- * The interval between checks that the app is listening. Checks are less frequent while the app is up, because a check
- * that falls back to /proc makes the kernel walk all connections of the machine, which takes about 4 ms.
+ * The interval between checks that the app is listening. Some checks are skipped while the app is up, because a check
+ * can be expensive. If it falls back to /proc, the kernel walks all connections of the machine, which takes about 4 ms.
  */
 const APP_CHECK_MS = 1_000;
 const APP_CHECKS_SKIPPED_WHILE_UP = 4;
 /**
- * How long an on-demand check that found the port closed is cached, so that a flood cannot trigger a check for each
- * frame.
+ * How long `isPortClosedNow` caches the result that the app's port is closed. The cache keeps a flood from triggering a
+ * check for each frame.
  */
 const CLOSED_FRESH_MS = 20;
 /** The interval of the periodic check while the fence drains. It is short, because shutdown waits for it. */
 const DRAIN_CHECK_MS = 200;
 /**
- * How long the fence keeps forwarding the last frames of an app that has exited, in addition to the time that they may
- * wait for a lookup.
+ * How long the fence keeps forwarding an app's last frames after the app has exited. The time that those frames may
+ * wait for a peer lookup is added to this.
  */
 const FLUSH_MS = 1_000;
 
@@ -61,7 +61,7 @@ export async function hostOptions(user: string | number): Promise<Pick<Transpare
   return { appUid: await uidOfUser(user), marks: HOST_LAYOUT.marks };
 }
 
-/** Creates the path. Nothing is opened before `start`. */
+/** Creates the data path for transparent mode. It opens nothing until `start` is called. */
 export function createTransparentPath(
   context: FenceContext,
   options: TransparentOptions,
@@ -161,8 +161,8 @@ export function createTransparentPath(
         context.onFault({ code: 'ipv6_absent', message: 'this network namespace has no IPv6: only IPv4 is fenced' });
       try {
         const start = fenceStart(context, options, memory, families);
-        // Open UDP, and so the engine thread, before TCP. An app that joins over TCP then announces itself over UDP for
-        // half a second, and that gossip would otherwise be lost.
+        // Open the fence in the engine thread first, so that UDP is open before TCP. After an app has joined over TCP,
+        // it announces itself over UDP for half a second. That gossip would be lost if UDP were not open yet.
         fence = engine.open(
           { ...engineEvents(context, options, () => void close()), onAbsence, onUnmarked },
           start,
@@ -179,8 +179,8 @@ export function createTransparentPath(
       }
       stopAppChecks = every(SYSTEM_CLOCK, APP_CHECK_MS, appTick);
       void checkApp();
-      // A gateway watches the ports of its pods itself. It does not read the bypass counters, because each read starts
-      // a child process.
+      // Skip the rest in a gateway. A gateway watches its pods' gossip ports in other code. It does not read the bypass
+      // counters (kernel/bypass.ts), because each read starts a child process.
       if (network !== OWN_NETWORK) return;
       bypass = watchBypass(port);
       const own = await loadSyscalls();
@@ -228,8 +228,8 @@ export function createTransparentPath(
           `the nftables or routing rules for IPv${family} are not in place: ${problem} (\`ringfence intercept\` installs them)`,
       );
       const noApp = health.up() === true ? undefined : await checkApp();
-      // A program that blocks gossip often drops the self-test too. Omit the self-test's failure then, because
-      // reinstalling the rules would not help.
+      // If another program blocks gossip, it often drops the self-test's datagram too. Do not report the failed
+      // self-test in that case, because reinstalling the rules would not help.
       return { path: blockage === undefined ? why : [], app: [noApp, blockage].filter((one) => one !== undefined) };
     },
     async proveRules(gossipFamilies) {
@@ -260,10 +260,12 @@ export function createTransparentPath(
       const endMs = performance.now() + graceMs;
       const isAppUp = async () => whyNoApp(await listenerUids(network, port), options) === undefined;
       await waitWhile(async () => fence !== undefined && (await isAppUp()), endMs);
-      // The app exits once the kernel has accepted its leave message, which may still be inside the fence.
+      // The app exits as soon as the kernel has accepted its leave message. That message may still be inside the fence,
+      // so wait for it.
       const isBusy = ({ waitingFrames, streamsOutbound }: OpenCounts) => waitingFrames + streamsOutbound > 0;
       const flushEndMs = Math.min(endMs, performance.now() + worker.waits.waitMs + FLUSH_MS);
-      // The engine thread publishes its counts with a delay, but immediately when it receives rules.
+      // The engine thread normally publishes its counts with a delay. Resending the rules makes it publish them
+      // immediately.
       await Promise.race([fence?.takeRules(worker.rules()), sleep(DRAIN_CHECK_MS, undefined, { ref: false })]);
       await waitWhile(async () => fence !== undefined && isBusy(counts()), flushEndMs);
     },
@@ -332,7 +334,8 @@ export function fenceStart(
 }
 
 /**
- * Returns the handlers for the events of the fence in the engine thread. `close` closes the resources of this thread.
+ * Returns the main thread's handlers for the events that a fence reports from the engine thread. `close` closes the
+ * fence's resources in the main thread.
  */
 export function engineEvents(
   context: FenceContext,
@@ -347,7 +350,7 @@ export function engineEvents(
     onUnclearPeer: worker.ask,
     onInspect: worker.inspect,
     onRingKey(ringKey) {
-      // Search by the key's bytes, because its index may have changed with the key files.
+      // Search by the key's bytes, because a reload of the key files may have changed its index.
       const key = worker.payload().keys.findIndex((known) => sameBytes(known, ringKey));
       const keyring = context.payload.keyring();
       if (key >= 0 && keyring !== undefined) noteSealOfMember({ keyring, key });
@@ -356,8 +359,9 @@ export function engineEvents(
       const message = `the engine thread died (${why}), so the process is exiting`;
       close();
       context.onFault({ code: 'worker_died', message });
-      // The process must exit so that it is restarted, and the kernel fallback applies until then. The exception is
-      // deliberately uncaught: the ringfence command flushes its log and exits with 1, and any other process exits too.
+      // The process must exit so that it is restarted. Until the restart, the kernel fallback (the nftables rules for a
+      // fence that is down) handles gossip. The exception is deliberately uncaught: the ringfence command flushes its
+      // log and exits with 1, and any other program that runs this code exits too.
       setImmediate(() => {
         throw new Error(message);
       });

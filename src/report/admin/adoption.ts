@@ -48,8 +48,8 @@ export function adoptionOf(
 }
 
 /**
- * Lists the gateways that have pods of this gateway's rings, as last reported by the leader. `--fleet` uses this list
- * to find them without the API server.
+ * Lists the gateways that host pods of the same rings as this gateway, according to the leader's last report. `--fleet`
+ * uses the list to find those gateways without the API server.
  */
 function showGateways(rings: ProcessState['rings']) {
   const rows = rings.list().flatMap((ring) => ring.gateways().map((gateway) => ({ ...gateway, ring: ring.id })));
@@ -61,8 +61,8 @@ function showGateways(rings: ProcessState['rings']) {
 }
 
 /**
- * Returns the fields that a fence reports to other fences. They compare `member` with the name in gossip, so it is not
- * escaped.
+ * Returns the fields that a fence reports to other fences. Those fences compare `member` with the name in gossip, so
+ * `member` is not escaped.
  */
 function briefOf(fence: FenceState) {
   const { config, adoption, inspection } = fence;
@@ -130,7 +130,7 @@ function fullOf(fence: FenceState, gateway: ProcessState['gateway']) {
 
 /**
  * Returns the allowlisted addresses that recently sent the cluster label. After a restart, the fence knows no members
- * until the next push/pull, so these addresses are used instead.
+ * until the next push/pull. These addresses stand in for the members during that time.
  */
 function labelledPeersOf(fence: FenceState): readonly string[] {
   const { adoption, context } = fence;
@@ -153,7 +153,10 @@ function showStep({ to, readiness, againstTotal, against, notes }: Step) {
   return { to, readiness, againstTotal, against: against.map(showAgainst), notes };
 }
 
-/** Lists up to `limit` fallbacks of a fence: peers that sent the label before, and now send unlabelled frames. */
+/**
+ * Lists up to `limit` "fallbacks" of a fence. Here a fallback is a peer that used to send the cluster label, and now
+ * sends unlabelled frames.
+ */
 export function showFallbacks({ adoption, env: { clock } }: FenceState, limit: number) {
   return adoption.evidence
     .labelRegressions()

@@ -1,22 +1,25 @@
 /**
- * Authorises write requests to the admin API, by the write token, a signature made with it, or a loopback connection.
+ * Authorises write requests to the admin API. A request qualifies by presenting the write token, by being signed with
+ * that token, or by coming from a loopback address.
  */
 import { createHash, createHmac, timingSafeEqual } from 'node:crypto';
 import { isIP } from 'node:net';
 import { type AdminRequest, type AdminResponse, failure, json } from './http.ts';
 
-/** A fixed token, which is empty if there is none, or one that can be replaced while the process runs. */
+/**
+ * Either a fixed token (an empty string means no token), or a source of tokens that can change while the process runs.
+ */
 export type WriteToken = string | { valid(): readonly string[] };
 
-/** Do not reword the error: earlier releases neither send nor read `code`, and compare this exact text. */
+/** Do not reword the error. Earlier Ringfence releases neither send nor read `code`, and compare this exact text. */
 const WRONG_TOKEN = { error: 'wrong token', code: 'wrong_token' } as const;
 
-/** Do not reword: clients recognise the refusal by this text, because fences of 0.1.0 send no code with it. */
+/** Do not reword this error. Fences of Ringfence 0.1.0 send it without a code, so clients recognise it by its text. */
 export const NO_TOKEN_CONFIGURED = 'no write token is configured';
 
 /**
- * Istio's sidecar forwards other pods' connections from this loopback address. Its IPv6 counterpart, ::6, is not a
- * loopback address.
+ * Istio's sidecar forwards other pods' connections from this loopback address, so it does not prove that a client is
+ * local. Istio's IPv6 counterpart, ::6, is not a loopback address and needs no exception.
  */
 const MESH_SOURCE = /^(::ffff:)?127\.0\.0\.6$/i;
 
@@ -61,7 +64,8 @@ export function denyWrite(request: AdminRequest, writeToken: WriteToken): AdminR
   }
   if (!isLoopback(remoteAddress) || MESH_SOURCE.test(remoteAddress))
     return failure(403, 'changing a stage requires the write token or a connection from localhost');
-  // Guards against DNS rebinding: a name that was rebound to loopback still appears in Host and Origin.
+  // Guard against DNS rebinding. If an attacker's DNS name resolves to loopback, the browser still sends that name in
+  // Host and Origin.
   if (!isLocalHost(headers.host) || (headers.origin !== undefined && !isLocalOrigin(headers.origin))) {
     return failure(403, 'without the write token, Host and Origin must be a loopback address or localhost');
   }
@@ -94,9 +98,9 @@ function isLocalOrigin(origin: string): boolean {
 export const SIGNED_LIFE_MS = 30_000;
 
 /**
- * Returns the authorization header for a stage request with `body`. It proves knowledge of the write token without
- * revealing it, because the target address comes from gossip and may now belong to another pod. That pod could only
- * replay this one request, for 30 seconds. `nowMs` is wall clock time.
+ * Returns the authorization header for a stage request with `body`. The target's address comes from gossip, and may now
+ * belong to another pod. So the header proves knowledge of the write token without revealing the token. Another pod
+ * could only replay this one request, for 30 seconds. `nowMs` is wall clock time.
  */
 export function signBody(token: string, body: string, nowMs: number): string {
   return `Ringfence ${nowMs} ${sealOf(token, String(nowMs), body).toString('hex')}`;

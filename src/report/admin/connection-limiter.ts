@@ -27,8 +27,8 @@ export class ConnectionLimiter {
   }
 
   /**
-   * Reserves capacity for the socket, and destroys other sockets until it fits. The returned function releases the
-   * capacity.
+   * Reserves capacity for `socket`, and destroys other sockets until enough capacity is free. Returns a function that
+   * releases the reservation.
    */
   enter(socket: Slot['socket'], size = 1): () => void {
     const place: Slot = { socket, client: socket.remoteAddress, size };

@@ -2,11 +2,14 @@
 import type { FenceState } from '../../control/fence/state.ts';
 import { apartText } from '../../core/gossip/seals.ts';
 
-/** The maximum number of peers listed that cannot exchange encrypted gossip with the app. */
+/**
+ * The status lists peers that cannot exchange encrypted gossip with the app. This is the maximum length of that list.
+ */
 const ROWS_MAX = 20;
 
 /**
- * The number of keys, and for each peer with encrypted gossip whether it and the app can decrypt each other's frames.
+ * Returns the number of keys. For each peer that encrypts its gossip, also returns whether the peer and the app can
+ * decrypt each other's frames.
  */
 export function encryptionStatus({ config, context, inspection }: FenceState) {
   const { reseal } = config.encryption;

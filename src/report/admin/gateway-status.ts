@@ -26,7 +26,7 @@ export async function gatewayStatus(gateway: GatewayState, state: ProcessState) 
   const reports = new Map((await state.rings.reports()).map((report) => [report.id, report]));
   const pods = gateway.pods();
   const { isKnown, lastAnswerMs, problem } = gateway.apiServer();
-  // A ring whose pods on this node have no fence is shown too.
+  // Include a ring even if none of its pods on this node has a fence.
   const names = [...new Set([...reports.keys(), ...pods.flatMap(({ rings }) => rings)])].sort();
   return {
     node: gateway.node,
@@ -112,8 +112,8 @@ function nextStatus(
 }
 
 /**
- * Formats an objection, which is a reason not to change the stage. A peer that is not in gossip or on the allowlist is
- * described by its pod, if the gateway knows one.
+ * Formats an objection, which is a reason not to change the stage. The text names the peer's pod in two cases: gossip
+ * has no name for the peer, or the peer is missing from the allowlist. That requires the gateway to know the pod.
  */
 export function sayObjection(row: Objection, peerText: PeerText): string {
   const { code, name, address, text } = row;

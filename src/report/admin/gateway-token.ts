@@ -1,6 +1,7 @@
 /**
- * A gateway's write token, which tracks the chart's Secret. The Secret is watched instead of mounted, because kubelets
- * update mounted files up to 90 s apart. For that long, a newly started gateway would share no token with the others.
+ * A gateway's write token, which tracks the chart's Secret. The gateway watches the Secret instead of mounting it.
+ * Different kubelets update a mounted Secret up to 90 s apart, so after a token change, a newly started gateway could
+ * share no token with the others for that long.
  */
 import { renameSync, writeFileSync } from 'node:fs';
 import type { Clock } from '../../base/process/clock.ts';
@@ -18,8 +19,8 @@ const TOKEN_MAX_CHARACTERS = 4_096;
 
 export interface GatewayTokenOptions {
   /**
-   * The chart's DaemonSet sets the variables that identify the Secret, and the token file for commands that run in the
-   * gateway's pod.
+   * The environment, as the chart's DaemonSet sets it. Its variables identify the Secret, and the file in which the
+   * gateway saves the tokens for commands that run in its pod.
    */
   readonly env: NodeJS.ProcessEnv;
   readonly api: KubernetesApi;
@@ -87,8 +88,8 @@ export class GatewayToken {
     const replaced = { token: this.#current };
     this.#current = token;
     const former = [replaced, ...this.#former].filter((one) => one.token !== '' && one.token !== token);
-    // At the limit, drop the second oldest token. The oldest is kept, because a gateway of an earlier release knows
-    // only the token that it started with.
+    // At the limit, drop the second oldest token. Keep the oldest, because a gateway of an earlier Ringfence release
+    // knows only the token that it started with.
     this.#former = former.length > FORMER_TOKENS_MAX ? former.toSpliced(-2, 1) : former;
     this.#share();
     clock.after(FORMER_TOKEN_LIFE_MS, () => {
@@ -101,8 +102,8 @@ export class GatewayToken {
   }
 
   /**
-   * Writes the valid tokens to a file for commands run with `kubectl exec`, whose environment dates from the start of
-   * the pod.
+   * Writes the valid tokens to a file, for commands that someone runs with `kubectl exec`. The environment of such a
+   * command still has the token from when the pod started.
    */
   #share(): void {
     const { env, log } = this.#options;

@@ -10,7 +10,7 @@ export const DEFAULT_ADMIN = 'http://127.0.0.1:9746';
 
 /**
  * The path at which the leader requests a gateway's report, and the size limit of that request. The request lists the
- * fences of the node's rings, and the limit fits about 15,000 of them.
+ * fences of every ring that has pods on the gateway's node. The limit fits about 15,000 fences.
  */
 export const REPORT_PATH = '/api/v1/report';
 export const QUESTION_MAX_BYTES = 2 * 1024 * 1024;
@@ -32,7 +32,7 @@ export interface AdminRequest {
     readonly origin?: string | undefined;
   };
   readonly body: string;
-  /** The client's address as text, without a zone. */
+  /** The client's IP address, without an IPv6 zone such as `%eth0`. */
   readonly remoteAddress: string;
   /** When the request arrived, by the wall clock. */
   readonly wallMs: number;

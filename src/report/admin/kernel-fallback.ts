@@ -1,6 +1,7 @@
 /**
- * The status sections about the kernel fallback, which handles gossip while a fence is down. They show when the fences
- * were down, and which members' DSCP marks arrive. The keys are part of the API.
+ * The status sections about the kernel fallback (the nftables rules that handle gossip while a fence is down). They
+ * show when the fences were down. They also show from which members DSCP marks arrive, which the fallback uses to
+ * recognise members. The JSON keys are part of the API.
  */
 import type { Marks } from '../../control/adoption/readiness/marks.ts';
 import { whoText } from '../../control/adoption/readiness/texts.ts';
@@ -9,7 +10,10 @@ import { downtimeOf } from '../../control/telemetry/downtime.ts';
 import { downtimeFinding, marksFinding } from '../findings/of-kernel-fallback.ts';
 import { time } from './http.ts';
 
-/** The maximum number of members without DSCP marks that are listed. /api/v1/adoption lists all of them. */
+/**
+ * The status lists the members from which no DSCP marks arrive. This is the maximum length of that list.
+ * /api/v1/adoption lists all of them.
+ */
 const MISSING_MAX = 20;
 
 /**

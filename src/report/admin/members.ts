@@ -136,8 +136,8 @@ function showInstance(instance: KvInstance, clock: Clock): unknown {
     address: escapeText(address),
     zone: escapeText(zone),
     state,
-    // Unix seconds, as sent by the instance. The value is untrusted and may be any number, so it is not converted to a
-    // date.
+    // Unix seconds, as sent by the hash ring instance. The value is untrusted and may be any number, so it is not
+    // converted to a date.
     heartbeat: timestamp,
     tokens,
     outside: outside ?? null,

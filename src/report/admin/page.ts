@@ -1,6 +1,6 @@
 /**
- * Serves the web UI (src/report/page). The build compresses its files, and each request reads one from disk, so a fence
- * keeps none of them in memory.
+ * Serves the web UI (src/report/page). The build compresses the UI's files. Each request reads its file from disk, so a
+ * fence keeps none of them in memory.
  */
 import { readFile } from 'node:fs/promises';
 import { gunzipSync } from 'node:zlib';
@@ -11,8 +11,8 @@ const FOLDER = import.meta.url.endsWith('.ts') ? '../../../dist/page' : './page'
 const TYPES = { 'index.html': 'text/html', 'page.js': 'text/javascript', 'page.css': 'text/css' } as const;
 
 /**
- * Anyone on the network can choose the names and labels that the web UI shows. With trusted types, a browser refuses to
- * turn any string into markup.
+ * The Content Security Policy. Anyone on the network can choose the names and labels that the web UI shows. So the
+ * policy requires Trusted Types, which make a browser refuse to turn any string into markup.
  */
 const POLICY = [
   "default-src 'none'",

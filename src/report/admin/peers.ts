@@ -15,7 +15,7 @@ import { time, timeOrNull } from './http.ts';
 /** The maximum number of peers per fence in one response. The most recently active are kept. */
 const PEERS_MAX = 1_000;
 
-/** The peers that `fences` remember, the latest first. */
+/** Returns the peers that `fences` remember, the most recently active first. */
 export function peersOf(fences: readonly FenceState[]): unknown {
   return {
     fences: fences.map((fence) => {

@@ -44,7 +44,10 @@ function fitnessOf({ path, inspection, context }: FenceState): number {
   return path.appUp() === false ? -1 : (inspection.gossip?.memberCounts(context.now()).alive ?? 0);
 }
 
-/** Other keys are refused, so that the signed body of a stage request cannot be replayed here. */
+/**
+ * Parses the body, and refuses any key other than `ring`. Otherwise someone could replay the signed body of a stage
+ * request here.
+ */
 function readBody(body: string): { readonly ring: string | undefined } | undefined {
   try {
     const value: unknown = JSON.parse(body);

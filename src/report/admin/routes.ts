@@ -103,8 +103,8 @@ const ROUTES: Readonly<Record<string, Route>> = {
 };
 
 /**
- * The paths that a gateway serves inside a pod. Their clients are other fences and gateways, `--fleet`, and the init
- * container that waits for the fence.
+ * The URL paths that a gateway serves on the address of a fenced pod. The clients are other fences and gateways,
+ * `--fleet` commands, and the init container that waits for the fence.
  */
 export const PEER_PATHS: ReadonlySet<string> = new Set(['/api/v1/adoption', '/api/v1/stage', REPORT_PATH, '/startupz']);
 
@@ -125,8 +125,8 @@ export async function route(
 }
 
 /**
- * `ringfence status` sends `?recheck=true` with its first request, so that it does not show cached stages of other
- * fences.
+ * Queries the ring's other fences for their stages again. `ringfence status` triggers this with `?recheck=true` on its
+ * first request, so that it does not show cached stages.
  */
 async function recheckFences({ fences }: ProcessState, feed: OverviewFeed | undefined): Promise<void> {
   const haveAsked = await Promise.all(fences.map(({ adoption }) => adoption.recheckFences()));
@@ -136,7 +136,8 @@ async function recheckFences({ fences }: ProcessState, feed: OverviewFeed | unde
 async function retire(view: ProcessState, request: AdminRequest, writeToken: WriteToken): Promise<AdminResponse> {
   const denied = denyWrite(request, writeToken);
   if (denied !== undefined) return denied;
-  // A signature covers the body but not the path, so any recipient of a signed request could replay it here.
+  // A signature covers the body but not the path, so any recipient of a signed request could replay it here. Therefore
+  // require the token itself.
   if (request.headers.authorization?.startsWith('Ringfence '))
     return failure(403, 'retiring a gateway requires the write token, not a signed request');
   if (view.retire === undefined) return failure(404, 'this process is not a gateway');
@@ -156,8 +157,8 @@ function ready(view: ProcessState): Promise<AdminResponse> {
 }
 
 /**
- * Handles `/startupz`, which ignores the app. The app starts only after this probe passes, so checking it would
- * deadlock.
+ * Handles `/startupz`, which does not check the app. The app starts only after this probe passes, so checking the app
+ * would deadlock.
  */
 function forwarding(view: ProcessState): Promise<AdminResponse> {
   return probe(view, 'forwarding', view.notForwarding ?? view.notReady);

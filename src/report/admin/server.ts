@@ -18,8 +18,8 @@ import type { ProcessState } from './state.ts';
 /** The size limit of a request body. A stage request is far smaller. */
 export const BODY_MAX_BYTES = 4 * 1024;
 /**
- * The maximum number of large report requests that are read concurrently. Their signature can be checked only after
- * reading, so anyone could otherwise fill the memory with them.
+ * The maximum number of large report requests that the server reads concurrently. The server can check a request's
+ * signature only after reading the whole request. Without a limit, anyone could fill its memory.
  */
 export const QUESTIONS_MAX = 8;
 const questions = new ConnectionLimiter(QUESTIONS_MAX);
@@ -47,7 +47,8 @@ export interface AdminOptions {
   /** The file descriptor of a socket that is already bound to `address`. The server takes it over. */
   readonly socket?: number;
   /**
-   * Serve only the paths that other fences need (PEER_PATHS). The app in the same pod gets no more access than they do.
+   * If set, the server serves only the paths that other fences need (PEER_PATHS). The app in the same pod gets no more
+   * access than those fences.
    */
   readonly isForPeers?: boolean;
   /** What the demo has done so far, for the overview. */
@@ -93,7 +94,10 @@ export function createAdminServer(view: ProcessState, options: AdminOptions, clo
   return server;
 }
 
-/** The configured address, with the port that the system chose if that was 0. */
+/**
+ * Returns the address that the server listens on. If the configured port was 0, the result has the port that the system
+ * chose.
+ */
 function boundAddress(server: Server, { address }: AdminOptions): Endpoint {
   const bound = server.address();
   return { address: address.address, port: bound !== null && typeof bound === 'object' ? bound.port : address.port };
@@ -116,7 +120,7 @@ export function listen(
       );
     };
     server.once('error', fail);
-    // Without a host node listens on [::] too, and falls back to 0.0.0.0 where the kernel has no IPv6.
+    // If no host is given, Node.js listens on [::], and falls back to 0.0.0.0 if the kernel has no IPv6.
     const host = address.address === '::' ? undefined : address.address;
     server.listen(socket === undefined ? { host, port: address.port } : { fd: socket }, () => {
       server.off('error', fail);
@@ -206,7 +210,8 @@ async function respond(
       query,
       headers: { accept, acceptEncoding, contentType, authorization, host, origin },
       body,
-      // Loopback clients may change the stage. Inside a pod the loopback client is the app, so its address is hidden.
+      // Loopback clients may change the stage. Inside a fenced pod, the loopback client is the app, which must not get
+      // that access. So hide the client's address from the routes.
       remoteAddress: isForPeers ? '' : (request.socket.remoteAddress ?? '').replace(/%.*$/, ''),
       wallMs: clock.wallNow(),
     },

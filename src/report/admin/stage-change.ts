@@ -47,8 +47,9 @@ export async function changeStage(
 }
 
 /**
- * `?fleet=TIME&sequence=COUNTER` identifies the requests of one `--fleet` command. These values are not in the body,
- * because earlier releases refuse unknown keys. Commands of earlier releases send no counter.
+ * `?fleet=TIME&sequence=COUNTER` identifies the requests of one `--fleet` command. These values are in the query
+ * because earlier Ringfence releases refuse unknown keys in the body. The `--fleet` command of earlier releases sends
+ * no counter.
  */
 function fleetOrderOf({ query }: AdminRequest): StepOrder | undefined {
   const atMs = query.get('fleet');
@@ -92,9 +93,11 @@ function onlyRing({ rings }: ProcessState): string | { readonly why: string } {
 }
 
 /**
- * Requests a stage for all fences of one ring, so that a caller that contacts many processes need not know the fences'
- * names. `label` (hex) matches the ring's name, or else a cluster label that only one ring uses. Returns an empty list
- * if the ring has no fence here. With `check`, no fence changes its stage.
+ * Requests a stage for all of this process's fences in one ring. A caller that contacts many processes then need not
+ * know the fences' names.
+ *
+ * `label` is hex-encoded. It is matched against the rings' names first, and then against cluster labels that only one
+ * ring uses. Returns an empty list if the ring has no fence here. With `check`, no fence changes its stage.
  */
 async function changeRing(
   { rings, fences, gateway }: ProcessState,
@@ -108,7 +111,7 @@ async function changeRing(
     all.find((one) => one.fences.some(({ config }) => !config.isLabelShared && hexOf(config.label) === label));
   if (ring === undefined) return [];
   const answers = await (check ? ring.checkStage(wanted, fences) : ring.requestStage(wanted, fences));
-  // The `--fleet` command derives its counter from the responses to its dry run.
+  // A `--fleet` command starts with a dry run, and derives its sequence number from the responses.
   const lastOrder = check ? ring.lastOrder() : undefined;
   return answers.map(({ fence, answer }) => {
     const { config, inspection } = fence;
@@ -132,8 +135,8 @@ interface Wish {
   readonly stage: Stage;
   readonly force: boolean;
   /**
-   * Whether this is a dry run. Earlier releases refuse a body with this key, so they cannot change their stage by
-   * mistake.
+   * Whether this is a dry run. Earlier Ringfence releases refuse a body with this key, so they cannot mistake a dry run
+   * for a real change.
    */
   readonly check: boolean;
 }
@@ -148,7 +151,8 @@ function readWish({ body }: AdminRequest): Wish | string {
   }
   if (value === null || typeof value !== 'object' || Array.isArray(value)) return 'the body must be a JSON object';
   for (const key of Object.keys(value)) {
-    // Do not reword "the body may hold": `stage --fleet` recognises a release that lacks `check` by this prefix.
+    // Do not reword the prefix "the body may hold". `stage --fleet` uses it to recognise a Ringfence release that does
+    // not support `check`.
     if (!['fence', 'label', 'stage', 'force', 'check'].includes(key))
       return 'the body may hold fence, label, stage, force and check only';
   }

@@ -8,7 +8,10 @@ import type { AdminResponse } from './http.ts';
 export interface ProcessState extends FindingSources {
   readonly version: string;
   readonly rings: Pick<Rings, 'list' | 'reports'>;
-  /** The fences that this API serves: all fences of the process or, on a pod's address, only that pod's fences. */
+  /**
+   * The fences that this API serves. Normally these are all fences of the process. If the API listens on a fenced pod's
+   * address, they are only that pod's fences.
+   */
   readonly fences: readonly FenceState[];
   /**
    * A gateway's probes use this instead of `notReady` and `notForwarding`, because an app that is down must not make

@@ -49,7 +49,8 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
   const notReady = state.notReady(config.name);
   const marks = marksOf(fence.adoption.evidence.situation());
   const findings = ranked([...state.fileProblems(), ...fencesFindings([fence], marks, state)]).map(
-    // This status covers one fence, so its name is omitted. `not_ready` is not listed, because `notReady` reports it.
+    // This status covers one fence, so each finding omits the fence's name. The finding `not_ready` is marked as
+    // unlisted, because the `notReady` field already reports it.
     ({ fences: _, ...one }) => showFinding(one, one.code !== 'not_ready'),
   );
   return {

@@ -1,6 +1,6 @@
 /**
- * An active finding: a row of the table, with its text filled in from the facts. Another gateway may run a later
- * release, so the code of its finding may have no row here.
+ * An active finding: a row of the table of findings (table.ts), with its text filled in from the facts. A finding may
+ * come from another gateway that runs a later Ringfence release, so its code may have no row in this release's table.
  */
 import { groups } from '../../base/process/group-by.ts';
 import type { ReportedFinding } from '../../control/telemetry/gateway-state.ts';
@@ -41,12 +41,12 @@ export function rankOf({ code }: Coded): number {
   return rank < 0 ? FINDING_CODES.length : rank;
 }
 
-/** Parses a verdict kind. An unknown kind from a later release counts as `unsure`. */
+/** Parses a verdict kind. An unknown kind, from a later Ringfence release, counts as `unsure`. */
 export function verdictKindOf(kind: string): VerdictKind {
   return VERDICT_KINDS.find((one) => one === kind) ?? 'unsure';
 }
 
-/** A comparator that puts the worst verdict first. Verdicts from earlier releases have no code. */
+/** A comparator that puts the worst verdict first. Verdicts from earlier Ringfence releases have no code. */
 export function worstFirst(a: Coded & { readonly kind: string }, b: typeof a): number {
   const rank = ({ kind }: typeof a) => VERDICT_KINDS.indexOf(verdictKindOf(kind));
   return rank(a) - rank(b) || rankOf(a) - rankOf(b);
@@ -57,7 +57,10 @@ export function keyOf({ code, subject, text }: ReportedFinding): string {
   return `${code} ${subject ?? text}`;
 }
 
-/** Deduplicates findings and sorts them, worst first. `isolated` is dropped if the ring has any other headline. */
+/**
+ * Deduplicates findings and sorts them, worst first. Drops `isolated`, the headline of a healthy ring, if the ring has
+ * any other headline.
+ */
 export function ranked(all: readonly (Finding | false | undefined)[]): Finding[] {
   const findings = all.flatMap((one) => one || []);
   const isDoubted = findings.some((one) => (rowOf(one).verdict ?? 'own') !== 'own');
@@ -71,12 +74,18 @@ export function oneOfEachCode<One extends ReportedFinding>(findings: readonly On
   return groups(findings, ({ code }) => code).map(([first]) => first);
 }
 
-/** Whether the finding belongs in the metrics and in the GossipRing. Plain notes do not. */
+/**
+ * Whether the finding belongs in the metrics and in the GossipRing. Every finding does, except for notes that cannot be
+ * a headline.
+ */
 export function isNotable(finding: ReportedFinding): boolean {
   return finding.level !== 'note' || rowOf(finding).verdict !== undefined;
 }
 
-/** Converts a finding for use outside its fences' context, by prefixing its text with the fences' names. */
+/**
+ * Prefixes a finding's text with the names of its fences, for places that do not otherwise show which fences it
+ * concerns.
+ */
 export function withFenceNames({ code, level, subject, text, fences }: Finding): ReportedFinding {
   return {
     code,

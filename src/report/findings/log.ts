@@ -11,7 +11,10 @@ import { sum } from './words.ts';
 /** How often the findings are checked, and how often a lasting problem is logged again. */
 export const FINDING_LOG_MS = { poll: 30_000, repeat: 600_000 } as const;
 
-/** How often the number of cut-off members is checked. A change triggers an early check of the findings. */
+/**
+ * The interval between checks of the number of cut-off members. If that number changes, the findings are checked before
+ * their next regular poll.
+ */
 const URGENT_MS = 5_000;
 
 interface Logged {

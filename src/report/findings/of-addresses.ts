@@ -1,4 +1,7 @@
-/** The findings about the addresses that members advertise, and that their instances register. */
+/**
+ * The findings about the addresses that members advertise in gossip, and the addresses that their hash ring instances
+ * register.
+ */
 import { groups } from '../../base/process/group-by.ts';
 import type { Split } from '../../control/ring/deviations.ts';
 import type { WrongAddress } from '../../core/gossip/wrong-addresses.ts';
@@ -19,7 +22,8 @@ export function addressFindings(reading: RingReading): (Finding | false)[] {
     ([{ name, advertised }]) => `${escapeText(name)} (${advertised})`,
   );
   const instances = reading.suspectInstances.filter(({ kind }) => kind === 'wrong_address');
-  // Merged clusters often have the same instance IDs, and renaming the instances would not help.
+  // Do not report duplicate instance IDs if the ring may be merged. Merged clusters often have the same IDs, and
+  // renaming the instances would not help.
   const mayBeMerged = reading.warnings.length + foreignMembersIn(reading).length > 0;
   const [duplicate, ...more] = mayBeMerged ? [] : reading.duplicateIds;
   return [

@@ -10,7 +10,7 @@ import type { SourceStatus } from '../../inputs/discovery/resolver.ts';
 import { type Finding, found } from './finding.ts';
 import { NAMED_MAX, some } from './words.ts';
 
-/** The maximum length shown of a source's error. */
+/** The maximum number of bytes shown of an allowlist source's error message. */
 const PROBLEM_BYTES = 300;
 /** How many recent rejections are examined, and their maximum age. */
 const REJECTIONS_MAX = 500;
@@ -55,7 +55,7 @@ function whyStale({ kind, name, lastSuccessMs, problem, addresses }: SourceStatu
   }
   if (lastSuccessMs === 0)
     return `DNS name ${source} has not resolved yet${why}, so it adds no addresses to the allowlist`;
-  // This also applies if later lookups failed.
+  // Report an empty DNS result even if later lookups have failed.
   if (addresses === 0)
     return `DNS name ${source} has no addresses${why}. Its previous addresses leave the allowlist after admit.grace`;
   return why === '' ? undefined : `DNS name ${source} cannot be resolved${why}. The allowlist keeps the ${last}`;

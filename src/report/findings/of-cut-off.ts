@@ -10,7 +10,9 @@ import { type RingReading, whoAt } from './reading.ts';
 /** The causes, in the order in which they should be fixed. */
 const CAUSES: readonly Cause['code'][] = ['stages_apart', 'unfenced', 'refused', 'fence_away', 'join_lost'];
 
-/** The fixes for rejections that lowering the stage does not stop. */
+/**
+ * Some rejections happen at every stage, so lowering the stage does not stop them. This is the fix for each of those.
+ */
 const AT_EVERY_STAGE: Partial<Record<RejectReason, string>> = {
   tls_handshake_failed: "give the app a certificate signed by a CA in the fences' tls.caFile",
   streams_limit: 'raise limits.streams',

@@ -25,8 +25,8 @@ import { stateSizeFinding } from './of-state-size.ts';
 /** The maximum number of peers that get their own finding. The last finding also counts the remaining peers. */
 const PEERS_MAX = 5;
 /**
- * How long contact with another ring is reported. The time is fixed, because the fence cannot see when that ring has
- * been cleaned up.
+ * How long the fence keeps reporting that it had contact with another ring. The time is fixed, because the fence cannot
+ * see when someone has cleaned up that ring.
  */
 const MET_SHOWN_MS = 3_600_000;
 
@@ -47,8 +47,8 @@ export function fencesFindings(
   marks: Marks | undefined,
   surroundings: FenceSurroundings,
 ): Finding[] {
-  // Fences at the same stage have the same notes apart from their figures, so one fence per stage is used. A fence that
-  // can detect merges is preferred.
+  // Fences at the same stage have the same notes, apart from the figures in them. So take the notes from one fence per
+  // stage, and prefer a fence that can detect merges.
   const canTell = ({ inspection }: FenceState) => Number(inspection.gossip?.canTellMerges() ?? false);
   const active = fences.filter(({ adoption }) => !adoption.unusedPort.isIdle());
   const sorted = active.toSorted((a, b) => canTell(b) - canTell(a));
@@ -127,12 +127,16 @@ function halfLabelled({ adoption }: FenceState): Finding | false {
   );
 }
 
-/** Reports allowlisted addresses whose unlabelled frames are being rejected, although they may be our members. */
+/**
+ * Reports allowlisted addresses that may be our members, but are being rejected because their frames have no cluster
+ * label.
+ */
 function keptOut({ adoption, inspection, config: { mode } }: FenceState): Candidates {
   const { nowMs } = adoption.evidence.situation();
-  // A member is not blocked if the app's connections to it bypass the fence.
+  // If the app's connections to a member bypass the fence, that member does not count as blocked.
   const unfenced = new Set(inspection.gossip?.onOtherPorts(nowMs).map(({ address }) => address));
-  // Frames from before the change to `enforce` were not rejected.
+  // The fence did not reject unlabelled frames before it changed to `enforce`, so ignore frames from before that
+  // change.
   const rows = ownMembers(adoption).filter(
     ({ unlabelled, address }) =>
       unlabelled !== undefined && unlabelled.lastMs >= adoption.machine.sinceMs() && !unfenced.has(address),
@@ -203,7 +207,7 @@ function encryptionNotes(fence: FenceState): Candidates {
   const [apart = 0, unknown = 0] = ['apart', 'unknown'].map((one) => peers.filter(({ state }) => state === one).length);
   const why = whyText({ keys, reseal: config.encryption.reseal });
   return [
-    // If the app has the wrong key, its peers are not to blame.
+    // If the app has the wrong key, do not report its peers as the problem.
     apart > 0 && !hasWrongAppKey(fence) && found('peers_undecryptable', { peers: apart, why }),
     keys === 0 && unknown > 0 && found('peer_keys_unknown', unknown),
   ];

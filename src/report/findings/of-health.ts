@@ -10,20 +10,23 @@ import { type RingReading, whoAt } from './reading.ts';
 import { compareText } from './words.ts';
 
 /**
- * How long an instance must have been without its member before it counts as dead. A member that was wrongly declared
- * dead returns within this time.
+ * How long a hash ring instance must have had no member in gossip before it counts as dead. A member that was wrongly
+ * declared dead returns within this time.
  */
 const DEAD_AFTER_MIN_MS = 45_000;
 
-/** The maximum number of forget requests that the finding prints. One process is in at most this many hash rings. */
+/**
+ * The finding about dead instances prints one "forget" request per hash ring, up to this many. One process is in at
+ * most this many hash rings.
+ */
 const REQUESTS_MAX = 8;
 
 export function healthFindings(reading: RingReading): (Finding | false)[] {
   const misaddressed = new Set(wrongAddressesIn(reading).map(({ name }) => name));
-  // Members that may be foreign are not meant to be reachable.
+  // Do not report suspected foreign members as unreachable, because they are not meant to be reachable.
   const suspects = reading.warnings.flatMap(({ kind, name }) => (kind === 'member' ? name : []));
-  // A wrong address also causes lost UDP acks, and makes the member's hash ring instance look orphaned. The findings
-  // for those symptoms are therefore suppressed.
+  // A member that advertises a wrong address also loses UDP acks, and its hash ring instance looks orphaned. So the
+  // findings for those symptoms are suppressed while any member has a wrong address.
   return [
     ...addressFindings(reading),
     ...reachabilityFindings(reading, new Set([...misaddressed, ...suspects])),
@@ -36,7 +39,8 @@ function otherFindings(reading: RingReading): (Finding | false)[] {
   const all = fences.filter(({ isAppUp }) => isAppUp !== false).map(({ healthProblems }) => healthProblems);
   const [protocol] = all.flatMap(({ otherProtocol }) => otherProtocol ?? []);
   if (protocol !== undefined) return [found('not_gossip', { ring, protocol })];
-  // A member on the other side of a split leaves its instance behind, which would look dead.
+  // In a split ring, the hash rings still list the instances of members in the other half. Those instances would look
+  // dead.
   if (unexplainedSplit(reading) !== undefined || doubt !== undefined) return [];
   const unmet = all.flatMap(({ unmet }) => unmet.map((address) => ({ address })));
   return [
@@ -46,7 +50,7 @@ function otherFindings(reading: RingReading): (Finding | false)[] {
   ];
 }
 
-/** The port may be blocked at either end, so the finding lists both. */
+/** Reports blocked UDP gossip. The port may be blocked at either end, so the finding lists both ends. */
 function blockedUdp(reading: RingReading): Finding | false {
   const fences = reading.fences.filter(
     ({ isAppUp, healthProblems }) => isAppUp !== false && healthProblems.withoutDatagrams.length > 0,
@@ -64,13 +68,13 @@ function blockedUdp(reading: RingReading): Finding | false {
 }
 
 /**
- * Reports hash ring instances whose member is gone. A ring with a single member never gets this finding, because it has
- * no gossip that would show the instance.
+ * Reports hash ring instances that no longer have a member in gossip. A ring with a single member never gets this
+ * finding, because there is no gossip in which the fence could see the instance.
  */
 function deadInstances(reading: RingReading): Finding | false {
   const { orphans, missing, suspectInstances } = reading;
   if (orphans.length === 0) return false;
-  // Skip the instances of pods that are still listed, which may be starting or unreachable. Also skip foreign
+  // Skip the instance of a pod that is still listed, because the pod may be starting or unreachable. Also skip foreign
   // instances, which have their own finding.
   const spared = new Set([
     ...missing.map(({ address }) => address),
@@ -95,10 +99,14 @@ function deadInstances(reading: RingReading): Finding | false {
   });
 }
 
-/** The requests that forget one instance in each of its hash rings. Undefined if no page is known. */
+/**
+ * Returns the HTTP requests that make the app forget one instance in each of its hash rings. A field is undefined if no
+ * suitable ring page of the app is known.
+ */
 function forgetRequests(id: string, entries: readonly Orphan[]): Record<'request' | 'otherPath', string | undefined> {
   const field = `forget=${percentEncoded(id)}`;
-  // The text mentions the alternative page at its end, so the request that has an alternative must come last.
+  // A hash ring's page may have an alternative path, which the finding mentions at the end of its text. So the request
+  // with an alternative must come last.
   const pages = entries.map(({ ring }) => pagesOf(ring.rows)).sort((a, b) => a.length - b.length);
   const paths = [...new Set(pages.flatMap((some) => some.slice(0, 1)))].slice(-REQUESTS_MAX);
   const requests = paths.map((path) => `curl -d ${field} http://HOST:HTTP_PORT${path}`);

@@ -1,6 +1,6 @@
 /**
- * The findings about the kernel fallback, for one or more fences: recent downtime, and what the ring would lose while a
- * fence is down.
+ * The findings about the kernel fallback (the nftables rules that handle gossip while a fence is down), for one or more
+ * fences. They report recent downtime, and what the ring would lose while a fence is down.
  */
 import type { Marks } from '../../control/adoption/readiness/marks.ts';
 import { membersText } from '../../control/adoption/readiness/texts.ts';
@@ -14,8 +14,8 @@ export function downtimeFinding(fences: readonly FenceState[]): Finding | undefi
 }
 
 /**
- * Reports the members whose DSCP marks do not arrive, if that weakens the kernel fallback (the nftables rules that
- * handle gossip while a fence is down).
+ * The kernel fallback recognises members by the DSCP marks on their packets. This reports the members from which no
+ * marks arrive, if that weakens the fallback.
  */
 export function marksFinding(marks: Marks | undefined, fences: number): Finding | undefined {
   if (marks === undefined || marks.losses.length === 0) return undefined;

@@ -1,4 +1,4 @@
-/** The findings about dskit's partition rings, and about the keys in gossip that the fences do not read. */
+/** The findings about dskit's partition rings, and about key-value entries in gossip that the fences do not read. */
 
 import { wallTime } from '../../base/process/clock.ts';
 import { isPresent } from '../../control/ring/members.ts';

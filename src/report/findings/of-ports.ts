@@ -1,4 +1,4 @@
-/** The findings about gossip ports of a ring's pods that have no fence. */
+/** The findings about unfenced gossip ports in a ring's pods. */
 import { groups } from '../../base/process/group-by.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { type Finding, found } from './finding.ts';

@@ -1,4 +1,4 @@
-/** The findings about members that are running, but cannot be reached or keep being suspected. */
+/** The findings about members that are running, but are unreachable or repeatedly suspected by memberlist. */
 import { wallTime } from '../../base/process/clock.ts';
 import { groups } from '../../base/process/group-by.ts';
 import { type FlappingMember, REPEATED_SUSPICIONS } from '../../core/gossip/suspicions.ts';
@@ -17,7 +17,7 @@ const CUT_OFF_REASONS: readonly RejectReason[] = ['label_missing', 'label_foreig
 
 /** `explained` are the names of members that another finding covers. */
 export function reachabilityFindings(reading: RingReading, explained: ReadonlySet<string>): (Finding | false)[] {
-  // Separating two rings makes the other ring's members fail, on purpose.
+  // When someone separates two rings, the other ring's members are meant to fail. So skip foreign members.
   const foreign = reading.members.flatMap(({ member, standing }) => (standing.is === 'foreign' ? member.name : []));
   const skipped = new Set([...explained, ...foreign]);
   const fences = reading.fences.filter(({ isAppUp }) => isAppUp !== false);
@@ -32,9 +32,9 @@ export function reachabilityFindings(reading: RingReading, explained: ReadonlySe
 }
 
 /**
- * Drops the reports of flapping members that the fences may have caused. Fences cause suspicions while their stages are
- * too far apart, or while they reject a member. The network is blamed only if the suspicions continue after the last
- * stage change, the last cut-off and the last rejection of a member.
+ * A flapping member is one that memberlist repeatedly suspects. Fences can cause that, while their stages are too far
+ * apart or while they reject a member. This function drops the reports that may have such a cause. It keeps a report
+ * only if the suspicions continued after the last stage change, the last cut-off and the last rejection of a member.
  */
 function withoutFenceCause({ fences, members }: RingReading, reports: readonly FlappingMember[]): FlappingMember[] {
   if (reports.length === 0) return [];
@@ -56,7 +56,7 @@ function withoutFenceCause({ fences, members }: RingReading, reports: readonly F
 
 type Unreachable = RingReading['lowest']['healthProblems']['unreachable'][number] & { readonly from: string };
 
-/** Returns one entry for each pair of a running app and a member that it cannot connect to. */
+/** Returns one entry for each pair of a running app and a member that the app cannot connect to. */
 export function unreachableMembers({ fences }: RingReading): Unreachable[] {
   return fences
     .filter(({ isAppUp }) => isAppUp !== false)

@@ -1,16 +1,19 @@
 /**
- * The finding about another Helm release in a ring's namespace whose joins are rejected. In a migration between charts,
- * the two releases are meant to be one ring.
+ * Reports that fences reject joins between this ring and another Helm release in the same namespace. During a migration
+ * between charts, the two releases are meant to be one ring.
  */
 import { FOREIGN_TRAFFIC_REASONS, FOREIGN_TRAFFIC_WINDOW_MS } from '../../control/telemetry/foreign-traffic-counts.ts';
 import { type Finding, found } from './finding.ts';
 import type { RingReading } from './reading.ts';
 import { NAMED_MAX } from './words.ts';
 
-/** The release that dials is assumed to be the new one. The rejecting fence may be on either side. */
+/**
+ * Assumes that the Helm release that dials is the new one. The fence that rejects the join may belong to either
+ * release.
+ */
 export function refusedReleases({ id, fences, members, neighbourAt, nowMs }: RingReading): Finding[] {
-  // Ignore the addresses of previous members. An app keeps dialling them after the address was reused, or after someone
-  // separated the rings.
+  // Ignore the addresses of previous members. An app keeps dialling such an address after another pod has reused it, or
+  // after someone has separated the rings.
   const known = new Set(members.map(({ member }) => member.address));
   const refused = fences
     .flatMap(({ rejections }) => rejections)

@@ -15,8 +15,8 @@ const NEWCOMER_MS = 10_000;
 type Living = readonly ClassifiedMember[];
 
 /**
- * Returns the findings about a ring's gossip, and always at least one. Missing information is reported only if no fault
- * explains it.
+ * Returns the findings about a ring's gossip. There is always at least one. A finding about missing information is
+ * returned only if no fault explains why it is missing.
  */
 export function gossipFindings(reading: RingReading): Finding[] {
   const { cluster: ring, doubt, fences } = reading;
@@ -27,11 +27,12 @@ export function gossipFindings(reading: RingReading): Finding[] {
   const cutOff = cutOffFacts(reading).map((facts) => found('cut_off', facts));
   const faults = ranked([
     merged(reading, living) ?? foreignInstances(reading) ?? suspected(reading, living),
-    // If the pods may be several rings, do not report a split, because they must not be joined.
+    // If the pods may form several separate rings, do not report a split, because nobody should join those rings.
     doubt === undefined ? split(reading) : found('several_rings', { ring, why: doubt }),
     bypass && found('gossip_past_fence', { ring, advertised: formatEndpoint(bypass.advertised), fence: bypass.fence }),
     ...otherKeys(reading),
-    // A cut-off can cause the same symptoms as any health problem, so those findings are suppressed.
+    // A cut-off member can cause the same symptoms as any health problem, so suppress the health findings while a
+    // member is cut off.
     ...(cutOff.length > 0 ? [] : healthFindings(reading)),
   ]);
   if (faults.length > 0) return [...cutOff, ...faults];
@@ -57,8 +58,8 @@ export function gossipFindings(reading: RingReading): Finding[] {
 }
 
 /**
- * Returns the instances in unused hash rings. A key without heartbeats still counts as used if a pod has the name of
- * one of its instances, because that component is then merely down.
+ * Returns the instances in unused hash rings. A hash ring looks unused if it has no heartbeats. But it still counts as
+ * used if one of its instances has the name of an existing pod, because that component is merely down.
  */
 function inUnusedKeys({ suspectInstances, pods }: RingReading): ReadonlySet<SuspectInstance> {
   const silent = suspectInstances.filter(({ kind }) => kind === 'unused_key');
@@ -122,7 +123,9 @@ function otherKeys(reading: RingReading): (Finding | false)[] {
   ];
 }
 
-/** Reports that the members are unknown. This is only a note if the fence has just started. */
+/**
+ * Reports that the fence does not know the ring's members. If the fence has just started, the finding is only a note.
+ */
 function blind(reading: RingReading, living: Living): Finding | undefined {
   const ring = reading.cluster;
   const fences = reading.fences.filter(({ isIdle }) => !isIdle);
@@ -133,7 +136,9 @@ function blind(reading: RingReading, living: Living): Finding | undefined {
   return found('members_unknown', { ring, unreadable, inspects: fences.some(({ inspects }) => inspects) });
 }
 
-/** Reports members or hash ring instances that are not on the allowlist, before they cause a merge warning. */
+/**
+ * Reports members or hash ring instances that are missing from the allowlist but have not caused a merge warning yet.
+ */
 function outsideRules({ cluster: ring, suspectInstances }: RingReading, living: Living): Finding | undefined {
   const members = living.filter(
     ({ standing }) => standing.is === 'outside' || (standing.is === 'foreign' && standing.by === 'pod'),
@@ -148,8 +153,8 @@ function unproven({ cluster, fences, lowest, nowMs }: RingReading, living: Livin
   const unknown = living.filter(({ standing }) => standing.is === 'unknown');
   if (unknown.length === 0) return undefined;
   const facts = { ring: cluster, who: namesOf(unknown), living: living.length };
-  // At `enforce`, new members were announced under the ring's label. Allow them some time, so that a normal join does
-  // not cause a warning.
+  // At `enforce`, gossip about a new member arrives with the ring's cluster label. Allow some time to confirm that
+  // member, so that a normal join does not cause a warning.
   const areJoining =
     lowest.stage === 'enforce' && unknown.every(({ member }) => nowMs - member.firstSeenMs < NEWCOMER_MS);
   if (!areJoining && fences.every(({ warmingUp }) => warmingUp)) return found('still_looking', facts);

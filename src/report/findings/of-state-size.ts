@@ -1,4 +1,4 @@
-/** The warning that an app's state is close to, or above, its fence's size limits. */
+/** The warning that an app's push/pull state is close to, or above, the size limits of its fence. */
 import type { FenceState } from '../../control/fence/state.ts';
 import { largeStateOf } from '../../control/fence/state-size.ts';
 import { raiseLimitsText, sizeText, WARNING_SHARE } from '../../core/gossip/app-state-size.ts';

@@ -25,8 +25,8 @@ export interface RingReading extends RingReport {
   /** The ring's pods, if a gateway knows them. */
   pods(): readonly RingPod[];
   /**
-   * The escaped name of the member at `address`, from its frames with `label` or else from its pod. Null if it is not
-   * known.
+   * Returns the escaped name of the foreign member at `address`. The name comes from that member's frames with the
+   * cluster label `label`, or else from its pod. Null if neither gives a name.
    */
   foreignName(address: string, label: string): string | null;
 }

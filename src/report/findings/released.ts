@@ -1,21 +1,21 @@
 /**
- * Compatibility with early builds of 0.1.0, whose API responses have no finding codes, so that their texts must be
- * parsed.
+ * Compatibility with early builds of Ringfence 0.1.0. Their API responses have no finding codes, so this file parses
+ * the findings' texts instead.
  */
 import type { Level } from './row.ts';
 
 /**
- * Infers a note's level from its text. In early builds, a note that needs action starts with capitals ("KEPT OUT: ...",
- * "DNS name ..."), or is about pods or the allowlist. Their commands apply the same pattern to this release's notes, so
- * keep the pattern in mind when rewording a note.
+ * Infers a note's level from its text. In early builds, a note needs action if it starts with capitals ("KEPT OUT:
+ * ...", "DNS name ..."), or is about pods or the allowlist. The CLI of those builds applies the same pattern to this
+ * release's notes, so keep the pattern in mind when rewording a note.
  */
 export function levelOfNote(note: string): Level {
   return /^([A-Z]{3}|NO |No pods |The pods |Not admitted)/.test(note) ? 'warning' : 'note';
 }
 
 /**
- * Returns a stable key for a text that has no code. Standalone figures and their time units are masked, but figures in
- * names and addresses are kept.
+ * Returns a stable key for the text of a finding that has no code. It masks standalone numbers and their time units,
+ * but keeps numbers inside names and addresses.
  */
 export function withoutFigures(text: string): string {
   return text.replace(/(?<=^|[ (])\d[\d,]*(?: (?:s|min|h)\b)?(?= |[,.;)](?!\d)|$)/g, '#');

@@ -38,12 +38,15 @@ export interface FindingRow {
   /** Set if the finding can be the headline of its ring. `say` then returns a Headline. */
   readonly verdict?: VerdictKind;
   /**
-   * Where the finding comes from. Unset if fences report it for their ring. `process` concerns no single ring. `leader`
-   * is reported only by the leader, and `check` only by `ringfence check`.
+   * Where the finding comes from. Unset means that fences report it for their ring. `process` means that it concerns no
+   * single ring. `leader` means that only the leader reports it, and `check` that only `ringfence check` does.
    */
   readonly scope?: 'process' | 'leader' | 'check';
   readonly alert?: FindingAlert;
-  /** A generic explanation of the finding and its fix, for the alerts and the manual. Plain notes have neither. */
+  /**
+   * A generic explanation of the finding, and its fix, for the alerts and the manual. Notes that cannot be a headline
+   * have neither.
+   */
   readonly summary?: string;
   readonly remedy?: string;
   /** An upper-case prefix for the finding's text. */
@@ -56,11 +59,11 @@ export interface FindingRow {
   readonly object?: { readonly reason: string; readonly effect?: 'unready' | 'stalled'; readonly hasEvent?: true };
   /** Set if the overview shows the finding in a separate section, and not among a ring's problems and notes. */
   readonly hasOwnPlace?: true;
-  /** Set if the cause is already logged when it happens, so that the periodic log of findings skips it. */
+  /** Set if Ringfence already logs the cause when it happens. The periodic log of findings then skips this finding. */
   readonly isLoggedAtOnce?: true;
   /**
-   * Builds the text from the facts, whose strings are already escaped. `remedy` is the row's remedy, for texts that
-   * have no more specific advice.
+   * Builds the finding's text from `facts`. The strings in `facts` are already escaped. `remedy` is this row's generic
+   * remedy, for use if the text has no more specific advice.
    */
   say(facts: never, remedy: string): string | Headline;
 }

@@ -1,7 +1,8 @@
 /**
- * Every finding, the worst first: a row's position is its rank. To add a finding, add its row here, report it where its
- * facts are (of-fence.ts, of-ring.ts, of-process.ts or leader/ring-findings.ts), and run `npm run docs`. Codes are part
- * of the API.
+ * The table of all findings, worst first: a row's position is its rank. The codes are part of the API.
+ *
+ * To add a finding, add its row here, report it from the file that has its facts (of-fence.ts, of-ring.ts,
+ * of-process.ts or leader/ring-findings.ts), and run `npm run docs`.
  */
 import { spanText, trafficText } from '../../control/adoption/readiness/texts.ts';
 import type { VetoedJoin } from '../../control/identity/join-retries.ts';
@@ -43,7 +44,10 @@ const NAT_LIMIT =
 const NAT_REMEDY =
   'For full protection, configure each member to advertise the address that DNS or Kubernetes lists for it.';
 
-/** Partitions without a live owner. `pods` should own them, and `deadOwners` are still registered. */
+/**
+ * The facts about partitions without a live owner. `pods` are the pods that should own the partitions. `deadOwners` are
+ * owners that are dead but still registered.
+ */
 export type UnownedFacts = Readonly<Record<'ids' | 'keys' | 'pods' | 'deadOwners', Names>>;
 
 function unownedText({ ids, keys }: UnownedFacts): string {
@@ -935,7 +939,8 @@ const ROWS = {
       `NO DSCP MARKS from ${who}: ${losses.join('; and ')}. ${remedy}`,
   },
 
-  // Findings that only `ringfence check` reports. That command writes its own texts, including for the codes above.
+  // Findings that only `ringfence check` reports. That command writes its own text for every finding, including the
+  // findings above.
   gateways_gone: {
     scope: 'check',
     level: 'problem',

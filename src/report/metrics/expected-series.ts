@@ -1,6 +1,6 @@
 /**
- * Determines which series a fence can produce. These are exported from the start with the value zero. Any other series
- * is exported only once it has counted something (table.ts), which keeps the output short.
+ * Determines which metric series a fence can be expected to produce. Those series are exported from startup, with the
+ * value zero. To keep the output short, any other series is exported only once it has counted something (table.ts).
  */
 
 import { canEnter, type FenceState, guardsOutbound } from '../../control/fence/state.ts';
@@ -111,7 +111,10 @@ const STAGE_DEPENDENT: ReadonlySet<RejectReason> = new Set([
   'stream_unknown_type',
 ]);
 
-/** Whether a later stage can begin to reject for that reason. Limits, for example, are the same at every stage. */
+/**
+ * Whether advancing to `stage` can make the fence start rejecting frames for `reason`. That is false for limits, for
+ * example, which are the same at every stage.
+ */
 export function wouldRejectOccurs(reason: RejectReason, stage: Stage): boolean {
   if (stage === 'observe') return false;
   if (reason === 'label_missing') return stage === 'enforce';

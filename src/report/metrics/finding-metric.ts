@@ -1,4 +1,6 @@
-/** The metric `ringfence_finding`, which has a series for each active finding except plain notes. */
+/**
+ * The metric `ringfence_finding`. It has a series for each active finding, except for notes that cannot be a headline.
+ */
 import { clusterRings } from '../../control/telemetry/gateway-state.ts';
 import { type Finding, isNotable, oneOfEachCode, rowOf } from '../findings/finding.ts';
 import { type FindingSources, processFindings } from '../findings/of-process.ts';

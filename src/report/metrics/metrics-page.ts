@@ -1,5 +1,6 @@
 /**
- * A page of metrics in the text format of Prometheus, read when it is scraped. The only file that imports prom-client.
+ * Renders a page of metrics in the Prometheus text format, and reads the values at each scrape. This is the only file
+ * that imports prom-client.
  */
 
 import { type Metric, Registry } from 'prom-client';
@@ -93,12 +94,15 @@ export function maybeOne(value: number | boolean | undefined): MetricValue[] {
   return value === undefined ? [] : [one(Number(value))];
 }
 
-/** One value for each key of `counts`, which becomes the label `name`. */
+/** Returns one series for each key of `counts`. The key becomes the value of the Prometheus label called `name`. */
 export function oneEach(name: string, counts: object | undefined): MetricValue[] {
   return Object.entries(counts ?? {}).map(([key, value]) => one(value as number, { [name]: key }));
 }
 
-/** Counts how often each of `keys` is among `found`. The key becomes the label `name`. */
+/**
+ * Returns one series for each of `keys`, with the number of times that the key occurs in `found`. The key becomes the
+ * value of the Prometheus label called `name`.
+ */
 export function countEach<Key extends string>(
   name: string,
   keys: readonly Key[],

@@ -43,7 +43,7 @@ export function createMetrics(state: MeasuredProcess, lastReload?: () => LastRel
     if (gateway === undefined) fences = await scrapeFences(state, foreignLabels);
     else rings = await scrapeRings(state);
     findings = findingSeries(state, [...fences, ...rings]);
-    // A report lists every member, so release its memory after the scrape.
+    // A ring's report lists every member and can be large, so release the reports after the scrape.
     return page.render().finally(() => {
       fences = [];
       rings = [];
@@ -70,7 +70,7 @@ async function scrapeFences(
   labelCounters: WeakMap<FenceState, ForeignLabelCounters>,
 ): Promise<readonly FenceScrape[]> {
   const scrapes: FenceScrape[] = [];
-  // The list is copied, because a fence that is replaced meanwhile would otherwise be read twice.
+  // Iterate over a copy of the list. Otherwise a fence that is replaced during the scrape would be read twice.
   for (const fence of [...state.fences]) {
     const states = [fence];
     const joined = await mergeFences({ fences: states });

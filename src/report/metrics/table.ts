@@ -1,7 +1,9 @@
 /**
- * The metrics of fences, for sidecars and gateways. A sidecar's series have the label `fence`. A gateway's series have
- * `ring` instead, and fewer other labels, because one fence has hundreds of series and a node may have a hundred pods.
- * That label is not called `cluster`, which most Prometheus servers use for the Kubernetes cluster.
+ * The metrics of fences, for sidecars and gateways. A sidecar's series have the Prometheus label `fence`. One fence has
+ * hundreds of series, and a node may have a hundred pods. So a gateway's series have the label `ring` instead, and
+ * fewer other labels.
+ *
+ * The `ring` label is not called `cluster`, because most Prometheus servers use that name for the Kubernetes cluster.
  */
 
 import { wallTime } from '../../base/process/clock.ts';
@@ -45,8 +47,8 @@ export interface FenceScrape extends RingScrape {
 type Read<Scrape> = MetricSpec<Scrape>['read'];
 
 /**
- * `read` is used for both sidecars and gateways. If a sidecar exports more labels or series, `ofFence` serves sidecars
- * and `ofRing` serves gateways.
+ * A metric with `read` uses that function for both sidecars and gateways. If a sidecar exports more labels or series
+ * than a gateway, the metric has two functions instead: `ofFence` for sidecars and `ofRing` for gateways.
  */
 export type Metric = MetricHead &
   (
@@ -366,7 +368,7 @@ export const METRICS: readonly Metric[] = [
       return histogram('ringfence_forward_seconds', {}, FORWARD_BUCKETS_SECONDS, counts, seconds);
     },
   },
-  // DNS: a series for each configured name, from the start.
+  // DNS lookups for the allowlist. Each configured name has a series from startup.
   {
     name: 'ringfence_admission_dns_last_success_timestamp_seconds',
     type: 'gauge',
@@ -553,8 +555,8 @@ function classLabels({ direction, transport, kind }: TrafficClass): Labels {
 }
 
 /**
- * Returns the label state of an address's last frame. Returns undefined if it sent none within the window, and for
- * records of a single port.
+ * Returns the cluster label state of the last frame from an address. Returns undefined if the address sent no frame
+ * within `windowMs`, or if the record covers a single port instead of the whole address.
  */
 function lastShown(record: PeerRecord, nowMs: number, windowMs: number): 'own' | 'none' | 'foreign' | undefined {
   const { lastOwnMs, lastNoneMs, lastForeignMs } = record;

@@ -18,7 +18,7 @@ export function App(): VNode {
   const live = useLive(isPaused);
   const { overview, connection, skewMs } = live;
   const isLive = connection === 'live';
-  // Memoised, so that a heartbeat does not redraw every member.
+  // Memoised, so that the server's periodic `time` event does not redraw every member.
   const body = useMemo(
     () =>
       overview && (

@@ -1,6 +1,6 @@
 /**
- * Shows the verdict in a banner, in the browser's tab, and to screen readers. If the connection is lost, it reports
- * that instead.
+ * Shows the verdict in a banner and in the browser tab's title, and announces it to screen readers. If the connection
+ * to the server is lost, shows that instead of the verdict.
  */
 import type { VNode } from 'preact';
 import { useEffect } from 'preact/hooks';

@@ -25,7 +25,7 @@ function remarksOf({ verdict, progress }: ClusterRow, bannerText: string): strin
 
 interface ClusterProps {
   readonly cluster: ClusterOverview;
-  /** The banner's text, so that no row repeats it. */
+  /** The text that the banner shows. Rows omit this text, so that it is not shown twice. */
   readonly bannerText: string;
   /** Whether this node's rings are shown below the table. */
   readonly hasLocalRings: boolean;

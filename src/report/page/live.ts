@@ -35,8 +35,8 @@ export function useLive(isPaused: boolean): Live {
 }
 
 /**
- * Keeps a stream open until the returned function is called. It does its own retries, because an EventSource stops
- * retrying after an HTTP error.
+ * Keeps the event stream open until the returned function is called. An EventSource stops retrying after an HTTP error,
+ * so this function reconnects by itself.
  */
 function follow(change: (update: Partial<Live>) => void): () => void {
   let source: EventSource;

@@ -12,7 +12,8 @@ const CHECK_FINDINGS: NextAction = { kind: 'finding', text: 'Check the findings'
 const HEALTHY: readonly Verdict['kind'][] = ['own', 'no_merge_seen'];
 
 export function nextActionOf({ verdict, merge, problems, ladder: { advice, next } }: RingOverview): NextAction {
-  // The fix for a cut-off member may lower the stage, so it comes before the steps for a merge, which raise it.
+  // The fix for a cut-off member may lower the stage, whereas the fix for a merge raises it. So the cut-off member
+  // comes first.
   if (verdict.kind === 'cut_off') return CHECK_FINDINGS;
   if (merge !== null) return { kind: 'merge', text: merge.remedy.head };
   if (!HEALTHY.includes(verdict.kind) || problems.length > 0) return CHECK_FINDINGS;

@@ -34,7 +34,7 @@ const NEXT_ACTION: Column = {
 interface RingTableProps {
   readonly rings: readonly RingOverview[];
   readonly shown: RingOverview;
-  /** Whether the demo is showing a command, which is then the only next action. */
+  /** Whether the demo is showing a command. If so, the web UI offers no other next action. */
   readonly hasDemoCommand: boolean;
   onChoose(id: string): void;
 }

@@ -19,7 +19,8 @@ export function Rings({ overview, isLive }: { readonly overview: Overview; reado
   const keep = () => setChosen(shown.id);
   const isOverallVerdict = overview.verdict.head === shown.verdict.head;
   const isInBanner = isLive && isOverallVerdict;
-  // Verdicts repeat the summary of foreign traffic. It is shown once: in the banner, or else in its own section.
+  // A verdict's text includes the summary of foreign traffic. Show that summary only once: in the banner if it appears
+  // there, and otherwise in its own section.
   const trafficSummary = shown.knocks.text;
   const hasDemoCommand = story?.ended === false && story.steps.at(-1)?.command !== undefined;
   return (

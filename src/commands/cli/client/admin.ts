@@ -16,7 +16,9 @@ import { DEFAULT_ADMIN } from '../../../report/admin/http.ts';
 /** The default timeout. It is short because the API responds from memory. */
 const TIMEOUT_MS = 5_000;
 
-/** The response size limit. It exceeds the response of a gateway with 100 fences in a ring of 300 members. */
+/**
+ * The response size limit. It is large enough for the response from a gateway with 100 fences in a ring of 300 members.
+ */
 export const ANSWER_MAX_BYTES = 32 * 1024 * 1024;
 
 export interface AdminCall {
@@ -71,8 +73,9 @@ export async function callAdmin(call: AdminCall): Promise<unknown> {
 }
 
 /**
- * A token from the environment may be meant for another fence. A fence without a token accepts changes from loopback,
- * so the request can be repeated without one. A token that the user passed with `--token` is never dropped.
+ * Whether a rejected request should be repeated without a token. A token from the environment may be meant for another
+ * fence, and a fence that has no token configured accepts changes from loopback. A token that the user passed with
+ * `--token` is never dropped.
  */
 function isUnneededToken(call: AdminCall, error: unknown): boolean {
   const isFromEnvironment = typeof call.token === 'object';
@@ -120,8 +123,8 @@ export async function probeAdmin(call: Pick<AdminCall, 'admin' | 'path'>): Promi
 }
 
 /**
- * Adds the parameter that makes the fences refresh their cached responses from other fences first. Older releases
- * ignore it.
+ * Fences cache the responses of other fences. This adds the query parameter that makes them refresh that cache before
+ * they answer. Older Ringfence releases ignore the parameter.
  */
 export function withRecheck(path: string): string {
   return `${path}${path.includes('?') ? '&' : '?'}recheck=true`;
@@ -193,8 +196,8 @@ export function reasonOf(error: unknown, timeoutMs: number): string {
 }
 
 /**
- * The maximum number of rows read from a list, which is more than a fence sends. Responses are validated field by
- * field, because they may come from another version or another program.
+ * The maximum number of rows that the client reads from a list in a response. A fence never sends this many. The client
+ * validates responses field by field, because they may come from another Ringfence version or another program.
  */
 const ROWS_MAX = 2_000;
 
@@ -213,16 +216,16 @@ export function textOf(value: unknown): string | undefined {
   return typeof value === 'string' || typeof value === 'number' ? oneLine(String(value)) : undefined;
 }
 
-/** One obstacle to a step. */
+/** One obstacle that blocks a stage change. */
 interface AgainstLine {
-  /** Whether the step would cut the member off. Undefined if the response does not specify it. */
+  /** Whether the stage change would cut the member off. Undefined if the response does not say. */
   readonly cuts: boolean | undefined;
   readonly text: string;
 }
 
 /**
- * Formats the rows of `against` as lines such as "tempo-ingester-3 10.0.3.7: drops labelled pings". /api/v1/status
- * sends preformatted strings. Rows of any other shape are dropped.
+ * Formats the obstacles to a stage change (the API's `against` field) as lines such as "tempo-ingester-3 10.0.3.7:
+ * drops labelled pings". /api/v1/status sends them as preformatted strings. Rows of any other shape are dropped.
  */
 export function againstLines(rows: unknown): readonly AgainstLine[] {
   return listOf(rows).flatMap((value): AgainstLine[] => {
@@ -248,7 +251,10 @@ export function noSuchRing(ring: string, rings: readonly unknown[], notes: reado
   ]);
 }
 
-/** Requests only the given fence if there is one, because a response lists up to a thousand members per fence. */
+/**
+ * Returns the path of the adoption endpoint, limited to `fence` if it is set. The limit keeps the response small,
+ * because the response lists up to a thousand members per fence.
+ */
 export function adoptionPath(fence: string | undefined): string {
   return `/api/v1/adoption${fence === undefined ? '' : `?fence=${encodeURIComponent(fence)}`}`;
 }
@@ -280,7 +286,7 @@ export async function askAdoption(
   return { answer: fieldsOf(answer), fences };
 }
 
-/** A sort order for fences. A fence whose app has not gossiped yet knows no members, so it comes last. */
+/** A sort order for fences. A fence knows no members until its app has gossiped, so such fences come last. */
 export function informedFirst(a: Fields, b: Fields): number {
   return Number(a['member'] === null) - Number(b['member'] === null);
 }

@@ -8,7 +8,10 @@ import { shortOf } from './overview.ts';
 
 const ROWS_MAX = 12;
 
-/** Returns all rings, or only `ring`. The list is empty if there is no leader, or if the server is an older release. */
+/**
+ * Returns all rings, or only `ring`. The list is empty if the gateways have no leader, or if the server runs an older
+ * Ringfence release.
+ */
 export function clusterRows(overview: Overview | undefined, ring?: string): readonly ClusterRow[] {
   return (overview?.gateway?.cluster?.rings.rows ?? []).filter(({ id }) => ring === undefined || id === ring);
 }

@@ -29,8 +29,8 @@ interface Source {
 }
 
 /**
- * Yields updates until `signal` is aborted. Throws a CliError if the first connection delivers no overview, because the
- * address may be wrong.
+ * Yields updates until `signal` is aborted. If the first connection delivers no overview, the address may be wrong, so
+ * this throws a CliError instead of reconnecting.
  */
 export async function* followEvents(
   { admin, token }: Source,
@@ -100,7 +100,7 @@ async function* splitEvents(chunks: AsyncIterable<string>): AsyncGenerator<strin
   }
 }
 
-/** Parses an event. Returns undefined for unknown event types, which a newer version may add. */
+/** Parses an event. Returns undefined for unknown event types, which a newer Ringfence release may add. */
 function updateOf(event: string): Update | undefined {
   const lines = event.split('\n');
   const field = (name: string) =>

@@ -12,8 +12,8 @@ interface Answered {
 }
 
 /**
- * Returns the findings of one level, except those that the output shows elsewhere. Older releases send only the
- * findings' text.
+ * Returns the findings of one level, except those that the output shows elsewhere. Older Ringfence releases send only
+ * the text of each finding.
  */
 export function findingsAt(answer: Answered, wanted: Level): readonly ShownFinding[] {
   const { findings, problems = [], notes = [] } = answer;

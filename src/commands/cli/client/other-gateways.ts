@@ -87,8 +87,8 @@ export async function findRing({ admin, token, ring }: RingChoice): Promise<Gate
 }
 
 /**
- * Returns the other nodes' gateways from a full /api/v1/adoption response of `admin`. With `ring`, returns only those
- * that have pods of that ring.
+ * Extracts the other nodes' gateways from `answer`, a full /api/v1/adoption response from the gateway at `admin`. If
+ * `ring` is set, returns only the gateways that fence pods of that ring.
  */
 export function toldGateways(admin: string, answer: Fields, ring?: unknown): readonly GatewayAt[] {
   return listOf(answer['gateways'])
@@ -148,8 +148,8 @@ export async function askOtherGateways(
         failed.set(gateway.node, oneLine(`NO RESPONSE from ${gateway.node} (${gateway.name}): ${answer}`));
         return;
       }
-      // During an update, a node has two gateways, and one is still starting or stopping its fences. Prefer the one
-      // with more fences.
+      // During a rolling update, a node has two gateways, and one of them is still starting or stopping its fences.
+      // Prefer the gateway with more fences.
       if (answer.fences.length >= (answered.get(gateway.node)?.fences.length ?? 0)) answered.set(gateway.node, answer);
       if (isEnough?.(answer)) resolve(undefined);
     };

@@ -14,7 +14,7 @@ export interface Choice {
   readonly ring?: string;
 }
 
-/** Resolves with undefined if the request fails, as it does with an older fence. */
+/** Resolves with undefined if the request fails, for example because the fence runs an older Ringfence release. */
 export async function askOverview(admin: string, token: WriteToken | undefined): Promise<Overview | undefined> {
   const answer = await callAdmin({ admin, token, path: '/api/v1/overview' }).catch(() => undefined);
   return isOverview(answer) ? answer : undefined;

@@ -16,7 +16,8 @@ function linesOf(file: string): readonly string[] {
   try {
     return readFileSync(file, 'utf8').split('\n');
   } catch {
-    // Only a gateway's pod has this file, and a gateway logs any failure to write it.
+    // Ignore read errors. The tokens file exists only in a gateway's pod, and the gateway already logs any failure to
+    // write it.
     return [];
   }
 }

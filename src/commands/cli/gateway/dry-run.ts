@@ -1,6 +1,6 @@
 /**
- * `ringfence gateway --dry-run`: lists the pods that a gateway would fence and their cluster labels, and explains why
- * it would skip the others.
+ * `ringfence gateway --dry-run`: lists the pods that a gateway would fence, each with its cluster label. It also
+ * explains why the gateway would skip the other pods.
  */
 
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';

@@ -1,4 +1,7 @@
-/** `ringfence network-policy`: prints NetworkPolicies for the rings that a gateway's configuration finds. */
+/**
+ * `ringfence network-policy`: prints NetworkPolicies for the rings that a gateway would find with the given
+ * configuration.
+ */
 import { stringify } from 'yaml';
 import { EXIT } from '../../../base/process/exit.ts';
 import { policiesFor } from '../../../modes/gateway/network-policy.ts';

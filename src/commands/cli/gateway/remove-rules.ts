@@ -14,7 +14,10 @@ import { loadCalls } from './run.ts';
 
 /** How many namespaces are processed concurrently. Each needs child processes to read and change its rules. */
 const AT_ONCE = 4;
-/** The errors for a file whose namespace was deleted with its pod, or that was never a namespace. */
+/**
+ * The error codes that mean a file is not a network namespace: either the namespace was deleted with its pod, or the
+ * file never was one.
+ */
 const NO_NAMESPACE: ReadonlySet<unknown> = new Set(['ENOENT', 'EINVAL']);
 
 /** The timeout for a gateway to remove the rules of all its pods. */
@@ -46,7 +49,8 @@ async function retireGateway(): Promise<void> {
     await callAdmin({ admin: DEFAULT_ADMIN, path: '/api/v1/retire', body: {}, timeoutMs: RETIRE_MS });
     process.stdout.write('the gateway on this node has released all pods, and will not fence any until it restarts\n');
   } catch {
-    // No gateway runs here, or it could not remove everything. The caller removes whatever is left.
+    // Either no gateway runs here, or the gateway could not remove all of its rules. The caller removes any rules that
+    // are left.
   }
 }
 

@@ -99,13 +99,14 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
 }
 
 /**
- * Loads the system calls. If permitted, it also raises the capabilities to enter network namespaces and to mark
- * sockets.
+ * Loads the system calls. Also raises the Linux capabilities needed to enter network namespaces and to mark sockets, if
+ * the process is permitted to have them.
  */
 export async function loadCalls(): Promise<Syscalls> {
   try {
     const calls = await loadSyscalls();
-    // File capabilities may make these permitted but not effective. Threads started later inherit them.
+    // With file capabilities, these two capabilities may be in the permitted set but not in the effective set. Raise
+    // them now, so that threads started later inherit them.
     for (const capability of [CAP_SYS_ADMIN, CAP_NET_RAW]) calls.raiseCapability(capability);
     return calls;
   } catch (error) {

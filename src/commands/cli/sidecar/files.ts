@@ -1,4 +1,4 @@
-/** Reads the input of `ringfence inject`, and encodes its output in the same way. */
+/** Reads the input of `ringfence inject`, and writes the output in the same text encoding as the input. */
 import { createReadStream } from 'node:fs';
 import { decodeTextFile, type TextEncoding } from '../../../core/protocol/codec/text-file.ts';
 import { readError } from '../../../inputs/config/load.ts';

@@ -30,8 +30,8 @@ export interface WebhookFlags extends SidecarFlags {
 }
 
 /**
- * How long reviews are still served after a signal. The Service stops routing to a pod only after its termination has
- * begun.
+ * How long the webhook keeps serving admission reviews after a shutdown signal. Requests can still arrive, because the
+ * Service stops routing to a pod only after the pod has begun to terminate.
  */
 const DRAIN_MS = 5_000;
 

@@ -9,7 +9,10 @@ export interface CheckedStep {
   readonly fences: readonly Fields[];
   /** Why the step would be refused, one line each. Empty if it would be taken. */
   readonly reasons: readonly string[];
-  /** The error that the command would fail with if it ran without those flags. Undefined if the step would be taken. */
+  /**
+   * The error that the command would fail with if it ran without `--dry-run` or `--wait`. Undefined if the fences would
+   * accept the stage change.
+   */
   readonly refusal: Refusal | undefined;
   /** Takes the step and prints the result. Rejects with a CliError if a fence refuses despite the earlier check. */
   take(): Promise<number>;

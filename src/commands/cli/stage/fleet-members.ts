@@ -7,8 +7,8 @@ import { adoptionPath, askAdoption, fieldsOf, informedFirst, listOf, noSuchRing,
 import { findRing, type GatewayAt, listGateways, type RingChoice, toldGateways } from '../client/other-gateways.ts';
 
 /**
- * The timeout for listing the gateways through the API server. It is short, because this list only supplements the
- * leader's.
+ * The timeout for listing the gateways through the API server. It is short, because the leader also reports the
+ * gateways, and the API server's list only adds to that.
  */
 export const LIST_MS = 1_000;
 
@@ -28,7 +28,10 @@ export interface Member {
   /** Whether it has sent another ring's cluster label. */
   readonly isForeign: boolean;
   readonly isQuarantined: boolean;
-  /** Why gateways do not fence its pod, as text to follow the pod's name. The pod may still run its own fence. */
+  /**
+   * Why gateways do not fence the member's pod. Messages print this text after the pod's name. The pod may still run
+   * its own fence.
+   */
   readonly whySkipped: string | undefined;
 }
 
@@ -43,7 +46,7 @@ export interface Fleet {
   readonly members: readonly Member[];
   /** How many further members the fence knows but did not list. */
   readonly more: number;
-  /** The sequence number and time of the ring's last stage command that `admin` knows about. */
+  /** The sequence number and time of the ring's last stage command, as far as the process at `admin` knows. */
   readonly lastOrder: StepOrder | undefined;
   /** Undefined unless `admin` is a gateway. */
   readonly gateways: FleetGateways | undefined;
@@ -73,7 +76,8 @@ export async function fleetOf(flags: FleetFlags): Promise<Fleet> {
       oneLine(`ringfence: this process has several rings; choose one with --ring: ${names}`),
     ]);
   }
-  // Members whose fences are in this process need no separate request, because they change stage together.
+  // The fences of one ring in one process change stage together. Members fenced by the contacted process therefore need
+  // no separate request.
   const here = new Set(fences.filter((fence) => keyOf(fence) === keyOf(first)).map(({ member }) => nameOf(member)));
   const token = admin === flags.admin ? flags.token : undefined;
   const { answer, fences: full } = await askAdoption({ admin, token, path: adoptionPath(String(first['name'])) });
@@ -106,13 +110,16 @@ export async function fleetOf(flags: FleetFlags): Promise<Fleet> {
 }
 
 /**
- * Returns the key that identifies a fence's ring in a stage request. Older releases use the cluster label as the key.
+ * Returns the key that identifies a fence's ring in a stage request. Older Ringfence releases use the cluster label as
+ * the key.
  */
 export function keyOf({ ringKey, label }: Readonly<Record<string, unknown>>): string {
   return String(ringKey ?? label);
 }
 
-/** Returns the sequence number and time of the fence's last stage command. Older releases do not report them. */
+/**
+ * Returns the sequence number and time of the fence's last stage command. Older Ringfence releases do not report them.
+ */
 export function lastOrderIn({ lastOrder }: Readonly<Record<string, unknown>>): StepOrder | undefined {
   const { sequence, atMs } = fieldsOf(lastOrder);
   const isWhole = Number.isSafeInteger(sequence) && Number.isSafeInteger(atMs);

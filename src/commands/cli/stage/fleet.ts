@@ -30,19 +30,20 @@ import { remark, restartWarnings } from './remark.ts';
 import { namedMembers } from './ring.ts';
 
 /**
- * The time limit for turning off filtering on all fences, once they are known. Including process startup, this stays
- * under five seconds.
+ * The time limit for turning off filtering on all fences, counted from when the command has found them. With process
+ * startup added, the command stays under five seconds.
  */
 const OPEN_MS = 4_000;
 
 /**
- * How long `openFleet` waits for the gateways before it directly contacts the members that no gateway has responded
- * for.
+ * How long `openFleet` waits for the gateways to respond. After that, it directly contacts each member that is missing
+ * from the gateways' responses.
  */
 const GATEWAYS_FIRST_MS = LIST_MS + 500;
 
 /**
- * The timeout of a check, and separately of the step that follows. Each fence first queries the other members' fences.
+ * The timeout for checking a stage change. Applying the change gets the same timeout again. Each fence needs time to
+ * query the other members' fences first.
  */
 const STEP_MS = 10_000;
 
@@ -69,8 +70,8 @@ interface Goal {
   /** The stages that a fence may report. */
   readonly stages: readonly unknown[];
   /**
-   * Whether an unresponsive gateway with pods of the ring is a failure, even if its members' fences respond at their
-   * own addresses.
+   * Whether the command fails if a gateway with pods of the ring does not respond. If true, it fails even when the
+   * fences of those pods respond at the pods' own addresses.
    */
   readonly needsGateways: boolean;
   /** Whether it is acceptable that nothing responds at the member's address. */
@@ -83,7 +84,7 @@ interface Said {
   /** Whether the request succeeded. Also true if no fence of this ring runs at that address. */
   readonly isOk: boolean;
   readonly text: string;
-  /** Set if a fence evaluated the step and refused it. It would also refuse without `--fleet`. */
+  /** Set if a fence evaluated the step and refused it. That fence would also refuse the command without `--fleet`. */
   readonly isRefusedStep?: true;
 }
 
@@ -94,9 +95,9 @@ interface Said {
 const OPEN_STAGES = ['observe', 'accept'];
 
 /**
- * `ringfence stage observe --fleet --force`, the emergency command for when fences have split a ring. It immediately
- * turns off filtering on all fences that the contacted fence knows. Rejects with a CliError that lists every fence that
- * may still be filtering.
+ * `ringfence stage observe --fleet --force`, the emergency command to use when fences have split a ring. It asks one
+ * fence for the ring's members, and immediately turns off filtering on all of their fences. Rejects with a CliError
+ * that lists every fence that may still be filtering.
  */
 export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Promise<number> {
   const fleet = await fleetOf(flags);
@@ -153,14 +154,16 @@ export async function checkFleet(stage: string, flags: FleetFlags, timeMs: numbe
   const checkAt = callsOf(flags, { ...body, check: true }, proposed);
   const check = (admin: string) => ask({ ...checkAt(admin), timeoutMs: timeMs });
   const checked = await askFleet(fleet, goal, check, timeMs + LIST_MS);
-  // Forcing the stage down is the fix for a member without a fence, so it must not require a response from that member.
+  // If a member has no fence, the fix is to force the ring to a lower stage. That member cannot respond, so a forced
+  // step down must not require a response from every member.
   const excused = force && goesDown(stage, checked) && { needsGateways: false, mayBeSilent: () => true };
   const results = sayRound(flags, fleet, { ...goal, ...excused, stages: STAGES }, checked);
   const take = async (): Promise<number> => {
     const untilMs = performance.now() + timeMs;
     const answers = new Map(checked.answers);
-    // Raise the sequence number, because other processes may know more commands than the first one did. Keep the
-    // timestamp, because a late response may report a command that was issued after this one.
+    // Other processes may have seen more stage commands than the first process that was contacted, so raise the
+    // sequence number above all of theirs. Keep this command's original timestamp, because a late response may report a
+    // command that was issued after this one.
     const known = highestOrder([...answers.values()].flatMap(rowsOf).map(lastOrderIn));
     const callAt = callsOf(flags, body, { sequence: orderAfter(known, proposed).sequence, atMs: proposed.atMs });
     const ready = [...answers.keys()].filter((admin) => rowsOf(answers.get(admin)).length > 0);
@@ -170,7 +173,8 @@ export async function checkFleet(stage: string, flags: FleetFlags, timeMs: numbe
       goal.mayBeSilent(member) && !ready.includes(adminAt(member.address, fleet.admin));
     const said = sayRound(flags, fleet, { ...goal, mayBeSilent }, { ...checked, answers });
     const moved = [...answers.values()].flatMap(rowsOf).filter(({ error }) => error === undefined);
-    // Omit `fence_ahead` objections: a fence that was ahead has taken the same step by now, or is listed as not moved.
+    // Omit `fence_ahead` objections. A fence that was at a higher stage has by now either taken the same step, or been
+    // listed as not moved.
     return finish(said, 'FAILED', there, [
       ...namedMembers('cuts off', moved, 'fence_ahead'),
       ...restartWarnings(moved),
@@ -193,15 +197,15 @@ function refusalOf(stage: string, results: readonly Said[], there: Text): Refusa
   ]);
 }
 
-/** Whether every fence that answered the check is at that stage or above it. */
+/** Whether every fence that answered the check is already at `stage` or above it. */
 function goesDown(stage: string, { answers }: Round): boolean {
   const below: readonly unknown[] = STAGES.slice(0, STAGES.indexOf(stage as Stage));
   return [...answers.values()].flatMap(rowsOf).every((row) => isStarting(row) || !below.includes(row['from']));
 }
 
 /**
- * Throws if there are other fences but no write token, because changing only this fence would cut its member off from
- * the others.
+ * Throws if the ring has other fences and the command has no write token. Without a token the command could change only
+ * the local fence, which would cut that fence's member off from the others.
  */
 function needToken({ token }: FleetFlags, { members }: Fleet, goal: Goal, there: Text): void {
   const others = members.filter((member) => !goal.isForeign(member));
@@ -226,10 +230,10 @@ function callsOf(flags: FleetFlags, body: object, { sequence, atMs }: StepOrder)
 }
 
 /**
- * Sends a request to the process at `--admin` and to the gateways. The gateways are known from the leader and from the
- * API server, and either source is enough. A NetworkPolicy may block a pod's admin port, so a member is contacted
- * directly only if no gateway has responded for it within `gatewaysFirstMs`. It is then contacted at its own address,
- * on the port of `--admin`.
+ * Sends a request to the process at `--admin` and to the gateways. Both the leader and the API server list the
+ * gateways, and either list is enough. A NetworkPolicy may block a pod's admin port, so the gateways are tried first.
+ * If no gateway has responded for a member within `gatewaysFirstMs`, the request also goes directly to that member's
+ * address, on the same port as `--admin`.
  */
 async function askFleet(
   fleet: Fleet,
@@ -257,12 +261,12 @@ async function askFleet(
   return { answers, gateways };
 }
 
-/** Returns the members that no gateway has responded for. */
+/** Returns the members that do not appear in any gateway's response. */
 function unguarded(fleet: Fleet, { answers, gateways }: Round): readonly Member[] {
   if (fleet.gateways === undefined) return fleet.members;
   const rows = [fleet, ...gateways].flatMap(({ admin = '' }) => rowsOf(answers.get(admin)));
   const addresses = new Set(rows.flatMap((row) => listOf(row['addresses'])));
-  // Also match by name, because older gateways do not report addresses.
+  // Also match by name, because gateways on older Ringfence releases do not report their members' addresses.
   const names = new Set(rows.flatMap(({ member }) => nameOf(member) ?? []));
   return fleet.members.filter(
     ({ name, address }) => !addresses.has(address) && !(name !== undefined && names.has(name)),
@@ -287,8 +291,8 @@ async function ask(call: AdminCall): Promise<Answer> {
 }
 
 /**
- * Returns a hint if the error suggests an older release. Those mistake a signature for a wrong token, or reject the key
- * `check`.
+ * Returns a hint if the error suggests that the fence runs an older Ringfence release. Such a fence mistakes a
+ * signature for a wrong token, or rejects the `check` key in the request body.
  */
 function versionHint(answer: Fields, { signs }: AdminCall): string {
   if (isWrongToken(answer) && signs) return ', or the fence is too old to support --fleet';
@@ -302,7 +306,8 @@ async function insist(call: AdminCall, untilMs: number): Promise<Answer> {
   let answer: Answer = { why: 'timed out before it was contacted', isRefusal: false };
   for (let leftMs = untilMs - performance.now(); leftMs > 0; leftMs = untilMs - performance.now()) {
     const next = await ask({ ...call, timeoutMs: leftMs });
-    // The last attempt may simply have run out of time, so an earlier refusal is more informative.
+    // The last attempt may have failed only because time ran out. If an earlier attempt got a refusal, return that
+    // refusal, which is more informative.
     if ('why' in next) return 'why' in answer ? next : answer;
     answer = next;
     // A refusal is not final if another change is in progress, or if the evidence has changed since the check.
@@ -334,14 +339,14 @@ function sayRound(flags: FleetFlags, fleet: Fleet, goal: Goal, round: Round): re
     rowsOf(answer).map((row) => sayFence(`${textOf(row['fence']) ?? 'this fence'} (${where})`, row, goal));
   const first = answerOf(admin);
   const isHere = admin === flags.admin;
-  // During an update, a node has two gateways, and the one that the leader reported may be gone.
+  // During a rolling update, a node has two gateways. The gateway that the leader reported may already have stopped.
   const nodes = groups(round.gateways, ({ node }) => node).flatMap((ours): readonly Said[] => {
     const [{ node, admin: url }] = ours;
     const answer = answerOf(url);
     if (!('why' in answer) || ours.some((one) => !('why' in answerOf(one.admin))))
       return ours.flatMap((one) => sayRows(answerOf(one.admin), node));
-    // A gateway that the leader did not report may have no pod of the ring. If it does, that member's own line shows
-    // the failure.
+    // If the leader did not report this gateway, it may have no pod of the ring, so its failure is acceptable. If the
+    // gateway does have such a pod, that member's own line shows the failure.
     const isOk = !goal.needsGateways || !fleet.gateways?.told.some((one) => one.node === node);
     return [{ isOk, text: `the gateway on ${node}: ${answer.why}` }];
   });
@@ -386,7 +391,7 @@ function sayMember(asked: Member, answer: Answer, goal: Goal): Said {
     name === undefined
       ? answer[0]
       : (answer.find(({ member }) => nameOf(member) === name) ?? answer.find(({ member }) => member === null));
-  // The fences of one process advance together, so the failure of any of them counts.
+  // The fences of one process change stage together, so a failure of any of them counts as a failure for this member.
   const failed = [own ?? [], answer]
     .flat()
     .map((row) => sayFence(who, row, goal))

@@ -32,7 +32,10 @@ export function sayRing(stage: string, rows: readonly Fields[]): number {
   ]);
 }
 
-/** Returns why a fence refused, without the members in its message, which are listed once for all fences. */
+/**
+ * Returns why a fence refused, and strips the list of members from the fence's message. The output lists those members
+ * separately, once for all fences.
+ */
 function reasonOf({ error, cuts, unknown }: Fields): string {
   const why = textOf(error) ?? '';
   const [first] = [...againstLines(cuts), ...againstLines(unknown)];

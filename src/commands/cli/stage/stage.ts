@@ -40,8 +40,8 @@ export interface StageFlags {
 }
 
 /**
- * If the fence refuses, rejects with a CliError that has its reason, the members that the step would cut off, and the
- * missing evidence.
+ * If the fence refuses, rejects with a CliError. The error gives the fence's reason, the members that the step would
+ * cut off, and any missing evidence.
  */
 export async function setStage(name: string, flags: StageFlags): Promise<number> {
   const stage = STAGES.find((known) => known === name);
@@ -74,7 +74,8 @@ async function checkHere(stage: Stage, flags: StageFlags): Promise<CheckedStep> 
   const fences = listOf(fieldsOf(answer)['fences'])
     .map(fieldsOf)
     .filter(({ fence }) => only === undefined || flags.ring !== undefined || fence === only);
-  // A fence whose app has not gossiped yet follows the others, so its refusal counts only if all fences are starting.
+  // A starting fence has no stage yet, and adopts the other fences' stage once its app gossips. A refusal from a
+  // starting fence therefore counts only if all fences are starting.
   const refused = fences.filter((row) => row['error'] !== undefined && (!isStarting(row) || fences.every(isStarting)));
   const reasons = refused.map(({ fence, error }) => `${textOf(fence)}: ${textOf(error)}`);
   const refusal = reasons.length === 0 ? undefined : new Refusal([toned('bad', `ringfence: ${reasons[0]}`)]);
@@ -104,8 +105,8 @@ async function stepHere(stage: Stage, flags: StageFlags): Promise<number> {
 const RING_TIME_MS = 30_000;
 
 /**
- * Returns the request key of the ring that the flags select. Rejects with a CliError unless they select exactly one
- * ring.
+ * Returns the key that identifies the selected ring in a stage request. Rejects with a CliError unless the flags select
+ * exactly one ring.
  */
 async function ringKeyAt({ admin, token, ring, fence }: StageFlags): Promise<string> {
   const fences = adoptionFences(await callAdmin({ admin, path: ADOPTION_PATH, token }), undefined) ?? [];

@@ -41,7 +41,10 @@ class StageWait {
   #direction: 'up' | 'down' | undefined;
   /** The lowest stage at the last check, or the last step that was taken. */
   #reached: Stage | undefined;
-  /** The last sequence number seen. Undefined after our own step, which changes it. */
+  /**
+   * The sequence number of the last stage command, as seen at the previous check. Undefined after this wait has taken a
+   * step itself, because that step changes the number.
+   */
   #sequence: number | undefined;
   #pauseMs: number = PAUSE_MS.first;
   #lastReason = '';
@@ -85,7 +88,8 @@ class StageWait {
     this.#direction ??= isBelow(this.#goal, highest) && !isBelow(lowest, this.#goal) ? 'down' : 'up';
     const reached = this.#reached ?? lowest;
     if (isBelow(lowest, reached)) throw stopped(`the stage was lowered from ${reached} to ${lowest}`);
-    // The emergency command changes nothing if the ring is already at `observe`, but it must still stop this wait.
+    // The emergency command (`stage observe --fleet --force`) does not change the stage if the ring is already at
+    // `observe`. It must still stop this wait, so detect it by its higher sequence number.
     const isOtherCommand = sequence > (this.#sequence ?? sequence) && lowest === reached;
     if (isOtherCommand) throw stopped(`another command has set the stage to ${lowest}`);
     this.#reached = lowest;
@@ -98,8 +102,8 @@ class StageWait {
   }
 
   /**
-   * Returns a reason to wait if the step would lower any fence. A request sets all fences to the same stage, including
-   * those that are further ahead.
+   * A stage request sets all fences to the same stage, including fences that are already at a higher one. When stepping
+   * up, this returns a reason to wait if the step would lower any fence.
    */
   #obstacle(step: Stage, { lowest, highest }: Position): string | undefined {
     const wouldLower = this.#direction === 'up' && isBelow(step, highest);

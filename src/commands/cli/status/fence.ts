@@ -98,8 +98,8 @@ function figureLines(fence: FenceStatus): Block[] {
 }
 
 /**
- * Returns the rows for fence downtime and DSCP marks. Downtime gets a row only once its note has expired. Older
- * releases report neither.
+ * Returns the rows for fence downtime, and for whether arriving gossip carries the DSCP mark. Recent downtime is
+ * reported in a note, and gets a row only after that note has expired. Older Ringfence releases report neither value.
  */
 function holdLines({ away, marks }: FenceStatus): Block[] {
   const { seconds, passed, dropped, note } = fieldsOf(away);

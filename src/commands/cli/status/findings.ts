@@ -59,8 +59,9 @@ export function isSaid(verdict: Verdict, said: Verdict | undefined): boolean {
 const FOREIGNERS_MAX = 5;
 
 /**
- * Returns the ring's verdict, unless the overall verdict `said` already includes it, followed by its own and foreign
- * members. `width` is the width of the name column.
+ * Returns the ring's verdict, followed by the ring's own members and the members from other rings. The ring's verdict
+ * is omitted if `said`, the verdict at the top of the output, already includes it. `width` is the width of the name
+ * column.
  */
 export function belongingLines(ring: RingOverview | undefined, said: Verdict | undefined, width: number): Block[] {
   if (ring === undefined) return [];
@@ -81,7 +82,8 @@ export function readinessTone(readiness: unknown): Tone {
 }
 
 /**
- * Returns the suffix for the verdict on a step that only needs more time. `wait` is a text such as "wait about 9 min".
+ * Some stage changes are not safe yet, but only need more time. This returns the text to append to the verdict on such
+ * a change. `wait` is a text such as "wait about 9 min".
  */
 export function waitSuffix(wait: string | undefined): string {
   return wait === undefined ? '' : ` yet (${wait})`;

@@ -39,7 +39,8 @@ const HEADS = ['NAME', 'ADDRESS', 'STATE', 'BELONGS', 'FENCE', 'PINGS', 'SENT LA
 const KEYS = ['NAME', 'STATE', 'BELONGS', 'FENCE'];
 
 /**
- * Rejects with a CliError if there is no response, no fence has that name, or the fence's version lacks the endpoint.
+ * Rejects with a CliError if the admin API does not respond, if no fence has the name given with `--fence`, or if the
+ * fence's Ringfence release lacks the endpoint.
  */
 export async function printFleet(flags: StatusFlags): Promise<number> {
   const { admin, token, fence: only, ring } = flags;
@@ -101,7 +102,7 @@ async function printRings({ ring, token, verbose }: StatusFlags, here: GatewayFe
   const figures = `${count(all.length, 'fence')} in ${count(rings.length, 'ring')} on ${count(answered.length + 1, 'node')}`;
   const silent = missing.map((line) => toned('warn', line));
   const judged = asked.flatMap((one) => one.judged ?? []);
-  // Older gateways have no overview, so fall back to the verbose form.
+  // Gateways on older Ringfence releases serve no overview, so fall back to the verbose form.
   if (verbose === true || judged.length < asked.length) {
     const parts = asked.map((one) => fleetLines(ringOf(one.told), one.judged?.verdict));
     printReport(undefined, [[figures, ...silent], ...parts]);
@@ -115,7 +116,7 @@ async function printRings({ ring, token, verbose }: StatusFlags, here: GatewayFe
 
 interface AskedRing {
   readonly told: readonly Fields[];
-  /** The ring's entry in the overview from the gateway that runs the ring's first fence. */
+  /** The ring's entry in the overview. The overview comes from the gateway that runs the ring's first fence. */
   readonly judged: RingOverview | undefined;
 }
 

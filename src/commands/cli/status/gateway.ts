@@ -25,8 +25,8 @@ const PEERS_MAX = 3;
 const NAME_WIDTH = 9;
 
 /**
- * `gateway` is the field of that name in the response from /api/v1/status. Throws a CliError if the chosen ring does
- * not exist.
+ * `gateway` is the `gateway` field of the response from /api/v1/status. Throws a CliError if the chosen ring does not
+ * exist.
  */
 export function gatewayParts(
   gateway: Fields,

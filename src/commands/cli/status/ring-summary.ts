@@ -117,7 +117,8 @@ function deniedLines({ outsiders, knocks }: RingOverview): Block[] {
 }
 
 /**
- * `isTroubled` means that an earlier line needs attention, so a safe step must not suggest that the ring is healthy.
+ * `isTroubled` means that the output has already reported something that needs attention. The wording for a safe step
+ * must then not suggest that the ring is healthy.
  */
 function nextLines(shown: ShownRing, isTroubled: boolean, isOnly: boolean): Block[] {
   const { ring, fences, detailFlags } = shown;

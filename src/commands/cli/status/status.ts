@@ -41,7 +41,7 @@ export interface StatusFlags {
   readonly token?: WriteToken;
 }
 
-/** Rejects with a CliError if there is no response, or if no fence has that name. */
+/** Rejects with a CliError if the admin API does not respond, or if no fence has the name given with `--fence`. */
 export async function printStatus(flags: StatusFlags): Promise<number> {
   const answer = await callAdmin({ admin: flags.admin, path: withRecheck('/api/v1/status'), token: flags.token });
   if (!isStatus(answer)) throw new CliError(EXIT.failure, ["ringfence: the response is not a fence's status"]);
@@ -59,8 +59,8 @@ export async function printStatus(flags: StatusFlags): Promise<number> {
     ]);
     return EXIT.ok;
   }
-  // The summary needs an overview, which older releases lack, and a verdict, which a ring without a fence lacks.
-  // Without them, fall back to the details.
+  // The summary needs an overview and a verdict. Older Ringfence releases serve no overview, and a ring without a fence
+  // has no verdict. If either is missing, print the details instead.
   if (flags.verbose !== true && overview !== undefined && verdict !== undefined) {
     printReport(verdict, summaryOf(answer, overview, flags));
     return EXIT.ok;
@@ -87,7 +87,8 @@ export function summaryOf(status: Status, overview: Overview, flags: StatusFlags
   const node = status.gateway === undefined || flags.fence !== undefined ? undefined : fieldsOf(status.gateway);
   const rings = chosenRings(overview, flags).map((ring) => {
     const fences = chosen.filter(({ name }) => ring.fences.includes(name));
-    // For a whole gateway, --verbose does not print every obstacle and note of the next step.
+    // On a gateway, --verbose alone does not print every obstacle and note of the next step, so suggest --fence as
+    // well.
     const detailFlags = node === undefined ? '--verbose' : `--verbose --fence ${shellWord(ring.fences[0] ?? '')}`;
     return { ring, fences, subtitle: fencesText(ring, fences), detailFlags, areProblemsListed: node !== undefined };
   });
@@ -159,7 +160,10 @@ function pickFences(fences: readonly FenceStatus[], { fence, ring }: StatusFlags
   return ours;
 }
 
-/** Checks the fields that the output relies on, because another version, or another program, may have answered. */
+/**
+ * Checks the fields that the output relies on, because the response may come from another Ringfence release or another
+ * program.
+ */
 function isStatus(value: unknown): value is Status {
   if (value === null || typeof value !== 'object' || !Array.isArray((value as Status).fences)) return false;
   return (value as Status).fences.every((fence: FenceStatus | null) => {

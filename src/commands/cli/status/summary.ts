@@ -33,7 +33,7 @@ export function summaryParts(all: readonly ShownRing[], { verdict, membersMax }:
   if (first === undefined) return [];
   if (second === undefined)
     return [ringLines(first, verdict, true), memberTable(first.ring, membersMax), noteLines(rings)];
-  // A ring whose paragraph would be only a heading has nothing to report.
+  // Skip a ring if its paragraph has only the heading, because there is nothing to report.
   const paragraphs = rings.map((ring) => ringLines(ring, verdict, false)).filter((lines) => lines.length > 1);
   return [...paragraphs.slice(0, PARAGRAPHS_MAX), ringTable(rings), noteLines(rings)];
 }
@@ -52,7 +52,7 @@ function urgencyOf({ verdict, merge, problems, ladder }: RingOverview): number {
   return findings.lastIndexOf(true);
 }
 
-/** Formats recent fence downtime. Older releases do not report it. */
+/** Formats recent fence downtime. Older Ringfence releases do not report it. */
 export function awayLines(away: DowntimeOverview | null | undefined, nowMs: number): Block[] {
   if (away === null || away === undefined) return [];
   const ago = agoText(away.until, nowMs);
@@ -91,7 +91,10 @@ function nextCell({ merge, problems, verdict, ladder: { next, advice } }: RingOv
   return toned(readinessTone(advice.kind), `${next.to}: ${READINESS[advice.kind]}`);
 }
 
-/** The server sorts foreign members, doubtful members, and those that block the next step first. */
+/**
+ * The rows arrive sorted by the server. At the top are foreign members, members that may be foreign, and members that
+ * block the next step.
+ */
 function memberTable({ members }: RingOverview, rowsMax: number): Block[] {
   const rows = members.rows.slice(0, rowsMax).map(memberRow);
   if (rows.length === 0) return [];
@@ -121,7 +124,8 @@ function fenceCell({ fence, fenceHeard = null }: MemberRow): string {
 }
 
 /**
- * Lists each warning once, with its rings unless it applies to all of them. Permanent notes appear only with --verbose.
+ * Lists each warning once, and names the affected rings unless it affects all of them. Permanent notes appear only with
+ * --verbose.
  */
 function noteLines(rings: readonly ShownRing[]): Block[] {
   const noted = rings.flatMap(({ ring, fences }) =>

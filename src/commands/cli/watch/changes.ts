@@ -110,14 +110,15 @@ function ringFacts(ring: RingOverview): Fact[] {
     ...rejections.rows.toReversed().map((row) => ({
       key: `rejection ${row.id}`,
       text: rejectionText(row),
-      // Printed again each time the count doubles, so that a flood takes only a few lines.
+      // This fact is printed again only when its count doubles, so that a flood produces only a few lines.
       version: `${Math.floor(Math.log2(row.count))}`,
     })),
   ];
 }
 
 /**
- * Reports removed rows only if the list is complete. In a truncated list, a row may merely have moved past the limit.
+ * The server may truncate a list, and a row that is missing may merely have moved past the limit. A row is therefore
+ * reported as removed only if the list is complete.
  */
 function rowFacts<Row>({ total, rows }: Bounded<Row>, factOf: (row: Row) => Fact): Fact[] {
   return rows
@@ -126,7 +127,8 @@ function rowFacts<Row>({ total, rows }: Bounded<Row>, factOf: (row: Row) => Fact
 }
 
 /**
- * This is printed again after each new period of downtime, but not when an old one drops out of the last hour's total.
+ * The downtime line is printed again after each new period of downtime. It is not printed again when an old period
+ * drops out of the total for the last hour.
  */
 function awayFact(away: DowntimeOverview): Fact {
   return { key: 'away', text: [away.isLong ? toned('bad', 'PROBLEM: ') : '', awayText(away)], version: away.until };

@@ -31,8 +31,9 @@ export function drawRing({ living }: RingOverview): Text[] {
 }
 
 /**
- * Returns one mark per member. If there are more members than positions, each kind of member gets a proportional share,
- * and at least one, so that a single foreign member is visible.
+ * Returns one mark per member. If there are more members than positions in the circle, each kind of member (own,
+ * foreign, unknown) gets a proportional share of the positions. A kind with any members gets at least one position, so
+ * that a single foreign member is visible.
  */
 function marksOf(living: RingOverview['living']): Text[] {
   const kinds = (['foreign', 'unknown', 'own'] as const).toSorted((a, b) => living[a] - living[b]);

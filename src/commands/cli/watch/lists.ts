@@ -24,7 +24,7 @@ export function problemLine(problem: string): Block {
   return paragraph(toned('bad', '! '), problem);
 }
 
-/** Formats recent fence downtime. Older releases do not report it. */
+/** Formats recent fence downtime. Older Ringfence releases do not report it. */
 export function awayLines(away: DowntimeOverview | null | undefined): Block[] {
   if (!away) return [];
   return [

@@ -19,8 +19,8 @@ export interface WatchFlags extends Choice {
 }
 
 /**
- * Runs until q is pressed, a signal arrives or the reader closes the pipe. Rejects with a CliError if no fence answers
- * at the start, or the chosen one is missing.
+ * Runs until the user presses q, a signal arrives, or the program that reads the output closes the pipe. Rejects with a
+ * CliError if no fence answers at the start, or if the chosen fence or ring does not exist.
  */
 export async function watch(flags: WatchFlags): Promise<number> {
   const ending = new AbortController();
@@ -33,8 +33,8 @@ export async function watch(flags: WatchFlags): Promise<number> {
 }
 
 /**
- * Filters the updates by the chosen ring. Only the first overview must contain it, because a gateway's pods come and
- * go.
+ * Filters the updates by the chosen ring. The ring must exist in the first overview. It may be missing from later ones,
+ * because a gateway's pods come and go.
  */
 async function* chosenUpdates(all: AsyncIterable<Update>, choice: Choice): AsyncGenerator<Update> {
   let isFirst = true;

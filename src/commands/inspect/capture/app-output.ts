@@ -15,7 +15,7 @@ const FORMS: readonly (readonly [CaptureReason, readonly RegExp[]])[] = [
       // logfmt and JSON, as used by Grafana's apps, Alertmanager, and HashiCorp ("@level"). A container runtime's JSON
       // log escapes the quotes again.
       /\blevel(?:=|\\?"{1,2}: ?\\?)"{0,2}(?:trace|debug|info|warn|error)/i,
-      // Excerpts of log lines.
+      // Fragments of log lines that lack the log level.
       /\b(?:memberlist|serf): [A-Za-z]| msg="/,
     ],
   ],
@@ -36,11 +36,13 @@ const FORMS: readonly (readonly [CaptureReason, readonly RegExp[]])[] = [
 const VAGUE: ReadonlySet<CaptureReason> = new Set(['no_hex', 'hex_unknown', 'hex_length', 'base64']);
 
 /**
- * Returns a more helpful failure for text without packets if its start, `sample`, is an app's output. A specific
- * failure is replaced only if most lines are app output, because a damaged dump may be surrounded by a few log lines.
+ * Improves the error for a text file that contains no packets. If `sample`, the start of the file, is an app's log or
+ * member list, the returned failure says so. A damaged hex dump may have a few log lines around it. A failure that
+ * names a specific defect is therefore replaced only if most lines are app output.
  */
 export function explainAppOutput(failure: CaptureFailure, sample: Uint8Array): CaptureFailure {
-  // The patterns are ASCII. Removing NULs makes ASCII text the same in every encoding, wherever the sample ends.
+  // The patterns match only ASCII. With its NUL bytes removed, ASCII text is the same in every encoding, even if the
+  // sample ends in the middle of a character.
   const lines = Buffer.from(sample)
     .toString('latin1')
     .replaceAll('\0', '')

@@ -74,11 +74,15 @@ export interface Dissector {
 }
 
 /**
- * The maximum number of non-gossip ports to count. If the report is empty, they show the user where the traffic was.
+ * The maximum number of non-gossip ports for which frames are counted. If the capture has no gossip, these counts show
+ * the user which ports did carry traffic.
  */
 export const OTHER_PORTS_MAX = 1_024;
 
-/** The maximum nesting of tunnels. A mirrored port on a cloud network with an overlay has three levels. */
+/**
+ * The maximum depth of nested tunnels. Traffic captured from a mirrored port on a cloud network with an overlay is
+ * three tunnels deep.
+ */
 export const TUNNEL_DEPTH_MAX = 4;
 
 export function createDissector({ isGossipPort, datagram, connection }: DissectOptions): Dissector {
@@ -103,7 +107,10 @@ export function createDissector({ isGossipPort, datagram, connection }: DissectO
   const tcp = createTcpTable(connection, isGossipPort);
   let moment: Moment = { number: 0, atMs: undefined };
 
-  /** Whether one of the two ports at the start of `bytes` is a gossip port. Counts the packet if neither is. */
+  /**
+   * `bytes` starts with a source port and a destination port. Returns whether either is a gossip port. If neither is,
+   * counts the packet as traffic on other ports.
+   */
   const hasGossipPort = (bytes: Uint8Array): boolean => {
     const source = u16be(bytes, 0);
     const destination = u16be(bytes, 2);

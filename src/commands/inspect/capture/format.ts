@@ -1,6 +1,9 @@
 /** The types shared by the readers of all capture formats: their interface, frames and failures. */
 
-/** The pieces of hex text that were skipped for the same reason, because they are not packets. */
+/**
+ * Pieces of hex text that the reader skipped because they are not packets. Each entry covers the pieces with the same
+ * failure reason.
+ */
 export interface Skipped {
   readonly first: CaptureFailure;
   readonly count: number;

@@ -1,6 +1,6 @@
 /**
- * Recognises gossip by its first bytes, for cases where the port does not identify it. The decoders are unsuitable for
- * this because they are as lenient as memberlist, which accepts `00 80` as a ping.
+ * Recognises gossip by its first bytes, for traffic that the port does not identify as gossip. The gossip decoders
+ * cannot do this, because they are as lenient as memberlist, which accepts `00 80` as a ping.
  */
 
 import { isUtf8 } from 'node:buffer';

@@ -118,8 +118,8 @@ export const FRAGMENTED_TOTAL_MAX_BYTES = 16 * 1024 * 1024;
 export const FRAGMENTED_TIMEOUT_MS = 60_000;
 
 /**
- * The maximum number of fragments per datagram: 65,535 bytes, divided by the minimum packet size of 68 (RFC 791) less
- * the header, rounded up.
+ * The maximum number of fragments per datagram. A datagram has at most 65,535 bytes, and the smallest fragment carries
+ * 48: the minimum packet size of 68 bytes (RFC 791) minus the IP header.
  */
 export const FRAGMENTS_MAX = 1_366;
 
@@ -131,7 +131,10 @@ interface Partial {
   /** Sorted by offset, without overlaps. */
   readonly pieces: { readonly offset: number; readonly bytes: Uint8Array }[];
   readonly startedMs: number;
-  /** The protocol from the first fragment. Every IPv6 fragment specifies one, but the others may be wrong. */
+  /**
+   * The protocol number from the first fragment. Every IPv6 fragment has a protocol number, but those in later
+   * fragments may be wrong.
+   */
   protocol: number;
   bytes: number;
   /** The payload size, known once the last fragment has arrived. */
@@ -186,7 +189,7 @@ export function createReassembler(): Reassembler {
     waiting: () => partials.size,
     add(packet, fragment, nowMs) {
       const v4 = packet.source.includes('.');
-      // The protocol is part of an IPv4 datagram's identity (RFC 791), not of an IPv6 one's (RFC 8200).
+      // In IPv4, the protocol number is part of what identifies a datagram (RFC 791). In IPv6 it is not (RFC 8200).
       const key = `${packet.source} ${packet.destination} ${fragment.id} ${v4 ? packet.protocol : ''}`;
       const partial = partials.get(key) ?? open(key, packet, nowMs);
       if (fragment.offset === 0) partial.protocol = packet.protocol;
@@ -202,9 +205,9 @@ export function createReassembler(): Reassembler {
 }
 
 /**
- * Inserts a fragment. Returns the number of new bytes, or false if the datagram must be discarded. Overlapping
- * fragments discard it unless they are duplicates (RFC 5722). The same rule is applied to IPv4, because no legitimate
- * sender overlaps fragments.
+ * Inserts a fragment. Returns the number of new bytes, or false if the datagram must be discarded. In IPv6, a datagram
+ * is discarded if its fragments overlap, unless they are duplicates (RFC 5722). This function applies the same rule to
+ * IPv4, because no legitimate sender overlaps fragments.
  */
 function insert(partial: Partial, { offset, more }: Fragment, payload: Uint8Array): number | false {
   const { pieces } = partial;

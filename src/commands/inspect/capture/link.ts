@@ -92,7 +92,10 @@ function isIp(type: number): boolean {
   return type === ETHERTYPE.ipv4 || type === ETHERTYPE.ipv6;
 }
 
-/** Accepts either byte order, because a capture does not record that of its host. */
+/**
+ * Accepts the address family in either byte order, because a capture does not record the byte order of the capturing
+ * host.
+ */
 function isFamily(value: number): boolean {
   return FAMILIES.has(value) || ((value & 0xffffff) === 0 && FAMILIES.has(value >>> 24));
 }

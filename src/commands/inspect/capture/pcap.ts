@@ -28,8 +28,8 @@ interface Variant {
 }
 
 /**
- * Keyed by the magic number, read as big-endian. It determines the byte order, and whether timestamps have microsecond
- * or nanosecond resolution.
+ * The pcap variants, keyed by their magic number read as big-endian. The variant determines the byte order, and whether
+ * timestamps have microsecond or nanosecond resolution.
  */
 const VARIANTS: ReadonlyMap<number, Variant> = new Map([
   [0xa1b2c3d4, { order: BIG_ENDIAN, fractionsPerMs: 1e3 }],
@@ -69,7 +69,8 @@ export function createPcapReader(queue: ByteQueue, onFrame: OnFrame): FormatRead
   const readRecord = ({ order, fractionsPerMs }: Variant): boolean | CaptureFailure => {
     const header = queue.peek(RECORD_HEADER_BYTES);
     if (header === undefined) return false;
-    // Concatenated files, as from `cat gossip.pcap*`, have another file header here.
+    // If several pcap files were concatenated, as by `cat gossip.pcap*`, another file header appears in place of a
+    // record.
     if (variantOf(header) !== undefined) return readHeader();
     const captured = order.u32(header, 8);
     if (captured > RECORD_MAX_BYTES) {
@@ -119,8 +120,8 @@ const MIN_BYTES: Readonly<Record<number, number>> = {
 };
 
 /**
- * The size limit for supported blocks, the same as Wireshark's. Blocks of unknown types may be longer, because they are
- * skipped.
+ * The size limit for blocks of supported types. Wireshark has the same limit. Blocks of unknown types may be longer,
+ * because the reader skips them.
  */
 const BLOCK_MAX_BYTES = 16 * 1024 * 1024;
 

@@ -19,7 +19,8 @@ export interface CaptureReader {
   format(): CaptureFormat | undefined;
   failure(): CaptureFailure | undefined;
   /**
-   * After `end`, returns the size of an incomplete last record, such as a killed tcpdump leaves, or 0 if there is none.
+   * The last record can be incomplete, for example if tcpdump was killed. After `end`, this returns the size of that
+   * incomplete record, or 0 if there is none.
    */
   cutBytes(): number;
   skipped(): readonly Skipped[];
@@ -39,8 +40,8 @@ const REFUSED: readonly (readonly [RegExp, CaptureReason])[] = [
   [/^04224d18/, 'lz4'],
   // Network Monitor, and the pcap of some routers.
   [/^(?:474d4255|34cdb2a1|a1b2cd34)/, 'other_format'],
-  // A pcap file saved as text: its first byte was decoded with code page 437, 850 or 1252, or replaced by U+FFFD, and
-  // then encoded as UTF-16 or UTF-8.
+  // A pcap file that a tool has corrupted by saving it as text. The tool decoded the first byte with code page 437, 850
+  // or 1252, or replaced it with U+FFFD, and then encoded the result as UTF-16 or UTF-8.
   [/^(?:fffe(?:5825|c800|d400|fdff)|efbfbdc3|c394c383)/, 'pcap_as_text'],
 ];
 
@@ -51,7 +52,10 @@ export function createCaptureReader(onFrame: OnFrame): CaptureReader {
   let reader: FormatReader | undefined;
   let failure: CaptureFailure | undefined;
   let cutBytes = 0;
-  /** The start of the file, kept to diagnose text that has no packets. Undefined after the first packet. */
+  /**
+   * The first bytes of the file. If the file turns out to be text without packets, they help to explain why. Undefined
+   * once the first packet has been read.
+   */
   let sample: Uint8Array | undefined = new Uint8Array(0);
 
   const detectFormat = (start: Uint8Array): void => {

@@ -35,7 +35,7 @@ export type ConnectionEnd = 'closed' | 'reset' | 'cut';
 /** Receives the events of one connection. Bytes are views that are valid until the call returns. */
 export interface ConnectionSink {
   data(side: Side, bytes: Uint8Array, moment: Moment): void;
-  /** The capture lacks `missing` bytes between those before and after this call. */
+  /** Reports that the capture lacks `missing` bytes at this point in the side's stream. */
   gap(side: Side, missing: number, moment: Moment): void;
   /** This side has sent its FIN, and all bytes before it were delivered. */
   finished(side: Side, moment: Moment): void;
@@ -90,7 +90,7 @@ interface Flow {
   readonly sink: ConnectionSink;
   readonly sides: Record<Side, TcpSide>;
   readonly dialler: Endpoint;
-  /** The sides whose end has been reported to the sink. */
+  /** The sides that have already been reported to the sink as finished. */
   readonly finished: Set<Side>;
   /** An ended flow stays in the table, so that its late segments do not open a new flow. */
   ended: boolean;
@@ -225,7 +225,10 @@ function takeSegment(side: TcpSide, { seq, flags, payload, missing }: TcpSegment
  */
 export const TCP_HELD_MAX_BYTES = 1024 * 1024;
 
-/** The limit on segments that one side buffers, enough for a window of small segments. Each insertion scans them. */
+/**
+ * The maximum number of out-of-order segments that one side buffers. It is enough for a receive window full of small
+ * segments. The count is limited because each insertion scans the whole buffer.
+ */
 export const TCP_HELD_SEGMENTS_MAX = 1_024;
 
 /** A segment this far from the expected sequence number is outside the window, and belongs to another connection. */
@@ -245,9 +248,9 @@ interface HeldSegment {
 }
 
 /**
- * Puts the bytes of one side in order. Retransmissions and overlaps are dropped, and the first bytes seen win, as in
- * Linux. Out-of-order segments are buffered up to a limit, and bytes that never arrive are reported as a gap. Sequence
- * numbers wrap around.
+ * Puts the bytes from one side of a connection in order. If segments overlap or are retransmitted, the bytes that
+ * arrived first are kept, as in Linux. Out-of-order segments are buffered up to a limit, and bytes that never arrive
+ * are reported as a gap. Sequence numbers wrap around.
  */
 export class TcpSide {
   /**

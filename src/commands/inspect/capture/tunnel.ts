@@ -15,7 +15,7 @@ export interface InnerFrame {
 
 const TUNNEL_PROTOCOL = { ipv4: 4, ipv6: 41, gre: 47, esp: 50 } as const;
 
-/** The IANA port, and the Linux default that Flannel and Cilium use. */
+/** VXLAN's UDP ports: 4789 is assigned by IANA, and 8472 is the Linux default, which Flannel and Cilium use. */
 const VXLAN_PORTS: ReadonlySet<number> = new Set([4_789, 8_472]);
 const GENEVE_PORT = 6_081;
 
@@ -41,7 +41,8 @@ export function openTunnel(
     return { linkType: LINK.raw, bytes: payload };
   if (protocol === TUNNEL_PROTOCOL.gre) return openGre(payload);
   if (protocol !== PROTOCOL.udp) return undefined;
-  // Use only the destination port. The source port is a hash, which may equal a gossip port by chance.
+  // Use only the destination port. A tunnel derives its source port from a hash, so that port may equal a gossip port
+  // by chance.
   const port = u16be(payload, 2);
   if (port === GENEVE_PORT) return openGeneve(payload);
   if (VXLAN_PORTS.has(port)) return openVxlan(payload);

@@ -58,7 +58,7 @@ function verdictLines(report: Report): Block[] {
   ];
 }
 
-/** The headline reports "none" only if gossip could be read. */
+/** The headline says that there are no findings only if the capture contained readable gossip. */
 function headline({ findings, observations, flows, problems }: Report): Text {
   if (findings.length > 0) return toned('bad', `Findings (${findings.length})`);
   if (observations.length > 0) return toned('warn', `Findings: ${observations.length} to check`);

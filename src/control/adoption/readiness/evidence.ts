@@ -20,8 +20,8 @@ export interface ProbeLeg {
   readonly askedMs: number;
   readonly answeredMs: number;
   /**
-   * The label on the last response. Undefined if it is not visible: on TCP, and if the response did not arrive directly
-   * at the fence's own socket.
+   * The cluster label on the last response. Undefined if the fence could not see the label. The fence never sees it
+   * over TCP, and sees it over UDP only if the response arrives directly at the fence's own socket.
    */
   readonly answer: 'own' | 'none' | undefined;
   /** When the first of the currently unanswered pings was sent, or 0 while the member responds. */
@@ -34,8 +34,8 @@ export interface ProbeReport {
   readonly packet: ProbeLeg | undefined;
   readonly stream: ProbeLeg;
   /**
-   * The result for a datagram that is padded beyond the MTU. It is sent only if the label would push the app's
-   * datagrams over the MTU.
+   * The result for a ping that is padded beyond the MTU. The fence sends such a ping only if adding the cluster label
+   * would push the app's datagrams over the MTU.
    */
   readonly padded?: ProbeLeg;
 }
@@ -55,7 +55,7 @@ export const FENCE_PROBLEMS = [
 ] as const;
 export type FenceProblem = (typeof FENCE_PROBLEMS)[number];
 
-/** A fence of the ring whose app has never opened its gossip port (idle.ts). */
+/** A fence of this ring that guards an unused port: the app has never opened that gossip port (idle.ts). */
 export interface UnusedFence {
   readonly stage: Stage;
   readonly starting: boolean;
@@ -70,8 +70,8 @@ export type FenceReport =
       readonly stage: Stage;
       readonly starting: boolean;
       /**
-       * Set if our own fence has changed stage since this response, so the other fence may have done so too. Reports
-       * then do not show `stage` as current.
+       * Set if our own fence has changed stage since it received this response. The other fence may have changed stage
+       * too, so reports do not show `stage` as current.
        */
       readonly isOutdated?: true;
     }
@@ -82,15 +82,16 @@ export type FenceReport =
       readonly atMs: number;
       readonly problem: FenceProblem;
       /**
-       * The member that a fence with our label guards there, if gossip lists no member or a different one at the
-       * address.
+       * The name of the member that the responding fence guards. Set if that fence has our cluster label, but gossip
+       * lists either no member or a different member at the address.
        */
       readonly member?: string;
       /**
-       * The address and port that this member advertises. Omitted if it advertises the address that is listed for it.
+       * The address and port that `member` advertises. Omitted if `member` advertises the address that is listed for
+       * it.
        */
       readonly advertises?: string;
-      /** Set if that fence guards no member, because its gossip port is unused. */
+      /** Set if the responding fence guards no member, because the app does not use that gossip port. */
       readonly unused?: UnusedFence;
     };
 
@@ -105,8 +106,8 @@ export function hasOutdatedFence({ fence }: Pick<Evidence, 'fence'>): boolean {
 }
 
 /**
- * The facts about one peer. It is another member, an address that DNS lists without a member, or another allowed
- * address that sent unlabelled frames. A time of 0 means never.
+ * The facts about one peer. A peer is one of three things: another member, an address that DNS lists but that has no
+ * member, or any other allowed address that sent unlabelled frames. A time of 0 means never.
  */
 export interface Evidence extends GossipSigns {
   /** Undefined if gossip lists no member at the address. */
@@ -123,13 +124,13 @@ export interface Evidence extends GossipSigns {
   readonly listed: boolean;
   readonly admitted: boolean;
   /**
-   * Whether the address is allowed only for the grace period. That happens when DNS no longer lists the address, or
-   * when DNS has not responded since a reload.
+   * Whether the address is on the allowlist only until a grace period ends. That happens when DNS no longer lists the
+   * address, or when DNS has not responded since the configuration was reloaded.
    */
   readonly leaving: boolean;
   /**
-   * Whether several members share its address, or the address sent two labels. Traffic from the address then proves
-   * nothing about this member.
+   * Whether several members share the peer's address, or the address sent two different cluster labels. In either case,
+   * traffic from the address proves nothing about this member.
    */
   readonly ambiguous: boolean;
   /** Set if quarantine strips it from gossip at `accept` or higher (quarantined.ts). */
@@ -173,15 +174,21 @@ export interface EvidenceSources {
   /** The addresses that DNS lists, in the format of formatAddress. */
   readonly listed: readonly string[];
   /**
-   * The addresses in `listed` that are not required to have a member. They count as listed only while gossip has an
-   * alive member there.
+   * The addresses in `listed` that do not need to have a member. Such an address counts as listed only while gossip
+   * reports an alive or suspect member at it.
    */
   readonly optional?: ReadonlySet<string> | undefined;
-  /** The addresses in `listed` whose member gossips at its other address (spare-addresses.ts). */
+  /**
+   * A member can have two addresses in DNS, but gossips at only one of them. These are the addresses in `listed` that
+   * such members do not gossip at (spare-addresses.ts).
+   */
   readonly spare: ReadonlySet<string>;
   readonly records: readonly PeerFacts[];
   readonly admission: Admission;
-  /** Whether another ring may use the same label. If so, the label is evidence only at an allowed address. */
+  /**
+   * Whether another ring might use the same cluster label. If so, the label counts as evidence only when it comes from
+   * an address on the allowlist.
+   */
   readonly isLabelShared?: boolean | undefined;
   /** Whether the address is allowed only temporarily. */
   isLeaving(address: string): boolean;
@@ -211,8 +218,8 @@ export function gatherEvidence(sources: EvidenceSources): Evidence[] {
   const inUse = new Set(others.filter(isAliveOrSuspect).map(({ address }) => address));
   const isExpected = (address: string) => !sources.optional?.has(address) || inUse.has(address);
   const listed = new Set(sources.listed.filter((address) => !local.has(address) && isExpected(address)));
-  // A member in the last full table counts until the next table, because an isolated app may take a minute until its
-  // first push/pull.
+  // An isolated app may take a minute to complete its first push/pull, so full member tables can be far apart. A member
+  // in the last full table therefore keeps counting until the next table arrives.
   const sinceMs = tableMs > 0 ? Math.min(nowMs - windowMs, tableMs) : nowMs - windowMs;
   const recent = others.filter((member) => member.lastSeenMs >= sinceMs && !isPermanentlyGone(member, listed, sources));
   const staying = recent.filter(({ state }) => state !== 'left');
@@ -266,8 +273,8 @@ function evidenceOf(
   const probe = sources.probe(target);
   const unlabelled = record?.unlabelled;
   const admitted = admission.admits(address);
-  // Frames from a shared address cannot be attributed to one member. A ping response can, because it comes from the
-  // exact port that was pinged.
+  // If several members share an address, a frame from that address cannot be attributed to one of them. A ping response
+  // can be, because it comes from the exact port that was pinged.
   const labelMs = Math.max(ambiguous ? 0 : ownFrameMs(member, record), ownAnswerMs(probe));
   const ownMs = sources.isLabelShared && !admitted ? 0 : labelMs;
   return {
@@ -298,7 +305,9 @@ function evidenceOf(
   };
 }
 
-/** Returns when the address last sent our label, or 0 if that was before this member had the address. */
+/**
+ * Returns when the address last sent our cluster label. Returns 0 if that happened before this member got the address.
+ */
 function ownFrameMs(member: MemberView | undefined, record: PeerFacts | undefined): number {
   const lastMs = record?.lastOwnMs ?? 0;
   return lastMs >= (member?.addressSinceMs ?? 0) ? lastMs : 0;
@@ -334,8 +343,8 @@ function goneAddresses(members: readonly MemberView[]): Map<string, number> {
 }
 
 /**
- * An address that sent our label and then unlabelled frames, because its fence was restarted or rolled back. Such an
- * address causes a warning, but is cut off only at `enforce`.
+ * An address that sent our cluster label, and later sent unlabelled frames because its fence was restarted or rolled
+ * back. Such an address causes a warning, but is cut off only at `enforce`.
  */
 export interface LabelRegression {
   /** Undefined if gossip lists no member at the address, or several. */
@@ -346,8 +355,8 @@ export interface LabelRegression {
 }
 
 /**
- * Returns the addresses that stopped sending the label, most recent first. Shared addresses are excluded, because they
- * can send both kinds of frames without any member having changed.
+ * Returns the addresses that stopped sending the cluster label, most recent first. Addresses shared by several members
+ * are excluded, because such an address can send both labelled and unlabelled frames even if no member has changed.
  */
 export function labelRegressionsOf(
   records: readonly PeerRecord[],
@@ -402,7 +411,7 @@ interface StaleDestinationTracker {
   /** Records the addresses that DNS lists now. Pass the same array for as long as the list is unchanged. */
   note(listed: readonly string[], nowMs: number): void;
   isEmpty(): boolean;
-  /** Returns the addresses that our app has sent to since they left DNS, most recent first. */
+  /** Returns the addresses that left DNS and that our app has sent to afterwards, most recent first. */
   sentTo(
     records: readonly Pick<PeerRecord, 'address' | 'lastSentMs'>[],
     evidence: readonly Pick<Evidence, 'name' | 'address'>[],

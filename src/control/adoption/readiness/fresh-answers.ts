@@ -1,6 +1,7 @@
 /**
- * While nothing changes, a fence queries only a few members per round, so a step may look safe based on stale
- * responses. Stale responses are good enough for showing the status, but not for taking the step. No I/O.
+ * Decides whether a stage change needs fresh responses from the other members. While nothing changes, a fence queries
+ * only a few members per round, so a stage change may look safe on the basis of stale responses. Stale responses are
+ * good enough for showing the status, but not for changing the stage. No I/O.
  */
 
 import { isBelow } from '../../../core/policy/stage.ts';
@@ -11,7 +12,8 @@ import type { Situation } from './situation.ts';
 export function needsFreshAnswers({ to, readiness: verdict }: Step, situation: Situation, lifeMs: number): boolean {
   const isOld = (atMs = situation.nowMs): boolean => situation.nowMs - atMs > lifeMs;
   const { evidence, stage, idle = [] } = situation;
-  // When stepping down, another fence may have advanced since its response, and would end up two stages above ours.
+  // Another fence may have advanced since it last responded. If our fence then steps down, the other fence would be two
+  // stages above ours.
   if (!isBelow(stage, to))
     return (
       to !== stage && to !== 'label' && evidence.some(({ fence }) => fence?.outcome === 'fence' && isOld(fence.atMs))
@@ -19,7 +21,8 @@ export function needsFreshAnswers({ to, readiness: verdict }: Step, situation: S
   if (verdict !== 'safe') return false;
   // Since its last response, an idle pod may have lost its fence or started to gossip.
   if (idle.some(({ fence }) => isOld(fence?.atMs))) return true;
-  // The member may be dropping labelled pings by now, which blocks both `label` and `enforce`.
+  // A member that answered a labelled ping long ago may be dropping such pings by now. That would block the steps to
+  // both `label` and `enforce`.
   if (evidence.some(({ probe }) => probe?.stream.silentSinceMs === 0 && isOld(probe.stream.answeredMs || undefined)))
     return true;
   if (!evidence.some(({ fence, probe }) => isOld(fence?.atMs) || isOld(probe?.packet?.answeredMs))) return false;

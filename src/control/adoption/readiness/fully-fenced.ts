@@ -38,8 +38,8 @@ export function autoWaitMs(situation: Situation, settleMs: number): number {
 }
 
 /**
- * Returns, for each address, since when its fence has continuously reported `label` or `enforce`. `before` is the
- * previous result.
+ * Returns a start time for each address. The fence at that address has reported `label` or `enforce` ever since that
+ * time. `before` is the previous result.
  */
 export function labellingSince(
   before: ReadonlyMap<string, number> | undefined,
@@ -54,9 +54,10 @@ export function labellingSince(
 }
 
 /**
- * For a member of a fully fenced ring, returns its row without the unlabelled frames that no longer count. Those frames
- * are older than QUIET_MS, arrived before the member's fence reported `label`, and were followed by a labelled frame. A
- * later unlabelled frame counts for the whole window, because it shows that some traffic bypasses that fence.
+ * Returns a member's evidence row without the unlabelled frames that no longer count. Use it only in a fully fenced
+ * ring. A frame no longer counts if all of these hold: it is older than QUIET_MS, it arrived before the member's fence
+ * reported `label`, and a labelled frame followed it. An unlabelled frame that arrives after that report shows that
+ * some traffic bypasses the member's fence, so it counts for the whole memory.window.
  */
 export function withoutEarlierFrames(row: Evidence, situation: Situation): Evidence {
   if (row.unlabelled === undefined) return row;

@@ -1,7 +1,8 @@
 /**
- * Some charts label pods as members although they never open the gossip port, such as Tempo's query-frontend. Such a
- * pod is idle while its own fence confirms that the port is unused, and that fence is within one stage of the ring. An
- * idle pod is not expected in the ring, and blocks no step. No I/O.
+ * Some charts label pods as members although the pods never open the gossip port. Tempo's query-frontend is an example.
+ * Such a pod is idle while two conditions hold: the pod's fence confirms that the port is unused, and that fence is
+ * within one stage of the ring. Other fences do not expect an idle pod in gossip, and it blocks no stage change. No
+ * I/O.
  */
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import { STAGE_INDEX, type Stage } from '../../../core/policy/stage.ts';
@@ -26,8 +27,9 @@ export function canJoinAt(stage: Stage, fence: UnusedFence): boolean {
 }
 
 /**
- * Whether the row represents an idle pod, as seen by a fence at `stage`. Gossip may still list a previous owner of the
- * address. That member is ignored if the pod's fence has responded since the member died or left.
+ * Whether the row represents an idle pod, as seen by a fence at `stage`. Gossip may still list a dead or departed
+ * member that had the pod's address earlier. The check ignores that member if the pod's fence has responded since the
+ * member died or left.
  */
 export function isIdle(row: Evidence, stage: Stage): boolean {
   const unused = unusedFenceOf(row);

@@ -1,7 +1,7 @@
 /**
- * Evaluates joins that went through an address that no member has, such as a load balancer's
- * (gossip/indirect-joins.ts). An app joins only when it starts, so these joins block a step regardless of their age. No
- * I/O.
+ * Evaluates indirect joins (gossip/indirect-joins.ts). An indirect join goes through an address that belongs to no
+ * member, such as a load balancer's. An app joins only when it starts, so even an old join blocks a stage change if the
+ * new stage would reject it. No I/O.
  */
 import type { IndirectJoin } from '../../../core/gossip/indirect-joins.ts';
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
@@ -40,8 +40,9 @@ export function wouldRejectJoin(join: IndirectJoin, { admission, evidence, isLab
 }
 
 /**
- * Whether a join reached another ring. While two rings are merged, our own load balancer returns the members of both.
- * So foreign members indicate another ring only if none of our members is among them.
+ * Whether a join reached another ring. `rows` are the members that the join returned. While two rings are merged, a
+ * join through our own load balancer also returns foreign members. So the join reached another ring only if it returned
+ * foreign members and none of ours.
  */
 function isOtherRing(rows: readonly Evidence[]): boolean {
   const isOurs = (row: Evidence) => !isForeignMember(row) && (row.listed || ownershipOf(row, row).is === 'own');

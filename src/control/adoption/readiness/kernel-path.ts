@@ -20,8 +20,8 @@ import { membersText } from './texts.ts';
 export const CLOSED_AFTER_REJECTION_MS = 60_000;
 
 /**
- * The maximum age of the member table. While the path is open, the fence reads the app's table more often than this, so
- * an older table means that the app has stopped responding normally.
+ * The maximum age of the member table. While the kernel path is open, the fence reads the app's member table at shorter
+ * intervals than this. An older table therefore means that the app has stopped responding normally.
  */
 export const TABLE_MAX_AGE_MS = 30_000;
 
@@ -42,8 +42,8 @@ export interface KernelPathFacts {
 }
 
 /**
- * Returns the first reason to keep the path closed, as an escaped clause that follows "because". Undefined if the path
- * can open.
+ * Returns the first reason to keep the kernel path closed, so that connections still go through the fence. The reason
+ * is an escaped clause that can follow "because". Returns undefined if the path can open.
  */
 export function whyKernelPathIsClosed(situation: Situation, facts: KernelPathFacts): string | undefined {
   return settingsObstacle(situation, facts) ?? labelObstacle(situation, facts) ?? ringObstacle(situation, facts);

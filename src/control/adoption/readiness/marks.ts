@@ -1,6 +1,7 @@
 /**
- * Determines which members' DSCP marks arrive, and what the ring would lose without them while a fence is down
- * (docs/design/hold.md). No I/O.
+ * A fence sets a DSCP mark on the gossip that it sends. The kernel fallback (the nftables rules that forward gossip
+ * while a fence is down) uses the marks to recognise the ring's traffic (docs/design/hold.md). This file determines
+ * from which members the marks arrive, and what missing marks would cost while a fence is down. No I/O.
  */
 
 import { type Stage, wireLabelMode } from '../../../core/policy/stage.ts';
@@ -13,11 +14,11 @@ export const MARK_LOSSES = [
   /** Gossip with the member stops while this fence is down. */
   'gossip',
   /**
-   * Gossip with the member stops while either fence is down, because the gossip between fences carries a label that the
-   * app does not support.
+   * The gossip between the two fences carries a label that the app does not support. So gossip with the member stops
+   * while either fence is down.
    */
   'labelled_gossip',
-  /** While this fence is down, traffic from another pod that reuses the member's address is not blocked. */
+  /** Another pod may reuse the member's address. While this fence is down, nothing blocks that pod's traffic. */
   'new_owner',
 ] as const;
 export type MarkLoss = (typeof MARK_LOSSES)[number];
@@ -30,8 +31,8 @@ export interface Marks {
 }
 
 /**
- * Returns the state of the members' marks, with the losses that would apply at `stage`. Undefined if marks are not
- * used, or nothing is known about them yet.
+ * Returns the state of the members' DSCP marks, and the losses that missing marks would cause at `stage`. Returns
+ * undefined if the fence does not use marks, or knows nothing about them yet.
  */
 export function marksOf(situation: Situation, stage: Stage = situation.stage): Marks | undefined {
   const { marks, evidence, labelModes } = situation;
@@ -43,8 +44,8 @@ export function marksOf(situation: Situation, stage: Stage = situation.stage): M
   );
   const missing = members.filter(({ address }) => marks.unmarked.has(address));
   const needsFence = labelModes.sends === 'none' && wireLabelMode(stage, labelModes.wire) === 'own';
-  // An app that verifies the label itself rejects a foreign pod at a reused address without the kernel's help. With
-  // `whenDown: open`, marks are not used to block anyone.
+  // A foreign pod may reuse a member's address. An app that verifies the cluster label itself rejects that pod without
+  // the kernel's help. With `whenDown: open`, the kernel does not use DSCP marks to block anyone.
   const needsKernel = labelModes.takes !== 'own' || situation.isLabelShared === true;
   const applies: Record<MarkLoss, boolean> = {
     gossip: !needsFence && needsKernel && marks.whenDown === undefined,
@@ -67,8 +68,8 @@ function reachesApp({ ownMs, unlabelled, admitted }: Evidence, { stage }: Situat
 }
 
 /**
- * Returns the members that the ring would lose while a fence is down after the step to `to`, because from that step on
- * the fences label the gossip that they send.
+ * At some stage the fences start to add the label to the gossip that they send. If the step to `to` starts that,
+ * returns the members that the ring would then lose while a fence is down.
  */
 export function exposedByStep(to: Stage, situation: Situation): readonly Evidence[] {
   const isExposed = (marks: Marks | undefined): marks is Marks => marks?.losses.includes('labelled_gossip') === true;

@@ -29,13 +29,13 @@ type Owner =
 export type Ownership = Owner & {
   /** Whether quarantine is meant to remove this member (quarantined.ts). */
   readonly isStripped: boolean;
-  /** Whether its name matches nothing in admit.names, regardless of the other facts. */
+  /** Whether the member's name matches nothing in admit.names. The other facts about the member do not affect this. */
   readonly isMisnamed: boolean;
 };
 
 /**
- * Classifies any name at any address. The address is undefined for an instance that has a host name. If a port is
- * given, only the member with exactly that name and port matches.
+ * Classifies the member or dskit instance with this name and address. `address` is undefined if the instance has a host
+ * name instead of an IP address. If `port` is given, only the member with exactly that name and port matches.
  */
 export type OwnershipOf = (name: string, address: string | undefined, port?: number) => Ownership;
 
@@ -67,7 +67,7 @@ function ownerOf(
   if (isOtherPod && !hasOwnFence) return { is: 'foreign', by: 'pod' };
   if (isFormer) return { is: 'former' };
   // Another ring's fence responds at the address, but did not report this member's name. So the member may be one of
-  // ours that died, and whose address was reassigned.
+  // ours: it may have died, and its address may have been reassigned to the other ring.
   if (hasForeignFence(shown)) return { is: 'unknown', why: 'other_fence' };
   if (outside !== undefined) return { is: 'outside', by: outside };
   if (shown === undefined) return { is: 'unknown', why: 'unseen' };
@@ -99,8 +99,8 @@ export function hasForeignFence(shown: Pick<Evidence, 'fence'> | undefined): boo
 }
 
 /**
- * Whether the member is foreign, so that cutting it off is the purpose of a stage change. Another ring's pod counts
- * only if quarantined.ts has marked it.
+ * Whether the member is foreign. A stage change is meant to block foreign members. A pod of another ring counts only if
+ * quarantined.ts has marked it for removal.
  */
 export function isForeignMember(row: Evidence): boolean {
   const standing = ownershipOf(row, row);
@@ -133,7 +133,10 @@ const SENTENCES = {
   other_fence: 'The fence at its address belongs to another cluster.',
 } as const;
 
-/** `belongs` is `foreign` only for the evidence that raises a merge alarm. */
+/**
+ * Converts a classification for the API and the metrics. `belongs` is `foreign` only if the evidence is of a kind that
+ * raises a merge alarm.
+ */
 export function belongingOf(standing: Ownership): Belonging {
   switch (standing.is) {
     case 'own':

@@ -21,8 +21,8 @@ export interface QuarantineSources extends Pick<EvidenceSources, 'admission'> {
  */
 export function markQuarantined(evidence: readonly Evidence[], sources: QuarantineSources): readonly Evidence[] {
   const { stripped, members, records, admission } = sources;
-  // If not even our own app matches the allowlist, the allowlist is wrong, and acting on it would cut off the whole
-  // ring.
+  // If the allowlist matches no alive member, not even our own app, then the allowlist is wrong. Quarantine by that
+  // allowlist would cut off the whole ring.
   const rulesFit = members.some((member) => isAliveOrSuspect(member) && member.outside === undefined);
   if (stripped.length === 0 || !rulesFit) return evidence;
   const foreigners = new Set(stripped.map(tupleKey));

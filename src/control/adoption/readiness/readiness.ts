@@ -50,9 +50,9 @@ export const OBJECTION_CODES = [
   'not_asked_yet',
   /** DNS lists the address, but gossip has no member there. */
   'never_seen',
-  /** The member sent unlabelled frames within the window. */
+  /** The member sent unlabelled frames within memory.window. */
   'sends_unlabelled',
-  /** The member sent nothing with our label within the window. */
+  /** The member sent nothing with our label within memory.window. */
   'not_heard',
   /** The step would cut off the member's fence, which is at a lower stage. */
   'fence_behind',
@@ -60,15 +60,18 @@ export const OBJECTION_CODES = [
   'fence_ahead',
   /** Stepping down: the member sends our label and has no reachable fence, so it may not accept unlabelled frames. */
   'bare_labelled',
-  /** The member's admin port has not been queried yet, or the response does not prove that its fence is there. */
+  /**
+   * This fence has not queried the admin port at the member's address yet, or the response does not prove that the
+   * member's fence is there.
+   */
   'fence_unknown',
   /** Several members share the address, so its traffic cannot be attributed to this member. */
   'ambiguous',
   /** Whole ring: no full member table has been seen yet. */
   'members_unknown',
-  /** Whole ring: the fence has not monitored traffic for a whole window yet. */
+  /** Whole ring: the fence has monitored traffic for less than memory.window. */
   'window_short',
-  /** Whole ring: a table was full within the window, and evicted entries. */
+  /** Whole ring: the peer table or the member table was full and evicted entries within memory.window. */
   'memory_evicted',
   /** Whole ring: gossip is encrypted, and the fence has no keys to ping with. */
   'sealed_without_keys',
@@ -77,8 +80,8 @@ export const OBJECTION_CODES = [
   /** The label on the app's own frames does not match the settings. */
   'app_label',
   /**
-   * The stage would have rejected the member's join or some of its traffic within the window, or would have sent that
-   * traffic in fragments that may not arrive.
+   * The new stage would have rejected the member's join, or some of the member's traffic within memory.window. This
+   * code also applies if the new stage would have sent that traffic in IP fragments, which may not arrive.
    */
   'would_reject',
 ] as const;
@@ -116,7 +119,7 @@ export interface Step {
    * off.
    */
   readonly notes: readonly string[];
-  /** The members that `unmarkedNote` is about, if the step has that note. */
+  /** The members from which no DSCP marks arrive. Set only if `notes` includes the note about them (`unmarkedNote`). */
   readonly unmarked?: readonly Evidence[];
 }
 
@@ -171,8 +174,8 @@ export function readiness(to: Stage, situation: Situation): Step {
 }
 
 /**
- * Evaluates a step for a fence whose app does not gossip. The step cannot cut off any member, so the fence only has to
- * stay within one stage of its ring.
+ * Evaluates a step for a fence with an app that does not gossip. Such a step cannot cut off any member, so the fence
+ * only has to stay within one stage of its ring.
  */
 function stepOfUnusedFence(to: Stage, ringStages: readonly Stage[]): Step {
   const far = ringStages.find((stage) => !isWithinOneStage(stage, to));
@@ -220,8 +223,8 @@ function endingAt(endMs: number, objection: Objection, { nowMs }: Situation): Ob
 }
 
 /**
- * Marks an objection as expected to clear with the member's next response. That takes up to two rounds: the current one
- * has to finish, and the next one has to reach the member.
+ * Marks an objection as expected to clear with the member's next response. The fence queries the members in rounds, so
+ * that takes up to two rounds: the current round has to finish, and the next round has to reach the member.
  */
 function endingWithAnswer(objection: Objection, { roundMs }: Situation): Objection {
   return { ...objection, waitMs: 2 * roundMs };
@@ -306,8 +309,8 @@ function trafficObjections(to: Stage, situation: Situation): Objection[] {
 }
 
 /**
- * Returns the objections for indirect joins. It skips a join whose frames are still within the window, because
- * `trafficObjections` already reports those.
+ * Returns the objections for indirect joins (joins through an address that no member has). It skips a join if the
+ * join's frames are still within memory.window, because `trafficObjections` already reports those frames.
  */
 function joinObjections({ joins = [], rejected }: Situation): Objection[] {
   return joins
@@ -373,8 +376,9 @@ function stepDownRingObjections(to: Stage, situation: Situation): Objection[] {
 }
 
 /**
- * Returns the dead members that cannot come back at their address. There are two cases: an alive member of ours now has
- * the address and would receive any ping, or the address is not allowed and has another ring's fence.
+ * Returns the dead members that cannot come back at their address. There are two cases. In the first, an alive member
+ * of ours now has the address and would receive any ping. In the second, the address is not on the allowlist and
+ * another ring's fence responds there.
  */
 function supersededRows(evidence: readonly Evidence[]): ReadonlySet<Evidence> {
   const aliveEndpoints = new Set(
@@ -426,8 +430,8 @@ function upNotes(
 }
 
 /**
- * Returns the note about missing DSCP marks, for the step at which the fences start to send a label that their apps do
- * not support. Empty if `members` is empty.
+ * Returns the note that no DSCP marks arrive from `members`, or an empty list if there are no such members. The note
+ * belongs to the step at which the fences start to send a label that their apps do not support.
  */
 export function unmarkedNote(members: readonly Evidence[]): string[] {
   if (members.length === 0) return [];
@@ -457,8 +461,8 @@ function stepUpObjections(to: UpperStage, rows: readonly Evidence[], situation: 
 }
 
 /**
- * Returns the objection for a member whose fence last reported its stage before our own stage changed. Such a report
- * still blocks a step up, but only as missing evidence.
+ * Returns an objection if the stage that the member's fence reported is outdated, which means that our own stage has
+ * changed since the report. An outdated report still blocks a step up, but only as missing evidence.
  */
 function outdatedFence(row: Evidence, situation: Situation): Objection | undefined {
   const { fence } = row;
@@ -505,8 +509,8 @@ function checkAllowlisted(row: Evidence, situation: Situation): Objection | unde
   if (row.admitted || !isMember(row)) return undefined;
   const text =
     'is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that the member belongs to this ring';
-  // A member that has sent our label stays allowed until that evidence expires, so the step does not cut it off at
-  // once.
+  // The fence keeps allowing a member for memory.window after the member last sent our label. The step does not cut off
+  // such a member at once.
   return objectionTo(row, 'not_admitted', !isWithinWindow(row.ownMs, situation), text);
 }
 
@@ -518,7 +522,7 @@ function checkAcceptsLabel(row: Evidence, situation: Situation): Objection | und
     leg.silentSinceMs === 0 && leg.answeredMs > 0 && situation.nowMs - leg.answeredMs <= situation.answerLifeMs;
   if (legs.length > 0 && legs.every(answered)) return checkFenceNotAtObserve(row, situation);
   if (!isAliveOrSuspect(row)) return absentMemberObjection(row, situation);
-  // `ringObjections` reports this once for the whole ring.
+  // Encrypted gossip without keys affects every member, so `ringObjections` reports it once for the whole ring.
   if (situation.sealedWithoutKeys) return undefined;
   const silent = legs.filter(({ silentSinceMs }) => silentSinceMs > 0);
   const suffix = fenceSuffix(row, situation.nowMs);
@@ -548,9 +552,9 @@ function legsOf({ probe }: Evidence): readonly ProbeLeg[] {
 }
 
 /**
- * Whether the member is known to drop labelled pings without being pinged: its fence is at `observe`, in a ring whose
- * apps accept no label. Skipping the ping matters, because a memberlist version that predates labels logs an error for
- * each one.
+ * Whether we can tell, without a ping, that the member drops labelled pings. That is so if its fence is at `observe`
+ * and the ring's apps accept no label. Skipping the ping matters: memberlist versions that predate labels log an error
+ * for each labelled ping.
  */
 export function isKnownToDropLabel({ fence }: Evidence, { labelModes }: Pick<Situation, 'labelModes'>): boolean {
   return (
@@ -563,8 +567,8 @@ export function isKnownToDropLabel({ fence }: Evidence, { labelModes }: Pick<Sit
 }
 
 /**
- * A fence at `observe` translates nothing, so if the member responds to labelled pings, its app supports the label. The
- * step is still blocked, because fences may be at most one stage apart.
+ * A fence at `observe` does not add or strip labels. If its member responds to labelled pings anyway, the app itself
+ * supports the label. The step is still blocked, because fences may be at most one stage apart.
  */
 function checkFenceNotAtObserve(row: Evidence, { nowMs }: Situation): Objection | undefined {
   const { fence } = row;
@@ -610,8 +614,8 @@ function checkSendsLabel(row: Evidence, situation: Situation): Objection | undef
 }
 
 /**
- * A member that was rolled back or lost its fence may send nothing for a long time. If it now drops labelled pings, its
- * earlier labelled frames are no longer evidence.
+ * A member may have been rolled back or lost its fence, and may then send nothing for a long time. So if the member now
+ * drops labelled pings, its earlier labelled frames no longer count as evidence.
  */
 function checkStillAcceptsLabel(row: Evidence): Objection | undefined {
   const silent = legsOf(row).map(({ silentSinceMs }) => silentSinceMs);
@@ -662,8 +666,8 @@ function noLabelSeenObjection(row: Evidence, situation: Situation): Objection {
 }
 
 /**
- * Returns the objection for a member whose fence is starting, cannot be queried, or cannot be verified as that member's
- * fence.
+ * Returns an objection if the member's fence is starting or cannot be queried, or if the responding fence cannot be
+ * verified as this member's.
  */
 function checkFenceVerified(row: Evidence): Objection | undefined {
   const { fence, admitted } = row;
@@ -687,15 +691,15 @@ function checkStepDown(to: Stage, row: Evidence, situation: Situation): Objectio
     const text = `its fence is at ${fence.stage}, more than one stage above ${to}`;
     return objectionTo(row, 'fence_ahead', cuts, withAge(text, fence, nowMs));
   }
-  // Neither side drops the other's frames at `label`, or in a ring whose gossip carries the label at every stage
-  // (`wire: own`).
+  // In two cases, neither fence drops the other's frames: the step ends at `label`, or the ring's gossip carries the
+  // label at every stage (`wire: own`).
   if (to === 'label' || labelModes.wire === 'own') return undefined;
   return fence?.outcome === 'none' ? checkUnfencedStepDown(row, situation) : checkFenceVerified(row);
 }
 
 /**
- * Evaluates a step down for a member at whose address no fence responds. Either it has no fence, or the fence's admin
- * API is unreachable.
+ * Evaluates a step down for a member when no fence responds at the member's address. Either the member has no fence, or
+ * the fence's admin API is unreachable.
  */
 function checkUnfencedStepDown(row: Evidence, situation: Situation): Objection | undefined {
   const { stage, labelModes, windowMs } = situation;
@@ -747,8 +751,9 @@ export function removable(situation: Situation): Removable {
     return no('another ring may use the same cluster label, and only the fences keep the two apart');
   if (labelModes.takes === 'none') return no('the app does not accept the cluster label itself (app.takes)');
   if (stage !== 'enforce' && labelModes.wire !== 'own') return no(`the fence is at ${stage}, and not at enforce yet`);
-  // A step from `accept` to `enforce` has the same conditions as running without a fence: our label goes out, and only
-  // our label is accepted. The other fences may be removed too, so the ring is not treated as fully fenced.
+  // Running without a fence has the same conditions as a step from `accept` to `enforce`: the member sends our label,
+  // and accepts only our label. The other fences may be removed too, so the check does not assume that every member has
+  // a fence.
   const bare = { ...situation, stage: 'accept', rejected: [], joins: [], admitsOnlyPods: false } as const;
   const { against, againstTotal } = readiness('enforce', bare);
   const [first] = against;

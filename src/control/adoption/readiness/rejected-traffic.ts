@@ -82,12 +82,13 @@ export const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
   // The label shows that the frame belongs to another ring. A wrong label on our own app's frames has a separate
   // objection.
   label_foreign: undefined,
-  // Only `enforce` rejects unlabelled frames, and the peer table already reports them as an objection to that stage.
+  // Only `enforce` rejects unlabelled frames. The peer table records those frames, and they already raise a separate
+  // objection to `enforce`.
   label_missing: undefined,
   // The member is no longer at the address.
   peer_changed: undefined,
-  // The rejection is about a third address that the ping specifies, not about its sender. If a member has that address,
-  // it gets a separate objection.
+  // An indirect ping names a third address as its target. This rejection is about that address, not about the sender.
+  // If a member has that address, the member gets a separate objection.
   shield_reflection: undefined,
   // The sender disconnected or stalled, as a member does when it is killed. The app would not have received the frame
   // either.
@@ -129,8 +130,8 @@ export interface RejectedFrames extends Pick<RejectedFrameReport, 'direction' | 
 export const REJECTED_ROWS_MAX = 10_000;
 
 /**
- * Stores rejections for one window. A member's row can only be evicted by another member's row, so a flood of foreign
- * frames cannot displace it.
+ * Stores rejections for memory.window. Only a member's row can evict another member's row, so a flood of foreign frames
+ * cannot displace what is known about members.
  */
 export class RejectionMemory {
   readonly #table = new BoundedTable<RejectedFrames>(REJECTED_ROWS_MAX);
@@ -206,8 +207,8 @@ export interface TrafficSources {
 const JOIN_MS = 10_000;
 
 /**
- * How long a `peer_foreign` rejection blocks a step. Such rejections stop once the other ring has left the address.
- * Otherwise they recur with every push/pull.
+ * How long a `peer_foreign` rejection blocks a step. These rejections mean that another ring uses a member's address.
+ * They recur with every push/pull until the other ring stops using the address.
  */
 export const SHARED_ADDRESS_MS = 60_000;
 
@@ -225,8 +226,8 @@ export function rejectedTraffic(sources: TrafficSources): RejectedTraffic[] {
 }
 
 /**
- * Evaluates the frames again under the current rules, so that a reload that fixes the setting clears the objection.
- * `ownMs` is when their address last sent our label.
+ * Evaluates the frames again under the current rules. That way the objection clears once a configuration reload has
+ * fixed the setting. `ownMs` is when the frames' peer address last sent our label.
  */
 function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, policy, nowMs }: TrafficSources): boolean {
   const { address, direction, labelState, reason, lastMs } = frames;
@@ -241,7 +242,8 @@ function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, pol
     // If a raised limit is still too low, the next push/pull will record a new rejection.
     return policy.shield && limitOf(reason, policy.shieldLimits) <= frames.limit;
   }
-  // The gateway has since learned that the address that the app dialled is one of the ring's Services.
+  // The app dialled this address. Since the rejection, the gateway has learned that the address belongs to one of the
+  // ring's Services.
   if (direction === 'outbound' && admission.services.some((service) => service.address === address)) return false;
   const view = {
     admitted: admission.admits(address),
@@ -253,8 +255,8 @@ function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, pol
 }
 
 /**
- * Returns a function that finds the alive member of ours that sent some frames. It matches by the member name in frames
- * from that address, or else by the address.
+ * Returns a function that finds which alive member of ours the rejected frames belong to. The function first tries the
+ * member name that frames from the same address contained, and then the address itself.
  */
 function createOwnerLookup(sources: TrafficSources): (frames: RejectedFrames) => RejectedTraffic['member'] | undefined {
   const { evidence, members, nowMs, windowMs } = sources;
@@ -277,16 +279,17 @@ function createOwnerLookup(sources: TrafficSources): (frames: RejectedFrames) =>
       const isOwn = reason !== 'peer_not_admitted' && lastMs >= (sinceMs.get(resident.name) ?? 0) - JOIN_MS;
       return isOwn ? resident : undefined;
     }
-    // A member table that does not identify its sender counts as a member's only if the ring is not merged, because
-    // otherwise a foreign member could have sent it.
+    // This address sent a member table that does not identify its sender. While the ring is merged with another, a
+    // foreign member could have sent that table. So the sender counts as one of our members only if the ring is not
+    // merged.
     const isUnnamed = second !== undefined && second.member === undefined && !advertised.has(address) && !isMerged;
     return isUnnamed ? { name: undefined, address, port: undefined } : undefined;
   };
 }
 
 /**
- * Returns, by member address, the size of the padded ping that tests whether fragments arrive. It is the largest
- * unfragmented datagram plus the label.
+ * The fence sends a padded ping to test whether IP fragments reach a member. Returns the size of that ping for each
+ * member address: the largest unfragmented datagram plus the label.
  */
 export function paddedPingBytes(rejected: readonly RejectedTraffic[]): ReadonlyMap<string, number> {
   return new Map(

@@ -30,7 +30,10 @@ export interface RememberSources {
   /** The previous result of `updateRemembered`. */
   readonly before: ReadonlyMap<string, RememberedAddress>;
   readonly evidence: readonly Pick<Evidence, 'address' | 'name' | 'port' | 'state' | 'admitted' | 'foreignLabel'>[];
-  /** Whether the address is allowed based on data received since startup. A stored entry must not renew itself. */
+  /**
+   * Whether data received since startup shows that the address is allowed. Stored entries do not count, because an
+   * entry must not renew itself.
+   */
   isCertain(address: string): boolean;
   isShared(address: string): boolean;
   /** When the address last sent our label. 0 if it never did, or has sent a foreign label since. */

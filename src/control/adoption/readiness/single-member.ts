@@ -17,7 +17,10 @@ import { isForeignMember } from './ownership.ts';
 export const SILENCE_MS = 20_000;
 
 export interface SingleMemberSources extends Pick<EvidenceSources, 'nowMs' | 'windowMs' | 'admission' | 'local'> {
-  /** Since when the app is known to be listening and the data path to be working, or 0 if unknown. */
+  /**
+   * The time since which the app is known to be listening and the fence's data path is known to be working. 0 if
+   * unknown.
+   */
   readonly readySinceMs: number;
   readonly evidence: readonly Evidence[];
   readonly members: readonly Pick<MemberView, 'address' | 'port' | 'state'>[];

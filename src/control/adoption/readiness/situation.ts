@@ -28,7 +28,10 @@ export interface Situation {
   readonly evidence: readonly Evidence[];
   /** The listed pods that do not gossip (idle.ts). They are not part of `evidence`. */
   readonly idle?: readonly Evidence[];
-  /** The stages of the fences whose apps gossip. Set only if this fence's own gossip port is unused. */
+  /**
+   * The stages of the ring's other fences, counting only those with an app that gossips. Set only if this fence's own
+   * gossip port is unused.
+   */
   readonly followedStages?: readonly Stage[] | undefined;
   readonly rejected: readonly RejectedTraffic[];
   /** The joins that would be rejected if they were repeated (joins.ts). */
@@ -59,16 +62,20 @@ export interface Situation {
   /** The kinds of sources that list the members. The default is DNS. */
   readonly listing?: Listing;
   /**
-   * Whether the allowlist contains only the ring's pods, that pod list is current, and they all gossip on the app's own
-   * port. Defaults to false.
+   * Whether all of these hold: the allowlist contains only the ring's pods, the list of those pods is current, and
+   * every pod gossips on the same port as our app. Defaults to false.
    */
   readonly admitsOnlyPods?: boolean;
-  /** For each address, since when its fence has continuously reported `label` or `enforce` (fully-fenced.ts). */
+  /**
+   * A start time for each address. The fence at that address has reported `label` or `enforce` ever since that time
+   * (fully-fenced.ts).
+   */
   readonly labellingSinceMs?: ReadonlyMap<string, number>;
-  /** The sources that have never responded, with escaped names. */
+  /** The sources of the member list, such as DNS names, that have never responded. Their names are escaped. */
   readonly dnsUnknown: readonly Source[];
   /**
-   * Which members' DSCP marks arrive. Undefined if the fence has no kernel fallback, or the result is not known yet.
+   * Which members' DSCP marks reach this fence. Undefined if that is not known yet, or if the fence has no kernel
+   * fallback (the nftables rules that forward gossip while the fence is down).
    */
   readonly marks?: MarksReport | undefined;
 }
@@ -100,8 +107,8 @@ export function knowsMembers(situation: Situation): boolean {
 }
 
 /**
- * Returns why the fence cannot read a member table however long it waits, and what it needs. Undefined if there is no
- * known obstacle.
+ * Some obstacles keep the fence from ever reading a member table. Returns the obstacle and what the fence needs to
+ * overcome it, or undefined if there is no known obstacle.
  */
 export function whyUnreadable({
   sealedWithoutKeys,

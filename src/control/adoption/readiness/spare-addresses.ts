@@ -19,10 +19,10 @@ interface ListedRing {
 const isV6 = (address: string) => address.includes(':');
 
 /**
- * Returns the spare addresses. DNS does not show which A and AAAA records belong together. So if no member gossips in
- * one address family, its addresses count as spare only under two conditions: DNS lists our own host in both families,
- * and the unused family has no more addresses than the other. If it has more, one of them may be a single-stack member,
- * so no further address becomes spare.
+ * Returns the spare addresses. DNS does not show which A and AAAA records belong together. If no member gossips in one
+ * address family, the addresses of that unused family count as spare under two conditions. First, DNS lists our own
+ * host in both families. Second, the unused family has no more addresses than the used one. If the unused family has
+ * more, one of them may belong to a single-stack member, so no further address becomes spare.
  */
 export function spareAddresses({ listed, hosts, members, local, before }: ListedRing): ReadonlySet<string> {
   if (listed.every(isV6) || !listed.some(isV6)) return new Set();

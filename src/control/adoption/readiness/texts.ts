@@ -57,7 +57,7 @@ export const FENCE_PROBLEM_TEXTS = {
   member_unknown: 'the fence at its address has not identified its member yet',
 } as const satisfies Record<FenceProblem, string>;
 
-/** A fence's response is shown without its age until it is this old. */
+/** Messages show the age of a fence's response only if the response is older than this. */
 const AGE_SHOWN_AFTER_MS = 5 * SECOND_MS;
 
 /** Returns "reported 40 s ago", or undefined for a recent response. */

@@ -11,8 +11,9 @@ import type { Log } from './log.ts';
  */
 export const GATHER_MS = { quiet: 2_000, max: 30_000 } as const;
 /**
- * Downtime of at least this length is logged as a warning. It is also the interval between reports from a fence that
- * repeatedly fails to renew its lease in the kernel (lease.ts).
+ * Downtime of at least this length is logged as a warning. A fence regularly renews a lease in the kernel to show that
+ * it is running (lease.ts). If it repeatedly fails to renew the lease, it reports its downtime at an interval of the
+ * same length (REPORT_EVERY_MS in lease.ts).
  */
 export const WARN_FROM_MS = 10_000;
 

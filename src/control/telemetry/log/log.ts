@@ -14,7 +14,10 @@ import { textLine } from './text.ts';
 /** How often repeated rejections and faults are summarised. */
 const SUMMARY_INTERVAL_MS = 10_000;
 
-/** The buffer size for a slow reader. Further output is dropped, because logging must not delay gossip. */
+/**
+ * How much output is buffered if the reader of the log is slow. Output beyond this limit is dropped, because logging
+ * must not delay gossip.
+ */
 const LOG_BUFFER_MAX_BYTES = 1024 * 1024;
 
 interface LogSettings {
@@ -37,7 +40,7 @@ export interface Log {
 
 export interface LogOptions extends LogSettings {
   readonly clock: Clock;
-  /** Returns a fence's own label, for the lines about its rejections. */
+  /** Returns a fence's own cluster label, for use in the log lines about that fence's rejections. */
   ownLabel(fence: string): Uint8Array | undefined;
   /** Returns how a fence's rejection lines describe the peer. Defaults to dnsText. */
   readonly peerText?: (fence: string) => PeerText;
@@ -146,8 +149,8 @@ function writeSample(logger: Logger, line: SampleLine, ownLabel: Uint8Array | un
 }
 
 /**
- * The maximum number of distinct faults per interval. There are few fences, codes and subjects, so it is not reached in
- * practice.
+ * The maximum number of distinct faults per interval. The limit is not reached in practice, because there are few
+ * fences, codes and subjects.
  */
 const FAULT_KEYS_MAX = 10_000;
 
@@ -189,13 +192,14 @@ export const SAMPLED_KEYS_MAX = 4_096;
 export const SAMPLED_LINES_MAX = 100;
 
 /**
- * How many lines of each kind a fence is guaranteed per interval, even if other fences have used up SAMPLED_LINES_MAX.
+ * Each fence may log at least this many first rejections, and this many summaries, per interval. This holds even if
+ * other fences have used up SAMPLED_LINES_MAX.
  */
 const FENCE_LINES_MIN = 3;
 
 /**
- * Returns a function that takes one line from the interval's budget for a fence, and returns whether one was available.
- * With `isFull`, only the fence's guaranteed lines are available.
+ * Each interval has a budget of log lines. The returned function takes one line from that budget for a fence, and
+ * returns whether a line was available. With `isFull`, the fence can use only its guaranteed lines (FENCE_LINES_MIN).
  */
 function createLineBudget(): (fence: string, isFull?: boolean) => boolean {
   const used = new Map<string, number>();
@@ -232,8 +236,8 @@ interface Sampler {
   /** Records a rejection. Returns the line to log now, if it is the first of its kind. */
   note(fence: string, rejection: Rejection): SampleLine | undefined;
   /**
-   * Ends an interval and returns its summaries. Peers without a rejection in it are forgotten, so that their next one
-   * is logged at once.
+   * Ends an interval and returns its summaries. If a peer had no rejection during the interval, the sampler forgets the
+   * peer, so the peer's next rejection is logged at once.
    */
   flush(): SampleLine[];
 }

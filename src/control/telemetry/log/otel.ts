@@ -1,7 +1,7 @@
 /**
- * Formats a log line for OpenTelemetry, as one LogsData in OTLP's JSON encoding, which a collector reads without
- * parsing rules. Fields use the names from the semantic conventions if there are any, and the prefix `ringfence.`
- * otherwise.
+ * Formats a log line for OpenTelemetry, as one LogsData in OTLP's JSON encoding. A collector can read this format
+ * without parsing rules. If OpenTelemetry's semantic conventions define a name for a field, the field uses that name.
+ * Other fields get the prefix `ringfence.`.
  */
 import { VERSION } from '../../../base/process/version.ts';
 import type { LogRecord } from './record.ts';

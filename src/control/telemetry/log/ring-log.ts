@@ -1,7 +1,7 @@
 /**
- * Logs ring problems: merge findings when they appear and clear, and peers that stopped sending the label or left DNS.
- * The number of lines is limited, and the remainder is counted in one line. The full lists are at /api/v1/members and
- * /api/v1/adoption.
+ * Logs ring problems. A merge finding is logged when it appears and when it clears. A peer is logged if it stopped
+ * sending the cluster label, or if DNS stopped listing it. The number of lines is limited, and one extra line counts
+ * the problems that were left out. The full lists are at /api/v1/members and /api/v1/adoption.
  */
 
 import type { MergeAlarm } from '../../../core/gossip/merge/alarms.ts';
@@ -12,8 +12,8 @@ import { whoText } from '../../adoption/readiness/texts.ts';
 import type { Log } from './log.ts';
 
 /**
- * How many new findings of one kind are logged at a time. If a whole ring merges at once, its first members are enough
- * to show which peer caused it.
+ * How many new findings of one kind are logged at a time. If a whole ring merges at once, the first few members are
+ * enough to show which peer caused the merge.
  */
 export const FINDING_LINES_MAX = 5;
 
@@ -52,8 +52,8 @@ export function warningKey({ kind, name, address, key }: MergeWarning): string {
 type Levels = Pick<Log, 'info' | 'warn' | 'error'>;
 
 /**
- * Logs the findings of a process's fences. Among fences with the same `ringOf`, a finding is logged when the first
- * fence reports it, and when the last fence stops reporting it.
+ * Logs the findings of all fences in this process. `ringOf` groups the fences by ring. Within a ring, a finding is
+ * logged twice: when the first fence reports it, and when the last fence stops reporting it.
  */
 export function createMergeLog(log: Levels, ringOf = (fence: string) => fence): MergeLog {
   const snapshots = new Map<string, FindingsSnapshot>();
@@ -111,7 +111,7 @@ interface Changes<Item> {
   readonly gone: number;
 }
 
-/** Returns the findings that a fence has gained and lost, ignoring those that `others` also have. */
+/** Returns the findings that a fence has gained and lost. Ignores any finding that is also in `others`. */
 function compare<Item>(
   now: ReadonlyMap<string, Item>,
   before: typeof now | undefined,
@@ -138,15 +138,20 @@ function logWarnings(log: Levels, fence: string, { shown, more, gone }: Changes<
   if (gone > 0) log.info({ fence, gone }, `${gone} merge ${gone === 1 ? 'warning' : 'warnings'} cleared`);
 }
 
-/** How many peers are logged at a time. If a whole ring is rolled back, its first members are enough to show that. */
+/**
+ * How many peers are logged at a time. If a whole ring is rolled back, the first few members are enough to show the
+ * rollback.
+ */
 export const PEER_LINES_MAX = 5;
 /** The minimum time between two lines about one peer. */
 export const PEER_LINE_EVERY_MS = 60_000;
-/** The maximum number of peers that are tracked as logged. It exceeds the size of any known ring. */
+/**
+ * The log remembers which peers it has already reported, up to this many. The limit exceeds the size of any known ring.
+ */
 const REMEMBERED_MAX = 10_000;
 
 interface PeerLog {
-  /** Logs the `peers` that are new, and repeats those whose problem continues. */
+  /** Logs each of `peers` that is new. Logs a peer again if its problem continues. */
   logChanges(peers: readonly LoggedPeer[], nowMs: number): void;
 }
 
@@ -195,7 +200,10 @@ interface LoggedAt {
   readonly lastMs: number;
 }
 
-/** Logs peers that stopped sending the label or left DNS, each at most once a minute. */
+/**
+ * Logs peers that stopped sending the cluster label, or that DNS no longer lists. Each peer is logged at most once a
+ * minute.
+ */
 export function createPeerLog(fence: string, words: () => PeerWords, write: Log['warn']): PeerLog {
   const logged = new Map<string, LoggedAt>();
   return {

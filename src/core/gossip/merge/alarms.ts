@@ -15,20 +15,20 @@ import {
 export const OWN_TUPLE_MS = 60 * 60_000;
 
 /**
- * The warm-up lasts two push/pull intervals, so that the fence sees our app's full table. PushPullInterval is 30 s
- * (memberlist config.go).
+ * The warm-up is the period after the fence starts. It lasts two push/pull intervals, so that the fence sees our app's
+ * full member table. PushPullInterval is 30 s (memberlist config.go).
  */
 export const WARM_UP_MS = 60_000;
 
 /**
- * Large rings exchange tables less often (util.go `pushPullScale`). The warm-up is therefore extended until a table was
- * seen, by up to this factor.
+ * Large rings exchange member tables less often (util.go `pushPullScale`). So the warm-up continues until the fence has
+ * seen a table, up to this multiple of the configured warm-up (`warmUpMs`).
  */
 const WARM_UP_STRETCH = 5;
 
 /**
- * The warm-up lasts at least this long after the header of the first table in our own gossip, because the rows arrive
- * after the header.
+ * The rows of a member table arrive after its header. So once the header of the first table in our own gossip has
+ * arrived, the warm-up continues for at least this long.
  */
 const FIRST_TABLE_MS = 10_000;
 
@@ -139,8 +139,8 @@ export class MergeWatch {
       const alarm = this.#alarms.get(key);
       if (alarm === undefined) return;
       alarm.lastOwnMs = known.lastMs;
-      // Frames are not read in order of arrival. The app's packet that repeats the alive message may be read before the
-      // table that introduced the member.
+      // The fence does not read frames in order of arrival. A table may introduce the member, and the app may then
+      // repeat the alive message in a packet. The fence may read that packet before the table.
       if (atMs < alarm.broughtBy.atMs) Object.assign(alarm, { atMs, broughtBy });
       return;
     }
@@ -175,8 +175,8 @@ export class MergeWatch {
   }
 
   /**
-   * Records that the member's fence reports it as ours. This revokes an earlier proof from a fence, but no other kind
-   * of proof.
+   * Records that the member's fence reports the member as ours. If a fence had earlier proved the member foreign, this
+   * revokes that proof. Other kinds of proof stay valid.
    */
   clearFenceProof(tuple: Tuple): void {
     const key = tupleKey(tuple);
@@ -240,8 +240,8 @@ export class MergeWatch {
   }
 
   #accuse(key: string, own: OwnTuple, sighting: KeptSighting): void {
-    // The alarm may still be active although our gossip has forgotten the member, because its foreign sighting is
-    // remembered longer.
+    // The member's alarm may still be active although our gossip has forgotten the member. The reason is that the
+    // foreign table remembers the member for longer.
     const standing = this.#alarms.get(key);
     if (own.own || standing === undefined) this.#changes++;
     own.own = false;
@@ -273,12 +273,12 @@ interface Informed {
 }
 
 /**
- * Tracks which clusters know our members. Their frames may mention a new member of ours before our own gossip does, so
- * a mention by them proves nothing until it is older than PROPAGATION_MS.
+ * Tracks which other clusters know our members. Such a cluster may mention a new member of ours before our own gossip
+ * does. So a mention by such a cluster proves nothing until the mention is older than PROPAGATION_MS.
  */
 class InformedClusters {
   readonly #labels = new BoundedTable<Informed>(LABELS_MAX);
-  /** Since when every cluster is assumed to know our members, because LABELS_MAX was exceeded. */
+  /** The time at which LABELS_MAX was exceeded. From then on, every cluster is assumed to know our members. */
   #allSinceMs = Number.POSITIVE_INFINITY;
 
   /** Records that a frame with `label` mentions a member of ours. */

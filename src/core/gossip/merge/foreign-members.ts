@@ -18,7 +18,8 @@ interface ForeignLabel {
 }
 
 /**
- * A member in our own gossip whose address has sent a foreign label. This is unrelated to memberlist's `suspect` state.
+ * A member that is in our own gossip, although its address has sent a foreign label. This is unrelated to memberlist's
+ * `suspect` state.
  */
 interface Suspect extends ForeignLabel, Tuple {}
 
@@ -37,8 +38,8 @@ interface ForeignMembersOptions {
 }
 
 /**
- * The maximum number of addresses whose foreign label is stored. Anyone can spoof a datagram, so a label from a
- * datagram never evicts one that was seen on a connection.
+ * The maximum number of addresses for which a foreign label is stored. Anyone can spoof a datagram, so a label from a
+ * datagram never evicts a label from a connection.
  */
 const LABELS_MAX = 2_048;
 
@@ -81,9 +82,9 @@ export class ForeignMembers {
   }
 
   /**
-   * Returns the alive members whose address has sent only a foreign label since gossip listed them there. This is not
-   * yet proof: a member of ours may have died, and its address may have been reused before gossip noticed. Each suspect
-   * must therefore be pinged by name (address-owners.ts).
+   * Returns the suspects. An alive member is a suspect if its address has sent only a foreign label since gossip listed
+   * the member at that address. This is not yet proof: a member of ours may have died, and its address may have been
+   * reused before gossip noticed. The fence must therefore ping each suspect by name (address-owners.ts).
    */
   suspects(nowMs: number): readonly Suspect[] {
     if (this.#labels.size === 0) return [];
@@ -117,13 +118,15 @@ export class ForeignMembers {
   }
 
   /**
-   * Records that the fence at `address` reported at `atMs` that it guards the member `name` for the cluster with
-   * `label`, or for our cluster if `label` is undefined.
+   * Records a report that the fence at `address` made at `atMs`. The report says that this fence guards the member
+   * `name`, and that the member belongs to the cluster with `label`. If `label` is undefined, the member belongs to our
+   * cluster.
    */
   guarded(name: string, address: string, label: Uint8Array | undefined, atMs: number): void {
     const { members, merge, addressRules } = this.#options;
     const member = members.get(name);
-    // A report from before gossip listed the member at this address is about the previous owner.
+    // If the report dates from before gossip listed the member at this address, it describes the address's previous
+    // owner.
     if (member?.address !== address || atMs < member.addressSinceMs || members.isApp(name)) return;
     if (label === undefined) merge.clearFenceProof(member);
     else if (isAliveOrSuspect(member) && !addressRules(atMs).shared.includes(address)) {
@@ -151,7 +154,8 @@ export class ForeignMembers {
     for (const { name, address, label, own } of this.tuples(nowMs)) {
       const member = members.get(name);
       const isMember = member?.address === address;
-      // Another cluster's gossip may mention members of ours that the fence does not know yet during the warm-up.
+      // During the warm-up, the fence does not know all of our members yet. Another cluster's gossip may mention some
+      // of those members.
       if (own || (!isMember && merge.warmingUp(nowMs))) continue;
       if (isMember && this.labelOf(member, nowMs) !== undefined) labels.set(`${address} ${name}`, label);
       if (!ours.has(address)) for (const id of instanceIds(name)) labels.set(`${address} ${id}`, label);

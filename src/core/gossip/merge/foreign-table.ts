@@ -3,7 +3,8 @@ import { LruMap } from '../bounded.ts';
 import { type FrameSource, isFromPeer, NAME_MAX_CHARS, type Tuple, tupleKey } from '../gossip.ts';
 
 /**
- * How long a foreign member is kept after its last mention. This is long enough for tables that are sent once an hour.
+ * How long a foreign member is kept after gossip last mentioned it. This is long enough even if peers send their member
+ * tables only once an hour.
  */
 export const FOREIGN_TUPLE_MS = 2 * 60 * 60_000;
 
@@ -42,7 +43,10 @@ export interface ForeignSighting extends Tuple {
 }
 
 export interface KeptSighting extends ForeignSighting {
-  /** When the member was last mentioned on a connection from its own address, which cannot be spoofed. 0 if never. */
+  /**
+   * When the member was last mentioned on a TCP connection from the member's own address, or 0 if never. The source
+   * address of a connection cannot be spoofed.
+   */
   readonly spokeMs: number;
   /** The latest proof that the member belongs to the other cluster. */
   readonly proof: Mention | undefined;
@@ -106,7 +110,7 @@ export class ForeignTable {
     return this.#rows.has(key);
   }
 
-  /** Returns the live rows, which the caller must not change. */
+  /** Returns the stored rows, not copies. The caller must not change them. */
   entries(): IterableIterator<[key: string, sighting: KeptSighting]> {
     return this.#rows.entries();
   }
@@ -163,8 +167,8 @@ export class ForeignTable {
   }
 
   /**
-   * Records that our own gossip also mentions the member. Its entry is then worth keeping even if it came from a
-   * packet.
+   * Records that our own gossip also mentions the member. Such a member's entry is worth keeping, even if the entry
+   * came from a packet.
    */
   touch(key: string, atMs: number): void {
     const known = this.#rows.get(key);
@@ -219,7 +223,7 @@ export class ForeignTable {
   }
 }
 
-/** Returns the sender with the most rows in the share, or `other` if no sender has more. */
+/** Returns the sender with the most rows in the share. Returns `other` if no sender has more rows than `other`. */
 function largest({ senders }: Share, other: Sender): Sender {
   let most = other;
   for (const sender of senders.values()) if (sender.rows.size > most.rows.size) most = sender;

@@ -15,22 +15,25 @@
 import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../policy/admission.ts';
 import type { PodDirectory } from './pod-directory.ts';
 
-/** What a fence knows in addition to the API server's list of pods. Structured-clone safe. */
+/** What a fence knows in addition to the API server's list of pods. It can be copied with structured clone. */
 export interface PodScope {
   /** The name of the fence's ring. */
   readonly ring: string;
   /**
-   * Whether the stage is `observe`. At that stage, a pod that the gateway's selector does not match may be a real
-   * member, so it must block the next stage instead of counting as foreign.
+   * Whether the stage is `observe`. At that stage, a pod may be a real member even if the gateway's selector does not
+   * match it. Such a pod must block the step to the next stage, and must not count as foreign.
    */
   readonly isObserving: boolean;
-  /** The configured CIDRs. They allow members whose names are not known. */
+  /** The configured CIDRs. A CIDR allows members without knowing their names. */
   readonly cidrs: readonly Cidr[];
-  /** The addresses that DNS lists for the ring, without those in their grace period. */
+  /**
+   * The addresses that DNS lists for the ring. Excludes addresses that are only still allowed because of the grace
+   * period.
+   */
   readonly dns: readonly string[];
   /**
-   * Members and instances that are proven to belong to other rings' pods although their names differ from the pod names
-   * (identity/neighbours.ts). Each entry is a result of `placeOf`.
+   * A member or an instance may have a different name from its pod. This lists such members and instances if they are
+   * proven to belong to another ring's pod (identity/neighbours.ts). Each entry is a result of `placeOf`.
    */
   readonly places?: readonly string[] | undefined;
 }
@@ -76,31 +79,33 @@ export function otherPodsOf(directory: PodDirectory, scope: PodScope, ownLabelMs
   const { ring, isObserving, cidrs } = scope;
   const { admits: isInCidrs } = createAdmission({ ...NO_ADMISSION_RULES, cidrs, byListing: true });
   const dns = new Set(scope.dns);
-  // Our own pods are also read from the directory, so that a reused address never flips between ours and foreign.
+  // Read our own pods from the same directory as the other rings' pods, so that a reused address never flips between
+  // ours and foreign.
   const isListed = (address: string): boolean => dns.has(address) || directory.hasAddress(ring, address);
   const hasName = (name: string): boolean => directory.named(name).some((pod) => directory.isOutside(ring, pod));
 
-  /** Returns the addresses of the other rings' pods that have this name. */
+  /** Finds the other rings' pods with this name, and returns their addresses. */
   const placesOf = (name: string): { readonly address: string; readonly isExempt: boolean }[] => {
     const pods = directory.named(name);
     const ours = pods.filter(({ rings }) => rings.includes(ring));
-    // Two releases of one chart have pods with the same names. Our ring may still list its own pod's instance at an
-    // address that the other release's pod has taken over.
+    // Two Helm releases of one chart have pods with the same names. The other release's pod may take over an address
+    // from our pod. Our ring may then still list our pod's instance at that address.
     const doubted = ours.flatMap(({ addresses }) => addresses.map(({ address }) => address));
     return pods
       .filter((pod) => directory.isOutside(ring, pod) && pod.listing !== 'unlisted' && (pod.isSelected || !isObserving))
       .flatMap(({ addresses }) => addresses.filter(({ address }) => !doubted.includes(address)))
       .map(({ address, sinceMs }) => {
-        // A label received before the pod got the address came from the previous owner.
-        const looksOurs = isListed(address) || ownLabelMs(address) > sinceMs;
-        // If a pod of ours with a different name has the address, that explains why the address is listed and sends our
+        // If our label arrived from the address before the pod got that address, the address's previous owner sent the
         // label.
+        const looksOurs = isListed(address) || ownLabelMs(address) > sinceMs;
+        // One of our pods may have this address under a different name. In that case, our pod is the reason why the
+        // address is listed and sends our label.
         const isExplained = ours.length === 0 && directory.hasAddress(ring, address);
         return { address, isExempt: isInCidrs(address) || (looksOurs && !isExplained) };
       });
   };
-  // A cheap pre-check. Gossip mentions our own members constantly, and other rings' pods with the same names have
-  // different addresses.
+  // A cheap pre-check that rules out our own members, which gossip mentions constantly. Another ring's pod may have the
+  // same name as one of them, but it has a different address.
   const isKnownAt = (name: string, address: string | undefined): boolean =>
     directory
       .named(name)

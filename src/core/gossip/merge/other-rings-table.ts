@@ -1,7 +1,7 @@
 /**
- * Decides whether a member table belongs to another ring. A member of ours lists our other members in its table, so a
- * table that lists none of them comes from another ring that is merging with ours. The exception is a table from new
- * members of ours that have only found each other so far, and that DNS may not list yet.
+ * Decides whether a member table belongs to another ring. A member of ours lists our other members in its table. So if
+ * a table lists none of our members, it comes from another ring that is merging with ours. There is one exception: new
+ * members of ours may have found only each other so far, and DNS may not list them yet.
  */
 import { endpointKey, type FrameSource } from '../gossip.ts';
 import { isAliveOrSuspect, type Member, REAPED_MS } from '../members.ts';
@@ -37,12 +37,14 @@ export function foreignMembersInTable(
   if (foreigners.length === 0 || rows.length < 2) return [];
   const first = firstAtEndpoints(members);
   const isFirst = (member: Member) => first.get(endpointOfMember(member)) === member;
-  // DNS may still list a dead member's address after it was reused. However, apps also restart at the same address
-  // under a new name. Tables list the old name for REAPED_MS, and after that the new name counts as ours.
+  // DNS may still list a dead member's address after another member has reused it, so a new name at a listed address is
+  // not necessarily ours. However, our own apps also restart at the same address under a new name. Member tables list
+  // the old name for REAPED_MS. After that time, the new name counts as ours.
   const isOurs = (member: Member) => member.admitted && (isFirst(member) || atMs - member.addressSinceMs > REAPED_MS);
   if (rows.some(isOurs) || !foreigners.some(isFirst)) return [];
-  // New members of ours may know only our app so far. But if the app dialled the address of an established member, that
-  // member should respond, and its table would list the others.
+  // New members of ours may know only our app so far, so their table would look foreign. That cannot explain the table
+  // if the app dialled the address of an established member. That member should have responded, and its table would
+  // list our other members.
   const dialled = first.get(endpointKey(peer.address, peer.port));
   if (dialled === undefined || !isOurs(dialled)) return [];
   const endpoints = new Set(rows.map(endpointOfMember));

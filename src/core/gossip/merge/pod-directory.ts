@@ -8,27 +8,31 @@ export interface PodName {
   readonly name: string;
 }
 
-/** A pod that the gateway's selector matches, or one behind a Service with a gossip port. Structured-clone safe. */
+/**
+ * A pod that the gateway's selector matches, or a pod behind a Service with a gossip port. It can be copied with
+ * structured clone.
+ */
 export interface DirectoryPod extends PodName {
   readonly node?: string;
   /** The names of the pod's rings when it was last listed. Empty if they are unknown. */
   readonly rings: readonly string[];
   /**
-   * Whether the selector matched the pod when it was last listed. If not, only its Services show which ring it belongs
-   * to.
+   * Whether the gateway's selector matched the pod when the API server last listed it. If not, only the pod's Services
+   * show which ring it belongs to.
    */
   readonly isSelected: boolean;
   /** The Services that last had the pod as an endpoint. */
   readonly services: readonly string[];
   /**
-   * `pending`: the pod is listed without an address. `unlisted`: the pod is no longer listed, but is kept because a pod
-   * leaves its Service for a while when its node reboots.
+   * `pending`: the API server lists the pod without an address. `unlisted`: the API server no longer lists the pod. The
+   * directory keeps an unlisted pod, because a pod leaves its Service for a while when its node reboots.
    */
   readonly listing: 'placed' | 'pending' | 'unlisted';
   /**
-   * The pod's latest and previous addresses. After a reboot, its ring's gossip still lists the member and the instance
-   * at the previous address, which often belongs to one of our pods by then. Older addresses are not kept, so a foreign
-   * member at such an address is not stripped, and stays until the app declares it dead.
+   * The pod's latest address and its previous address. After a node reboots, gossip in the pod's ring still lists the
+   * pod's member and instance at the previous address. By then, that address often belongs to one of our pods. Older
+   * addresses are not kept. So quarantine does not strip a foreign member at an older address, and the member stays
+   * until the app declares it dead.
    */
   readonly addresses: readonly PodAddress[];
 }

@@ -56,9 +56,9 @@ interface Work extends KvWork {
 const UNTOUCHED: ReadonlySet<number | undefined> = new Set([MESSAGE_TYPE.ackResp, MESSAGE_TYPE.nackResp]);
 
 /**
- * Message types that must not reach another pod that reuses a member's address. Alive and user messages would reveal
- * the ring to that pod. An indirect ping specifies no receiver, so any member obeys it: the pod would ping one of our
- * members and reply to the sender, with its own ring's broadcasts on both packets.
+ * Another pod may reuse a member's address. These message types must not reach such a pod. Alive and user messages
+ * would reveal our ring to it. An indirect ping specifies no receiver, so any member obeys it. The pod would ping one
+ * of our members and reply to the sender, and both packets would carry the broadcasts of the pod's own ring.
  */
 export const FOR_MEMBERS_ONLY: ReadonlySet<number | undefined> = new Set([
   MESSAGE_TYPE.alive,
@@ -73,8 +73,8 @@ export const FOR_MEMBERS_ONLY: ReadonlySet<number | undefined> = new Set([
 export type PacketPart = 'all' | 'vital' | 'broadcasts';
 
 /**
- * Applies quarantine to a packet. Also removes all messages that are not in `part`, whichever member they concern.
- * Never throws.
+ * Applies quarantine to a packet. Also removes every message that is not in `part`, even if the message is about one of
+ * our own members. Never throws.
  */
 export function quarantinePacket(
   packet: Uint8Array,
@@ -156,8 +156,9 @@ interface QuarantinedStream {
 }
 
 /**
- * Applies quarantine to a stream's complete message. This is a push/pull, or a ping that memberlist retries over TCP
- * after UDP got no response. Bytes after the message, which memberlist does not read, are kept. Never throws.
+ * Applies quarantine to the complete message of a stream. The message is either a push/pull, or a ping that memberlist
+ * retries over TCP after UDP got no response. memberlist does not read any bytes after the message, and this function
+ * keeps them. Never throws.
  */
 export function quarantinePushPull(
   message: Uint8Array,
@@ -238,7 +239,7 @@ const LENGTH_BYTES = 4;
 interface KvWork {
   readonly set: QuarantineSet;
   readonly way: FrameWay;
-  /** The number of foreign instances that were removed or declared left. */
+  /** The number of foreign instances that quarantine removed or marked as LEFT. */
   stripped: number;
   /** The remaining decompression budget for hash rings, in bytes. */
   expandedLeft: number;
@@ -274,8 +275,8 @@ function quarantinePair(bytes: Uint8Array, work: KvWork): Uint8Array {
   const held = byPeer ? set.held(pair.value.key) : [];
   if (left === undefined || stripped + held.length === 0) return bytes;
   work.stripped += stripped + held.length;
-  // If an ID is repeated, dskit uses the last entry. An instance of ours with the same name therefore overrides the
-  // tombstone.
+  // If an ID is repeated, dskit uses the last entry. The tombstones come first, so an instance of ours with the same ID
+  // overrides a tombstone.
   const value = encodeSnappy(Buffer.concat([...held.map(encodeTombstone), left]));
   return encodeKvPair({ ...pair.value, value });
 }

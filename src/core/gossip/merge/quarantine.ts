@@ -31,7 +31,7 @@ import type { MergeWatch } from './alarms.ts';
 import type { ForeignTable } from './foreign-table.ts';
 import { NO_OTHER_PODS, type OtherPods, type PodScope, placeOf } from './other-pods.ts';
 
-/** A foreign member's instance that our app has in a hash ring. */
+/** A foreign member's instance that is present in one of our app's hash rings. */
 interface HeldInstance {
   /** The KV key of the hash ring. */
   readonly key: string;
@@ -46,15 +46,15 @@ interface HeldInstance {
 export interface QuarantineScope {
   /** Whether to strip every member that gossip or the identity rules show to be foreign (`quarantine: true`). */
   readonly byGossip: boolean;
-  /** The pods of other rings. Their members are always stripped. */
+  /** The pods of other rings. Quarantine always strips the members that run in these pods. */
   readonly pods: OtherPods;
   /**
-   * If set, members and instances whose names look foreign are stripped too, except for the names in this list
-   * (unconfirmed-pods.ts). The array is replaced only when its content changes.
+   * If set, quarantine also strips members and instances that have foreign-looking names (unconfirmed-pods.ts). The
+   * names in this list are exempt. The array is replaced only when its content changes.
    */
   readonly passingNames?: readonly string[] | undefined;
   /**
-   * The members of other rings' pods that the fence reports to its app as having left (identity/foreign-removal.ts).
+   * The fence tells its app that these members have left (identity/foreign-removal.ts). They run in other rings' pods.
    * The array is replaced only when its content changes.
    */
   readonly declaredLeft?: readonly string[] | undefined;
@@ -65,8 +65,8 @@ export interface QuarantineRules {
   /** Members that belong to another cluster, or violate the identity rules. */
   readonly foreign: readonly Tuple[];
   /**
-   * Our members that must not be stripped although they look foreign: they share a name or an address with a foreign
-   * member, or they violate the identity rules but have sent our label.
+   * Members of ours that look foreign but must not be stripped. Such a member either shares a name or an address with a
+   * foreign member, or violates the identity rules but has sent our label.
    */
   readonly own: readonly Tuple[];
   /** A member that violates these rules is also foreign. */
@@ -77,13 +77,13 @@ export interface QuarantineRules {
    */
   readonly pods?: PodScope;
   /**
-   * If set, names that look foreign are stripped, except for these. A member that is stripped only for its name is
-   * never reported to the app as having left.
+   * If set, quarantine strips names that look foreign, except for the names in this list. If the name is the only
+   * reason to strip a member, the fence never tells the app that the member has left.
    */
   readonly passingNames?: readonly string[];
   /** The members that the fence reports to its app as having left. */
   readonly declaredLeft?: readonly string[];
-  /** The foreign instances that our app has. Omitted if there are none. */
+  /** The foreign instances that are present in our app's hash rings. Omitted if there are none. */
   readonly instances?: readonly HeldInstance[];
 }
 
@@ -106,8 +106,8 @@ export interface QuarantineSet {
   /** Whether a foreign member has the address and port. This distinguishes members that share an address. */
   foreignEndpoint(address: string, port: number): boolean;
   /**
-   * Whether only the fence has declared the member left. The app must not spread that message, because it would split
-   * the member's own ring if it got there.
+   * Whether the report that the member has left came only from the fence. The app must not spread that report. If the
+   * report reached the member's own ring, it would split that ring.
    */
   isDeclaredLeft(name: string): boolean;
   /** Like isDeclaredLeft, for a row of a member table. The app keeps such rows in its table for a while. */
@@ -269,8 +269,8 @@ export class TableWriter {
     const isAlive = State === NODE_STATE.alive;
     // If the peer dialled, its source port does not identify it.
     const isAtPeer = addressText(Addr) === peer.address && (!answer || Port === peer.port);
-    // A restarted app may join through a load balancer, and must learn from the response that it was declared dead, so
-    // that it can refute that.
+    // Any alive row may be the writer's, except in a response. A restarted app may join through a load balancer. The
+    // response must still tell the app that it was declared dead, so that the app can refute the claim.
     const mayBeWriter = isAtPeer || (isAlive && !answer);
     if (this.#set.foreignAlive(Name, Addr, Port)) this.#showsForeignWriter ||= mayBeWriter;
     else this.#showsOwnWriter = isAlive && isAtPeer;
@@ -285,26 +285,29 @@ export class TableWriter {
   }
 }
 
-/** Whether an instance in a hash ring is stripped. A peer's report that a foreign instance has left is not stripped. */
+/**
+ * Whether quarantine strips an instance from a hash ring. If a peer reports that a foreign instance has left,
+ * quarantine lets the report through.
+ */
 export function stripsInstance({ id, address, state }: RingInstance, set: QuarantineSet, byPeer: boolean): boolean {
   return set.instances.has(id, address) && !(byPeer && state === 'LEFT');
 }
 
 /**
- * The maximum cache age of the rules. They must expire, because the evidence that an address sent our label can expire
- * without any gossip.
+ * The quarantine rules are cached for at most this long. The cache must expire, because the evidence that an address
+ * sent our label can expire even if no gossip arrives.
  */
 const RULES_AGE_MS = 1_000;
 
 /**
- * The maximum cache age after a member changed between ours and foreign. It keeps a flood of new names from rebuilding
- * the rules for every message.
+ * The maximum age of the cache once a member has changed between ours and foreign. Without this delay, a flood of new
+ * names would rebuild the rules for every message.
  */
 const CHANGED_AGE_MS = 100;
 
 /**
- * The cache age grows by one millisecond per this many foreign members. Each member costs two or three microseconds, so
- * rebuilding takes about 5% of the time.
+ * The cache's maximum age grows by one millisecond for every TUPLES_PER_MS foreign members. Rebuilding the rules costs
+ * two or three microseconds per member, so rebuilding takes about 5% of the time.
  */
 const TUPLES_PER_MS = 20;
 
@@ -326,8 +329,9 @@ interface RuledTables {
 }
 
 /**
- * Returns a function that gives the current rules, as the same object until they change. During the warm-up, gossip
- * alone never makes a member foreign, because the order of sightings is unknown (MergeWatch).
+ * Returns a function that gives the current rules. The function returns the same object until the rules change. During
+ * the warm-up after the fence starts, gossip alone never makes a member foreign, because the fence cannot know which
+ * cluster mentioned the member first (MergeWatch).
  */
 export function trackQuarantineRules(
   identityRules: () => IdentityRules,
@@ -344,7 +348,10 @@ export function trackQuarantineRules(
   let madeMs = Number.NEGATIVE_INFINITY;
   let madeAt = -1;
 
-  /** `outside` is 'address' for a member that breaks both rules, so with DNS the name has to be checked again. */
+  /**
+   * If a member breaks both the address rule and the name rule, `outside` is 'address'. An address that DNS does not
+   * list is no reason to strip a member, so check the name again.
+   */
   const strips = ({ outside, name }: Member): boolean =>
     outside === 'address' && known.dns !== undefined ? outsideName(name) : outside !== undefined;
   const collect = (nowMs: number): readonly [foreigners: Tuples, own: Tuples] => {
@@ -404,7 +411,7 @@ export function trackQuarantineRules(
   };
 }
 
-/** Adds to `own` our members that share a name or an address with a foreign member. */
+/** Finds our members that share a name or an address with a foreign member, and adds them to `own`. */
 function addSharing(ownTuples: Iterable<Tuple>, foreigners: Tuples, own: Map<string, Tuple>): void {
   const names = new Set<string>();
   const addresses = new Set<string>();

@@ -32,8 +32,8 @@ export function mentionText({ message, by, peer, direction, transport, kind, ans
 export function alarmText({ name, address, port, broughtBy, foreign }: MergeAlarm): string {
   const who = `${escapeText(name)} at ${formatEndpoint({ address, port })}`;
   const label = escapeBytes(foreign.label);
-  // The labelled frame may have been rejected at a later stage, after the frame that introduced the member was allowed.
-  // The text must make clear that these are two frames.
+  // Two frames are involved: one introduced the member, and one carried the foreign label. The fence may have allowed
+  // the first, and rejected the second at a later stage. The text must make clear that these are different frames.
   const passed = foreign.broughtBy.rejected && !broughtBy.rejected ? ', which was allowed' : '';
   const when = foreign.broughtBy.atMs < broughtBy.atMs ? 'previously ' : '';
   return `RINGS MERGED: ${who} is alive in this ring but belongs to cluster "${label}". It was introduced by ${mentionText(broughtBy)}${passed}. Its cluster was ${when}identified by ${mentionText(foreign.broughtBy)}`;

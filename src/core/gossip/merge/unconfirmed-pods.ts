@@ -1,8 +1,8 @@
 /**
- * Tracks members and dskit instances that have the name of another ring's pod, but an address that the API server does
- * not list for that pod. Usually the pod has just started, and gossip is faster than the API server. It may also be a
- * member of ours outside the Kubernetes cluster. Quarantine therefore strips it only while the API server may still
- * catch up, and never after the app has learned of it.
+ * Tracks unconfirmed members and dskit instances. Such an entry has the name of another ring's pod, but the API server
+ * does not list the entry's address for that pod. Usually the pod has just started, and gossip is faster than the API
+ * server. However, the entry may also be a member of ours outside the Kubernetes cluster. Quarantine therefore strips
+ * the entry only while the API server may still catch up, and never after the app has learned of the entry.
  */
 import { BoundedTable } from '../bounded.ts';
 import { instanceIds } from '../gossip.ts';
@@ -41,8 +41,8 @@ export class UnconfirmedPods {
   }
 
   /**
-   * Records that gossip mentions an alive member or instance. If the app wrote the message, it already knows the
-   * member, so the name passes immediately.
+   * Records that gossip mentions an alive member or instance. If the app wrote the message, the app already knows the
+   * member, so quarantine lets the name through immediately.
    */
   note({ name, address }: NamedAddress, atMs: number, byApp: boolean): void {
     const pod = instanceIds(name).find((id) => this.#others.looksForeign(id));
@@ -53,7 +53,10 @@ export class UnconfirmedPods {
     this.#sightings.put(key, { pod, address, passesFromMs, lastMs: atMs }, byApp);
   }
 
-  /** Returns the names that look foreign but are not stripped, as the same array until they change. */
+  /**
+   * Returns the names that look foreign but that quarantine lets through. Returns the same array until the names
+   * change.
+   */
   passing(others: OtherPods, nowMs: number): readonly string[] {
     if (others !== this.#others || others.revision() !== this.#revision) {
       this.#others = others;

@@ -27,10 +27,10 @@ export interface MergeWarning {
   readonly address: string;
   /** The KV key of an instance's hash ring. */
   readonly key: string | undefined;
-  /** Whether quarantine is about to remove it. */
+  /** Whether quarantine is about to remove the member or instance. */
   readonly leaving: boolean;
   readonly sinceMs: number;
-  /** The peer whose member table introduced the member, if that table belonged to another ring. */
+  /** If another ring's member table introduced the member, the peer that sent the table. */
   readonly broughtBy?: FrameSource['peer'] | undefined;
   /** Whether it is an instance that comes from another ring (KvInstance). */
   readonly fromOtherRing?: boolean;
@@ -94,7 +94,10 @@ export function mergeWarnings(
   return kept.sort((a, b) => a.sinceMs - b.sinceMs).slice(0, limit);
 }
 
-/** Whether a running instance that appeared after the warm-up has never had a member at its address. */
+/**
+ * Whether the instance is running and appeared after the fence's warm-up, although no member has ever been seen at its
+ * address.
+ */
 function lacksMember({ atStart, ip, memberMs, timestamp }: KvInstance, wallMs: number): boolean {
   return !atStart && ip !== undefined && memberMs === 0 && wallMs - timestamp * 1_000 <= HEARTBEAT_MS;
 }

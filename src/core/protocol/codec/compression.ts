@@ -12,8 +12,8 @@ import { decodeSnappy, encodeSnappy } from './snappy.ts';
 const COMPRESS_SCHEMA = { fields: { Algo: 'u8', Buf: 'bytes' } } as const satisfies Schema;
 
 /**
- * memberlist net.go `compressionType`. Snappy exists only in Grafana's fork, and upstream refuses it. Add new values
- * only at the end.
+ * The compression algorithms (memberlist net.go `compressionType`). Snappy exists only in Grafana's fork of memberlist,
+ * and upstream memberlist refuses it. Add new values only at the end.
  */
 export const COMPRESS_ALGORITHM = { lzw: 0, snappy: 1 } as const;
 
@@ -28,7 +28,8 @@ export function decompressMessage(message: Uint8Array, maxBytes: number): Parsed
   const { Algo, Buf } = body.value.fields;
   if (Algo !== COMPRESS_ALGORITHM.lzw && Algo !== COMPRESS_ALGORITHM.snappy) return failed('compress_algorithm', 1);
   const inner = Algo === COMPRESS_ALGORITHM.lzw ? decodeLzw(Buf, maxBytes) : decodeSnappy(Buf, maxBytes);
-  // Buf is complete, so do not return `truncated`, which means that more input would help.
+  // `truncated` would tell the caller that more input could help. The Buf field is already complete, so return a
+  // different reason.
   if (!inner.ok) return failed(inner.reason === 'truncated' ? 'lzw_truncated' : inner.reason, 1);
   return inner.value.length === 0 ? failed('empty', 1) : inner;
 }
@@ -37,9 +38,9 @@ export function decompressMessage(message: Uint8Array, maxBytes: number): Parsed
 const WASTEFUL: ReadonlySet<CodecReason> = new Set(['lzw_code', 'lzw_truncated', 'snappy_corrupt', 'expanded_limit']);
 
 /**
- * Returns a packet's remaining decompression budget in bytes, after one layer gave `result`. A failed layer may have
- * used the whole budget, and a packet can hold thousands of layers. A failure therefore halves the budget, as in
- * policy/shield.ts.
+ * Each packet has a budget of decompressed bytes. Returns what is left of the budget after decompressing one layer gave
+ * `result`. A layer that failed may have used the whole budget, and a packet can hold thousands of layers. A failure
+ * therefore halves the budget, as in policy/shield.ts.
  */
 export function expandedLeftAfter(expandedLeft: number, result: Parsed<Uint8Array>): number {
   if (result.ok) return expandedLeft - result.value.length;

@@ -1,7 +1,7 @@
 /**
- * LZW as Go's compress/lzw writes it, with LSB bit order and 8-bit literals: stock memberlist compresses every
- * push/pull with it. Codes have 9 to 12 bits; 256 clears the table, 257 ends the data. A 12-bit code can stand for 4
- * KiB, so the output is limited.
+ * LZW in the format of Go's compress/lzw, with LSB bit order and 8-bit literals. Upstream memberlist compresses every
+ * push/pull this way. Codes have 9 to 12 bits. Code 256 clears the table, and code 257 ends the data. A single 12-bit
+ * code can expand to 4 KiB, so the decoder limits the size of its output.
  */
 import { type CodecReason, failed, type Parsed } from '../reason.ts';
 
@@ -21,7 +21,10 @@ const FIRST_PIECE_BYTES = 4 * 1024;
 type Emit = (piece: Uint8Array) => void;
 
 export interface LzwDecoder {
-  /** Decodes the next chunk. A returned reason is a permanent failure. As in Go, data after the end code is ignored. */
+  /**
+   * Decodes the next chunk. On failure it returns the reason, and the decoder cannot be used any further. As in Go,
+   * data after the end code is ignored.
+   */
   push(chunk: Uint8Array, emit: Emit): CodecReason | undefined;
   /** Whether the end code has been read. */
   ended(): boolean;
@@ -30,8 +33,8 @@ export interface LzwDecoder {
 /** What a decoder keeps between chunks: the table, the bits of an incomplete code, and the output. */
 class State {
   /**
-   * Indexed by code: the last byte of the code's string, the code of the string without that byte, and the string's
-   * length.
+   * Each code stands for a string. These three arrays are indexed by code. `suffix` holds the string's last byte,
+   * `prefix` holds the code for the string without that byte, and `lengths` holds the string's length.
    */
   readonly suffix = new Uint8Array(TABLE);
   readonly prefix = new Uint16Array(TABLE);
@@ -60,8 +63,8 @@ class State {
 }
 
 /**
- * Decodes until the input runs out or the end code is read. `state.out` may hold `outMax` bytes. If `size` more bytes
- * do not fit, `makeRoom(size)` is called to grow or flush the output, and returns the new maximum.
+ * Decodes until the input runs out or the end code is read. `state.out` may hold up to `outMax` bytes. If another
+ * `size` bytes do not fit, this calls `makeRoom(size)`, which must grow or flush the output and return the new maximum.
  */
 function decode(
   state: State,
@@ -212,8 +215,8 @@ export function createLzwDecoder(maxBytes: number): LzwDecoder {
 }
 
 /**
- * Compresses `input`. With `clearWhenFull`, the output is identical to Go's. Without it, the table is kept when it is
- * full, as some other encoders do.
+ * Compresses `input`. With `clearWhenFull`, the encoder clears a full code table, and the output is identical to Go's.
+ * Without it, the encoder keeps using the full table, as some other encoders do.
  */
 export function encodeLzw(input: Uint8Array, clearWhenFull = true): Uint8Array {
   const out: number[] = [];
@@ -231,7 +234,10 @@ export function encodeLzw(input: Uint8Array, clearWhenFull = true): Uint8Array {
       bitCount -= 8;
     }
   };
-  /** Adds an entry to the table; false when it is full, or was cleared instead. */
+  /**
+   * Adds an entry to the code table. Returns false if no entry was added, because the table is full or has just been
+   * cleared.
+   */
   const advance = (): boolean => {
     if (highest === TABLE - 1) return false;
     highest++;

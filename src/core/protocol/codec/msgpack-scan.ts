@@ -18,8 +18,8 @@ export const SCAN = {
   /** No version of go-msgpack can read the value. */
   invalid: -2,
   /**
-   * A length or count over 65,535 that exceeds the input. go-msgpack 0.5.3 allocates the memory before reading, up to
-   * 64 GiB.
+   * The value declares a length or count that is over 65,535 and exceeds the input. go-msgpack 0.5.3 allocates the
+   * declared memory before it reads the data, up to 64 GiB.
    */
   claim: -3,
   /**
@@ -27,8 +27,8 @@ export const SCAN = {
    */
   depth: -4,
   /**
-   * The struct has more entries than any member writes. Only structHead checks this. scanStruct reads until the input
-   * ends, as go-msgpack does.
+   * The struct has more entries than any member writes. Only structHead returns this code. scanStruct has no such
+   * limit, and reads until the input ends, as go-msgpack does.
    */
   entries: -5,
   /**
@@ -44,7 +44,10 @@ export const SCAN = {
  */
 export type FieldVisitor<C> = (field: number, bytes: Uint8Array, at: number, end: number, context: C) => number;
 
-/** Lengths up to this value never count as a `claim`. They fit in two bytes, and allocating that much is harmless. */
+/**
+ * A declared length up to this value never causes SCAN.claim. Such a length fits in two bytes, and allocating that much
+ * memory is harmless.
+ */
 const CLAIM_FREE = 0xffff;
 
 const head: Head = { value: 0, next: 0, reason: 'truncated', at: 0 };
@@ -102,7 +105,10 @@ export function isList(byte: number | undefined = 0): boolean {
   return (byte >= 0x80 && byte < 0xa0) || (byte >= 0xdc && byte <= 0xdf);
 }
 
-/** The offset of the content of the complete raw value at `at`, or `invalid` for another value. */
+/**
+ * Returns the offset at which the content of the raw value at `at` starts. The value must be complete. Returns
+ * SCAN.invalid if it is not a raw value.
+ */
 export function rawStart(bytes: Uint8Array, at: number): number {
   const byte = bytes[at] ?? 0;
   if (!isRaw(byte)) return SCAN.invalid;
@@ -111,14 +117,19 @@ export function rawStart(bytes: Uint8Array, at: number): number {
   return at + 1 + (1 << width);
 }
 
-/** How many bytes go-msgpack would read from the raw value or list at `at`, whose head is complete. */
+/**
+ * Returns how many bytes go-msgpack would read from the raw value or list at `at`. The value's head must be complete.
+ */
 export function bytesLength(bytes: Uint8Array, at: number): number {
   const byte = bytes[at] as number;
   if (byte >= 0xa0 && byte < 0xc0) return byte & 0x1f;
   return readHead(bytes, at, head) === FAMILY.map ? head.value * 2 : head.value;
 }
 
-/** The integer in the complete value at `at`: rounded beyond 2^53, 0 for nil, NaN for any other value. */
+/**
+ * Returns the integer at `at`. The value must be complete. Integers beyond 2^53 are rounded. Returns 0 for nil, and NaN
+ * for any other kind of value.
+ */
 export function integerAt(bytes: Uint8Array, at: number): number {
   const byte = bytes[at] as number;
   if (byte < 0x80) return byte;
@@ -214,12 +225,13 @@ export function skipField(field: ScanField, bytes: Uint8Array, at: number, end: 
   return size > 0 ? within(at + size, end) : skipLong(field, bytes, at, end);
 }
 
-/** The slow path of skipField, for a value whose size does not follow from its first byte. */
+/** The slow path of skipField, used when a value's first byte does not determine its size. */
 function skipLong({ kind, isAddedLater }: ScanField, bytes: Uint8Array, at: number, end: number): number {
   const byte = bytes[at] as number;
   if (kind === 'text') {
-    // Older releases skip this field as a one-byte number, while newer ones read a string of 64 bytes or more. They
-    // would parse the rest of the struct differently.
+    // Older memberlist releases do not know this field, and skip its value as a one-byte number. Newer releases read
+    // the same byte as the start of a string of 64 bytes or more. The two would then parse the rest of the struct
+    // differently.
     if (isAddedLater && byte >= 0xe0) return SCAN.disguised;
     const next = skipKey(bytes, at, end);
     return next === SCAN.invalid && isAddedLater ? skipValue(bytes, at, end) : next;
@@ -229,7 +241,10 @@ function skipLong({ kind, isAddedLater }: ScanField, bytes: Uint8Array, at: numb
   return isAddedLater || isOfKind ? skipValue(bytes, at, end) : SCAN.invalid;
 }
 
-/** Returns the position of the field whose key runs from `at` to `end`, -1 for an unknown key, or SCAN.disguised. */
+/**
+ * The bytes from `at` to `end` are a key. Returns the position of the field with that key, -1 for an unknown key, or
+ * SCAN.disguised.
+ */
 export function fieldByKey(plan: ScanPlan, bytes: Uint8Array, at: number, end: number): number {
   const byte = bytes[at] as number;
   if (byte >= 0xa0 && byte < 0xc0) return fieldByName(plan, bytes, at + 1, end);
@@ -238,7 +253,7 @@ export function fieldByKey(plan: ScanPlan, bytes: Uint8Array, at: number, end: n
   return fieldByName(plan, bytes, start, end);
 }
 
-/** Whether the key is a list of numbers that spells a field's name: go-msgpack v2 reads it as that name. */
+/** Whether the key is a list of numbers that spells a field's name. go-msgpack v2 reads such a list as that name. */
 function isSpelled(plan: ScanPlan, bytes: Uint8Array, at: number, end: number): boolean {
   if (!isList(bytes[at])) return false;
   readHead(bytes, at, head);
@@ -252,7 +267,10 @@ function isSpelled(plan: ScanPlan, bytes: Uint8Array, at: number, end: number): 
 
 export interface ScanField {
   readonly kind: FieldKind;
-  /** Whether the oldest releases lack this field, and therefore skip a value of any kind. */
+  /**
+   * Whether the oldest memberlist releases do not know this field. Those releases skip the field's value, whatever its
+   * kind.
+   */
   readonly isAddedLater: boolean;
   /**
    * The size of a value, indexed by its first byte. 0 if that byte does not determine the size, or if the value is not
@@ -286,7 +304,8 @@ const FIELDS_MAX = 31;
 const NO_FIELD = 0xff;
 
 /**
- * In memberlist's structs, field names of equal length differ in their last letter, such as SourceAddr and SourcePort.
+ * Length and last letter are enough to identify a field. In memberlist's structs, two field names of equal length
+ * always end in different letters, as SourceAddr and SourcePort do.
  */
 function slotOf(length: number, last: number): number {
   return (length << 5) | (last & 0x1f);
@@ -338,7 +357,10 @@ function sizeOf(kind: FieldKind, byte: number): number {
   return byte >= 0xcc && byte <= 0xd3 ? 1 + (1 << (byte & 3)) : 0;
 }
 
-/** The position of the field whose name runs from `start` to `end`; -1 when there is none. Never throws. */
+/**
+ * The bytes from `start` to `end` are a name. Returns the position of the field with that name, or -1 if there is none.
+ * Never throws.
+ */
 export function fieldByName(plan: ScanPlan, bytes: Uint8Array, start: number, end: number): number {
   const length = end - start;
   if (length < 1 || length > NAME_MAX_BYTES) return -1;

@@ -24,7 +24,7 @@ export type FieldKind = 'u8' | 'u16' | 'u32' | 'int' | 'bool' | 'bytes' | 'text'
 export interface Schema {
   readonly fields: Readonly<Record<string, FieldKind>>;
   readonly omitEmpty?: ReadonlySet<string>;
-  /** A constant that decodeStruct adds to the fields as `type`. */
+  /** If set, decodeStruct adds this constant to the decoded object, in a property called `type`. */
   readonly type?: string;
 }
 
@@ -36,7 +36,9 @@ type FieldValue<K extends FieldKind> = K extends 'bool'
       ? string
       : number;
 
-/** A struct as an object. Every field is present, and zero when it was absent. */
+/**
+ * A decoded struct. Every field of the schema is present. A field that was absent from the input has its zero value.
+ */
 export type Fields<S extends Schema> = { -readonly [N in keyof S['fields']]: FieldValue<S['fields'][N]> };
 
 export interface ParsedStruct<S extends Schema> {
@@ -52,7 +54,10 @@ const MAX = { u8: 0xff, u16: 0xffff, u32: 0xffff_ffff, int: Number.MAX_SAFE_INTE
 const MIN = { u8: 0, u16: 0, u32: 0, int: Number.MIN_SAFE_INTEGER } as const;
 const ZERO = { u8: 0, u16: 0, u32: 0, int: 0, bool: false, bytes: NO_BYTES, text: '' } as const;
 
-/** A schema prepared for reading: names, kinds and keys by position, and an object of zeros to copy. */
+/**
+ * A schema prepared for reading. It lists the name, kind and key of each field by position. It also holds an object
+ * with all fields at zero, which decodeStruct copies.
+ */
 interface Plan {
   readonly names: readonly string[];
   readonly kinds: readonly FieldKind[];
@@ -146,7 +151,7 @@ function refuse(reason: CodecReason, at: number): undefined {
   return undefined;
 }
 
-/** Bytes or text written as an array of small integers, which go-msgpack accepts too. */
+/** Reads bytes or text that the sender encoded as an array of small integers. go-msgpack accepts this encoding too. */
 function readByteArray(bytes: Uint8Array, next: number, count: number): Uint8Array | undefined {
   if (count > MSGPACK_ENTRIES_MAX) return refuse('entries_limit', next);
   const out = new Uint8Array(count);
@@ -162,8 +167,8 @@ function readByteArray(bytes: Uint8Array, next: number, count: number): Uint8Arr
 }
 
 /**
- * The position of the field whose key is at `at`, -1 for an unknown key, or undefined when it cannot be read. Sets
- * `end`.
+ * Reads the key at `at`, and returns the position of the field with that key. Returns -1 for an unknown key, or
+ * undefined if the key cannot be read. Sets `end`.
  */
 function readKey(bytes: Uint8Array, at: number, plan: Plan): number | undefined {
   const byte = bytes[at] as number;
@@ -224,7 +229,10 @@ export function decodeStruct<S extends Schema>(bytes: Uint8Array, at: number, sc
   return after === FAILED ? failure : { ok: true, value: { fields: fields as Fields<S>, end: after } };
 }
 
-/** The kinds of values that a head distinguishes, in both the old and the new spec. */
+/**
+ * Each msgpack value starts with a head, which gives its kind. These are the kinds, for both the old and the new
+ * msgpack spec.
+ */
 export const FAMILY = { failed: 0, int: 1, bool: 2, nil: 3, raw: 4, array: 5, map: 6, other: 7 } as const;
 type Family = (typeof FAMILY)[keyof typeof FAMILY];
 
@@ -234,7 +242,7 @@ export interface Head {
   value: number;
   /** Offset after the head. */
   next: number;
-  /** Why and where it failed. */
+  /** If readHead failed, the reason. `at` is then the offset of the failure. */
   reason: CodecReason;
   at: number;
 }
@@ -340,7 +348,10 @@ function encodeUnsigned(value: number): Uint8Array {
   return Uint8Array.of(0xce, value >>> 24, (value >>> 16) & 0xff, (value >>> 8) & 0xff, value & 0xff);
 }
 
-/** Values too long for fixraw use raw16, because the old spec, which every memberlist reads, has no str8 (0xd9). */
+/**
+ * Values that are too long for fixraw use raw16 rather than str8 (0xd9). Every memberlist release can read the old
+ * msgpack spec, and that spec has no str8.
+ */
 function encodeRaw(bytes: Uint8Array): Uint8Array {
   const size = bytes.length;
   if (size < 32) return Buffer.concat([Uint8Array.of(0xa0 | size), bytes]);

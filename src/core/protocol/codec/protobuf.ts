@@ -37,7 +37,7 @@ export class ProtoReader {
   #valueEnd = 0;
   /** The offset up to which a value may extend. It equals `#end`, except in a map entry. */
   readonly #limit: number;
-  /** In the entry of a map: the wire types of key and value. */
+  /** If this reader reads a map entry, the wire types of the entry's key and value. */
   readonly #entry: readonly [key: number, value: number] | undefined;
 
   /** Reads `bytes` from `at` to `end`; `limit` and `entry` are for the entries of maps. */
@@ -61,7 +61,7 @@ export class ProtoReader {
     const tagAt = this.#at;
     if (!this.#varint()) return false;
     this.#type = this.#low & 7;
-    // gogo keeps the low 32 bits of the number, signed.
+    // gogo/protobuf truncates the field number to a signed 32-bit integer, so do the same.
     this.field = (this.#high << 29) | (this.#low >>> 3);
     if (this.#entry === undefined) {
       return this.field > 0 ? this.#value(tagAt) : this.#fail('protobuf_invalid', tagAt);
@@ -72,8 +72,8 @@ export class ProtoReader {
   }
 
   /**
-   * Returns the current field as int64. Beyond 2^53 the low bits are lost. As in gogo, a wrong wire type fails the
-   * message, and this applies to all getters.
+   * Returns the current field as int64. Beyond 2^53, the low bits are lost. If the field has the wrong wire type, the
+   * whole message fails, as in gogo/protobuf. The other getters treat a wrong wire type the same way.
    */
   int64(): number {
     return this.#expect(VARINT) ? (this.#high | 0) * TWO_32 + this.#low : 0;
@@ -98,7 +98,10 @@ export class ProtoReader {
     return decodeText(this.bytes());
   }
 
-  /** A reader of the message in the current field. The caller must check its failure. */
+  /**
+   * Returns a reader for the nested message in the current field. The caller must check the `failure` of the returned
+   * reader.
+   */
   message(): ProtoReader {
     return this.#expect(LENGTH)
       ? new ProtoReader(this.#bytes, this.#valueAt, this.#valueEnd)
@@ -106,8 +109,9 @@ export class ProtoReader {
   }
 
   /**
-   * Returns a reader for the current field as a map entry, `{1 key, 2 value}`. Like gogo, it ignores the wire types of
-   * the key and the value, and lets them extend beyond the entry to the end of the message.
+   * Returns a reader for the current field as a map entry, `{1 key, 2 value}`. Like gogo/protobuf, the reader ignores
+   * the wire types of the key and the value. It also lets the key and the value extend beyond the entry, up to the end
+   * of the enclosing message.
    */
   entry(key: 'bytes' | 'number', value: 'bytes' | 'number'): ProtoReader {
     if (!this.#expect(LENGTH)) return new ProtoReader(this.#bytes, 0, 0);
@@ -116,8 +120,9 @@ export class ProtoReader {
   }
 
   /**
-   * Returns how many numbers the current repeated integer field holds: one, or a packed run. As in gogo, the last
-   * number of a run may extend beyond the run, and the next field then starts where that number ends.
+   * The current field must be a repeated integer, which holds either one number or a packed run of numbers. Returns how
+   * many numbers it holds. As in gogo/protobuf, the last number may extend beyond the declared end of the run. The next
+   * field then starts where that number ends.
    */
   countPacked(): number {
     if (this.#type === VARINT) return 1;

@@ -46,14 +46,18 @@ export function decodeSnappy(block: Uint8Array, maxBytes: number): Parsed<Uint8A
     const size = copy1 ? 4 + ((tag >> 2) & 7) : 1 + (tag >> 2);
     const offset = (copy1 ? (tag & 0xe0) << 3 : 0) + readLittle(block, from + 1, more);
     if (offset === 0 || offset > to || size > out.length - to) return failed('snappy_corrupt', from);
-    // Byte by byte: source and target may overlap, which repeats what was just written.
+    // Copy byte by byte, because source and target may overlap. An overlapping copy must repeat the bytes that it has
+    // just written.
     for (const end = to + size; to < end; to++) out[to] = out[to - offset] as number;
     from += 1 + more;
   }
   return to === out.length ? { ok: true, value: out } : failed('snappy_corrupt', from);
 }
 
-/** The length that a block announces, and where its elements start. Go takes a varint of at most 32 bits. */
+/**
+ * Returns the decompressed length that a block declares, and the offset of the block's first element. The length is a
+ * varint, which Go limits to 32 bits.
+ */
 function readLength(block: Uint8Array): Parsed<{ readonly bytes: number; readonly at: number }> {
   let bytes = 0;
   for (let at = 0, scale = 1; at < block.length; at++, scale *= 128) {

@@ -1,5 +1,5 @@
-// Text files as editors and shells save them. Windows PowerShell's `>` writes UTF-16, and older editors write a legacy
-// code page.
+// Decodes text files in the encodings that editors and shells use. For example, Windows PowerShell's `>` writes UTF-16,
+// and older editors write a legacy code page.
 
 import { isUtf8 } from 'node:buffer';
 
@@ -9,15 +9,17 @@ export interface TextFile {
   /** The decoded text, without a byte-order mark. Line ends are as in the file. */
   readonly text: string;
   /**
-   * `windows-1252` represents any legacy code page. A file does not declare its code page, so non-ASCII characters are
-   * then a guess.
+   * `windows-1252` stands for any legacy code page. A file does not declare its code page, so with this encoding the
+   * non-ASCII characters are a guess.
    */
   readonly encoding: TextEncoding;
 }
 
 const BYTE_ORDER_MARK = 0xfeff;
 const LAST_CODE_POINT = 0x10ffff;
-/** UTF-32 comes first, as its little-endian mark starts with that of UTF-16. */
+/**
+ * UTF-32 must be tried first, because its little-endian byte-order mark starts with the same bytes as the UTF-16 mark.
+ */
 const WIDE_ENCODINGS = [
   { encoding: 'utf-32le', width: 4, littleEndian: true },
   { encoding: 'utf-32be', width: 4, littleEndian: false },

@@ -43,7 +43,7 @@ export function encodeText(text: string): Uint8Array {
 }
 
 /**
- * How many bytes of a label are shown. That is enough to tell clusters apart, and an escaped byte takes four
+ * How many bytes of a cluster label are shown. This is enough to tell clusters apart, and each escaped byte takes four
  * characters.
  */
 const SHOWN_LABEL_BYTES = 64;
@@ -84,7 +84,10 @@ export function shellWord(text: string): string {
   return /^[\w.:@/-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 
-/** Bytes, or the UTF-8 of a text, in hex. Labels are stored and sent in this form, because they may hold any bytes. */
+/**
+ * Returns bytes in hex. A string is first encoded as UTF-8. Ringfence stores and sends cluster labels in hex, because
+ * they may hold any bytes.
+ */
 export function hexOf(value: string | Uint8Array): string {
   return Buffer.from(value).toString('hex');
 }

@@ -1,6 +1,6 @@
 /**
- * Validates the values of a file against the schema. A value that the schema accepts is never modified. A value that it
- * rejects may be in another notation, so it is converted (spelling.ts) and validated again.
+ * Validates the values of a configuration file against the schema. A value that the schema accepts is never modified. A
+ * rejected value may simply be in another notation, so this module converts it (spelling.ts) and validates it again.
  */
 import type * as z from 'zod';
 import { describeIssue, pathOf } from '../issues.ts';
@@ -17,7 +17,10 @@ import { unknownKeyAdvice } from './unknown-keys.ts';
  */
 const RESPELL_ROUNDS = 2;
 
-/** Advice is computed for at most this many problems. Fewer than this are displayed. */
+/**
+ * Advice is computed for at most this many problems. The limit is higher than the number of problems that are ever
+ * displayed.
+ */
 const ADVISED_MAX = 200;
 
 /** Validates `values`, and converts other notations in place. `written` holds the values before variable expansion. */

@@ -1,4 +1,4 @@
-/** Looks up the schema field or the file's value at a path. */
+/** Looks up a path, either in the configuration's schema or in the values of a configuration file. */
 import type { Path } from '../problem.ts';
 import { configJsonSchema } from '../schema.ts';
 

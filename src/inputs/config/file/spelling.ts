@@ -10,8 +10,9 @@ import { fieldAt, isEndpoint } from './fields.ts';
 const TEXT_MAX_CHARACTERS = 4_096;
 
 /**
- * The settings whose missing value is never converted to an empty mapping. For them, an empty mapping allows every peer
- * or fences every pod, and a template that renders nothing must not have that effect.
+ * If a setting takes a mapping but has no value, it is normally converted to an empty mapping. These settings are not,
+ * because here an empty mapping may allow every peer or fence every pod. A template that renders nothing must not have
+ * that effect.
  */
 const NEVER_IMPLIED: readonly unknown[] = ['admit', 'pods', 'gateway', 'encryption'];
 
@@ -24,7 +25,7 @@ export function respell(value: unknown, written: unknown, path: Path): unknown {
   const key = path.at(-1);
   if (value === null)
     return field.type === 'object' && typeof key === 'string' && !NEVER_IMPLIED.includes(key) ? {} : undefined;
-  // Labels and tokens must match those of other members byte for byte, so they are never converted.
+  // Cluster labels and tokens must be identical on all members, byte for byte, so they are never converted.
   if (value === undefined || typeof value === 'object' || key === 'cluster' || key === 'writeToken') return undefined;
   const text = unquote(String(value));
   if (text === '' || text.length > TEXT_MAX_CHARACTERS) return undefined;
@@ -43,7 +44,10 @@ function unquote(text: string): string {
   return text.trim().replace(/^["'\u2018\u2019\u201c\u201d\u201e](.*)["'\u2018\u2019\u201c\u201d]$/, '$1');
 }
 
-/** Detects `${POD_IP}:7946` with an empty variable. The result, `:7946`, must not be read as "all addresses". */
+/**
+ * Detects a value such as `${POD_IP}:7946` when the variable is empty. The value expands to `:7946`, which must not be
+ * read as "all addresses".
+ */
 export function hasEmptyHost(text: string, written: unknown): boolean {
   return text.startsWith(':') && /^\$\{\w+\}:/.test(String(written));
 }
@@ -80,7 +84,10 @@ function asBoolean(text: string): boolean | undefined {
   return /^(false|no|off|0)$/i.test(text) ? false : undefined;
 }
 
-/** Also accepts `3.3554432e+07`, which is how Helm renders large numbers, and Kubernetes sizes such as `32Mi`. */
+/**
+ * Converts text to an integer. Besides plain digits, it accepts Helm's notation for large numbers (`3.3554432e+07`) and
+ * Kubernetes sizes such as `32Mi`.
+ */
 function asInteger(text: string, isSize: boolean): number | undefined {
   if (/^(\d{1,15}|\d{1,3}(_\d{3}){1,4}|\d(\.\d+)?e\+?\d\d?)$/.test(text)) return Number(text.replaceAll('_', ''));
   const [, amount, unit] = /^(\d{1,9}(?:\.\d\d?)?) ?([KMG])iB?$/.exec(text) ?? [];
@@ -88,8 +95,8 @@ function asInteger(text: string, isSize: boolean): number | undefined {
 }
 
 /**
- * Splits a comma-separated value, as used in flags and environment variables. Text with spaces or brackets is rejected,
- * because it may be a malformed list.
+ * Splits a comma-separated value, as used in flags and environment variables. Returns undefined if an entry contains
+ * spaces or brackets, because the text may be a malformed YAML list.
  */
 function asList(text: string): string[] | undefined {
   const entries = text.split(',').map((entry) => entry.trim());

@@ -1,13 +1,16 @@
 /**
- * Detects cluster labels that were probably corrupted by a template, a variable or an editor, and builds a warning.
- * Such a label is neither corrected nor rejected: the other members run with the same bytes, so a fence that read it
- * differently would split the ring.
+ * Detects cluster labels that a template, a variable or an editor has probably corrupted, and builds a warning.
+ * Ringfence neither corrects nor rejects such a label. The ring's other members run with the same corrupted label, so a
+ * fence with a corrected label would split the ring.
  */
 import { LABEL_MAX_BYTES } from '../../../core/protocol/limits.ts';
 import { show } from '../issues.ts';
 import { type Env, lookUp } from './variables.ts';
 
-/** Whose label is checked. A gateway's `cluster` setting may contain pod labels in braces, but a fence's may not. */
+/**
+ * Whether the cluster label comes from a fence's or a gateway's configuration. Only a gateway's `cluster` setting may
+ * contain the names of pod labels in braces.
+ */
 type Owner = 'fence' | 'gateway';
 
 export interface Suspicion {

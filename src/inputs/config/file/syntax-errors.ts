@@ -16,7 +16,8 @@ export const NOT_UTF8 = 'this line is not valid UTF-8: save the file as UTF-8';
 const LINE_MAX_CHARACTERS = 500;
 
 /**
- * Causes that are visible in the line itself, regardless of the parser's error. `$1` is the pattern's capture group.
+ * Causes of syntax errors that a pattern can find in the faulty line, whichever error the parser reported. In a
+ * message, `$1` stands for the pattern's capture group.
  */
 const BY_LINE: readonly (readonly [RegExp, string])[] = [
   [/\0/, 'the file has NUL bytes, so it is binary or mixes encodings: save it as UTF-8'],
@@ -74,7 +75,10 @@ function bare(line: string): string {
     .replace(/"[^"]*"|'[^']*'|(?:^|\s)#.*/g, (found) => (/^["']/.test(found) ? '_' : ''));
 }
 
-/** Finds the line with an unclosed quote or bracket. The parser reports the error at the later line where it stops. */
+/**
+ * Finds the line on which an unclosed quote or bracket was opened. The parser itself reports a later line: the one at
+ * which it stopped.
+ */
 function findUnclosed(message: string, lines: readonly string[]): SyntaxProblem | undefined {
   const close = /(?:Missing closing |end with a )(["'\]}])/.exec(message)?.[1];
   if (close === undefined) return undefined;

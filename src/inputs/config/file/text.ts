@@ -2,8 +2,9 @@
 import { decodeTextFile } from '../../../core/protocol/codec/text-file.ts';
 
 /**
- * Decodes the file without guessing a legacy code page. Existing releases decode such bytes as U+FFFD, and all releases
- * must derive the same cluster label from a file.
+ * Decodes a configuration file without guessing a legacy code page. Existing Ringfence releases decode bytes that are
+ * invalid in UTF-8 as U+FFFD. That must not change, because all releases must derive the same cluster label from the
+ * same file.
  */
 export function decodeConfig(content: Buffer): string {
   const file = decodeTextFile(content);
@@ -11,8 +12,8 @@ export function decodeConfig(content: Buffer): string {
 }
 
 /**
- * Matches quoted text or a cluster label (group 1), which must stay unchanged, a Unicode space (group 2), or an
- * invisible character.
+ * Matches one of three things: text that must stay unchanged (group 1: quoted text or a cluster label), a Unicode space
+ * (group 2), or an invisible character.
  */
 const PASTED = /("[^"\n]*"|'[^'\n]*'|\bcluster: +(?:[|>].*\n +)?[^\n,]*)|(\p{Zs})|\p{Cf}/gu;
 

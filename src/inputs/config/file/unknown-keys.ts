@@ -11,7 +11,8 @@ import { NOT_UTF8 } from './syntax-errors.ts';
 const KEY_MAX_CHARACTERS = 64;
 
 /**
- * Maps the names that memberlist, dskit and users have for a setting to ours. The keys are normalised by `simplify`.
+ * Maps other names for a setting, as used by memberlist, dskit or users, to Ringfence's name. The map's keys are
+ * normalised by `simplify`.
  */
 const OTHER_NAMES: ReadonlyMap<string, string> = new Map([
   ['label', 'cluster'],
@@ -70,7 +71,8 @@ function nearest(wanted: string, known: readonly string[], editsMax: number): st
  * matches with its parent's name as a prefix, so `log.level` and `logLevel` both work.
  */
 function findElsewhere(wanted: string, parent: Path): Path | undefined {
-  // A file has either `fences` or `gateway`, so never suggest the other. `local` has no effect.
+  // A file has either `fences` or `gateway`, so inside one of them never suggest the other. Never suggest `local`
+  // either, because that setting has no effect.
   const excluded = ['local', { fences: 'gateway', gateway: 'fences' }[String(parent[0])]];
   const fits = (path: Path) =>
     [1, 2].some((parts) => simplify(path.slice(-parts).join('')) === wanted) &&

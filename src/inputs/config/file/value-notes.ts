@@ -8,7 +8,10 @@ import { suspectLabel, suspicionText } from './suspicious-label.ts';
 import { type Env, expandVariables } from './variables.ts';
 import type { YamlFile } from './yaml.ts';
 
-/** Values in another tool's notation that have a different meaning here, by setting. */
+/**
+ * Notations from other tools that have a different meaning in Ringfence. Each entry matches a setting and a value, and
+ * gives the warning.
+ */
 const MISLEADING: readonly (readonly [setting: RegExp, value: RegExp, warning: string])[] = [
   [/^names$/, /[$^|\\[{]|\.\+|(?:^|[-_])\.\*/, 'may match no member: only * and ? are wildcards, as in ingester-*'],
   [/^names$/, /[\s,]/, 'is read as one pattern; for several, use a list: [FIRST, SECOND]'],

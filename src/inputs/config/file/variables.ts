@@ -1,6 +1,6 @@
 /**
- * Expands environment variables. Cluster labels are built from them, so a string must expand to the same result in
- * every release.
+ * Expands environment variables in the configuration. Cluster labels are built from variables, so every Ringfence
+ * release must expand a string to the same result.
  */
 import type { Path, Problem } from '../problem.ts';
 
@@ -13,8 +13,8 @@ const EXPANDED_MAX_CHARACTERS = 65_536;
 const DEPTH_MAX = 32;
 
 /**
- * Matches `${NAME:-}`. A `stage` in this form counts as unset while the variable is empty, because any default value
- * would pin a stage.
+ * Matches `${NAME:-}`. If `stage` has this form and the variable is empty, the stage counts as unset. This is needed
+ * because any non-empty default would pin the fence to that stage.
  */
 const OPTIONAL_VARIABLE = /^\$\{\w+:-\}$/;
 

@@ -5,8 +5,8 @@ import { configSchema, EXTENSION_KEY } from '../schema.ts';
 import { explainSyntaxError, firstLine, type SyntaxProblem } from './syntax-errors.ts';
 
 /**
- * The maximum number of aliases in a file, which is more than one per fence. Without a limit, nested aliases could
- * expand exponentially.
+ * The maximum number of YAML aliases in a file. It is high enough for every fence to use an alias. Without a limit,
+ * nested aliases could expand exponentially.
  */
 const ALIASES_MAX = 256;
 
@@ -67,7 +67,10 @@ function parse(text: string, written: string): YamlFile | SyntaxProblem {
 /** Matches strings such as `${PORT}` and `[::]:7946`. Unless they are quoted, YAML parses their brackets as syntax. */
 const BRACKETED_TEXT = /\$\{(?:[^{}\n]|\{[^{}\n]*\}){1,256}\}|\[(?:[\da-f:.]{2,45}|\$\{\w+\})\](?=:[\d$])/gi;
 const BRACKETS = '{}[],';
-/** Unicode reserves these characters for internal use. Each masks one bracket while the parser runs. */
+/**
+ * Placeholders that replace the characters of BRACKETS while the parser runs. Unicode reserves these code points for
+ * internal use.
+ */
 const MASKS = '\ufdd0\ufdd1\ufdd2\ufdd3\ufdd4';
 
 function maskBrackets(text: string): string {
@@ -121,8 +124,8 @@ function findBadMerge(document: Document): number | undefined {
 }
 
 /**
- * Returns the top-level keys that are not settings: Compose-style `x-...` keys, and any other key that defines an
- * anchor in use.
+ * Returns the top-level keys that are not settings. These are Compose-style `x-...` keys, and unknown keys that define
+ * an anchor to which an alias refers.
  */
 function anchorHolders({ contents }: Document, used: ReadonlySet<string>): string[] {
   if (!isMap(contents)) return [];

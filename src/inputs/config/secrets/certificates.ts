@@ -14,7 +14,7 @@ import { type LastGoodFiles, loadFiles, openWatchedFiles, sameContents, type Wat
  */
 const CERT_FILE_MAX_BYTES = 1024 * 1024;
 
-/** How long before a certificate expires the warning starts. */
+/** The expiry warning starts this long before a certificate expires. */
 const EXPIRY_WARNING_MS = 24 * 3_600_000;
 
 /** The session ID context that all connections share. A TLS session can be resumed only within the same context. */
@@ -82,7 +82,8 @@ export function watchCertificates(
       const message = `loaded new certificates, valid until ${new Date(notAfter(certificate)).toISOString()}`;
       onFault({ code: 'tls_files_changed', message });
     },
-    // An expired certificate only causes a warning, because someone may be about to rotate it. Peers reject it anyway.
+    // An expired certificate causes only a warning, because someone may be about to rotate it. Peers reject an expired
+    // certificate in any case.
     fault: ({ certificate }) => ageProblem(certFile, certificate, wallNow()),
     broken: (why) => `still using the last valid certificate: ${why}`,
     onProblem(why) {

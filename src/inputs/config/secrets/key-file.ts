@@ -51,8 +51,8 @@ function rawLine(text: string): Buffer | undefined {
 }
 
 /**
- * Whether the text is clearly not a key, even if it happens to have a key's length. It may be blank, a comment, JSON, a
- * template, or base64 that is damaged or surrounded by other text.
+ * Whether the text is clearly not a key, even if it happens to have a key's length. This covers blank text, a comment,
+ * JSON, a template, damaged base64, and base64 surrounded by other text.
  */
 function isBrokenText(text: string): boolean {
   return /^$|^# |^[[{]\s*"|^(\$\{|\{\{).*\}$|==$|[\w+/]{22}==/.test(text.trim());

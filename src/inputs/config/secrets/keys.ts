@@ -15,8 +15,8 @@ export interface GossipKeys extends Pick<WatchedFiles<unknown>, 'problem' | 'che
   /** Returns the keyring's raw keys, primary key first, for the engine thread. Never log or display them. */
   bytes(): readonly Uint8Array[];
   /**
-   * Returns the number of keys in the files. The keyring has more entries while a key's encoding is still ambiguous
-   * (key-file.ts).
+   * Returns the number of keys in the key files. The keyring may have more entries: while a key's encoding is
+   * ambiguous, the keyring holds each possible decoding (key-file.ts).
    */
   count(): number;
   /**
@@ -64,8 +64,8 @@ export async function openGossipKeys(
     same: (a, b) => sameContents(a.flat(), b.flat()),
     onChange(keys) {
       confirmed = confirmed.filter((key) => isAmong(keys.flat(), key));
-      // Pass the keys to the engine thread before logging, because a user who sees the log line may continue the
-      // rotation.
+      // Pass the keys to the engine thread before logging the change. A user who sees the log line may go on to the
+      // next step of the key rotation.
       use(readingsInUse(keys, confirmed));
       onFault({ code: 'gossip_keys_changed', message: `the gossip keys changed: ${keys.length} are in use` });
     },
@@ -114,8 +114,9 @@ function parseKeyFiles(files: readonly string[], contents: readonly Uint8Array[]
 }
 
 /**
- * Returns each key's confirmed decoding ("reading"), or all possible ones if none is confirmed. The most likely reading
- * of every key comes first, because each attempt costs a decryption.
+ * A key in a file may have several possible decodings, called readings. For each key, this returns the confirmed
+ * reading, or all readings if none is confirmed. The most likely reading of every key comes first, because trying a
+ * reading costs one decryption.
  */
 function readingsInUse(keys: readonly KeyReadings[], confirmed: readonly Uint8Array[]): readonly Uint8Array[] {
   const left = keys.map((readings) => {

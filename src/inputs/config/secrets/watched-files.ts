@@ -7,12 +7,16 @@ import { open } from 'node:fs/promises';
 import { every, SYSTEM_CLOCK } from '../../../base/process/clock.ts';
 import { sameBytes } from '../../../core/protocol/label.ts';
 
-/** The polling interval. A change applies once two consecutive reads agree, so within two intervals. */
+/**
+ * The polling interval. A change to a file applies only after two consecutive reads return the same content, so it
+ * takes up to two intervals.
+ */
 const WATCH_INTERVAL_MS = 2_000;
 
 /**
- * The last valid value of each list of files. A gateway's fences share this cache, because a new fence may start while
- * a file is broken. Its size is limited, because only the configuration can specify files.
+ * Caches the last valid value that was loaded from each list of files. A gateway's fences share this cache, because a
+ * new fence may start while a file is broken. The cache stays small, because only the configuration file can specify
+ * files.
  */
 export type LastGoodFiles = Map<string, object>;
 
@@ -30,7 +34,10 @@ interface WatchedFilesOptions<T> {
   onChange(value: T): void;
   /** Describes a problem with a value that loaded successfully, such as an expired certificate. */
   fault(value: T): string | undefined;
-  /** Builds the text for `problem` when the files become invalid while a value is in use. `why` comes from `load`. */
+  /**
+   * Builds the text that `problem` returns if the files become invalid while an earlier value is still in use. `why` is
+   * the error message from `load`.
+   */
   broken(why: string): string;
   /** Called when `problem` changes. */
   onProblem(why: string | undefined): void;
@@ -83,7 +90,8 @@ export async function openWatchedFiles<T extends object>(options: WatchedFilesOp
   const isSame = (a: T | string, b: T | string | undefined): boolean =>
     typeof a === 'string' || typeof b === 'string' || b === undefined ? a === b : options.same(a, b);
   const take = (found: T | string) => {
-    // Require two identical reads, because one read may happen during a write, or when only some files are rotated.
+    // Require two identical reads. A single read may catch a file in the middle of a write, or may find that only some
+    // of the files have been rotated.
     const isStable = isSame(found, lastRead);
     lastRead = found;
     if (typeof found === 'string') {
@@ -120,8 +128,9 @@ export async function openWatchedFiles<T extends object>(options: WatchedFilesOp
 }
 
 /**
- * Matches a key that was pasted in place of a file path: 16, 24 or 32 bytes in base64 or hex, or PEM. A 32-character
- * match needs a capital letter, which paths rarely contain.
+ * Matches a key that a user pasted in place of a file path: 16, 24 or 32 bytes in base64 or hex, or PEM. A path can
+ * look like 32 characters of base64. Such text therefore matches only if it has a capital letter, which paths rarely
+ * do.
  */
 export const PASTED_KEY =
   /^(?:[\w+/]{22}==|(?=.*[A-Z])[A-Za-z\d+/]{32}|[\w+/]{43}=|(?:[\da-fA-F]{16}){2,4})\s*$|PRIVATE KEY-----/;
@@ -145,8 +154,8 @@ export async function loadFiles<T>(
 }
 
 /**
- * Changes are detected by content, not by timestamp or inode, because a mounted Secret is updated through a symlink and
- * editors replace the file.
+ * Compares the contents of two sets of files. Timestamps and inodes are not used to detect changes, because Kubernetes
+ * updates a mounted Secret through a symlink, and editors replace a file when they save it.
  */
 export function sameContents(a: readonly Uint8Array[], b: readonly Uint8Array[]): boolean {
   return a.length === b.length && a.every((bytes, i) => sameBytes(bytes, b[i] as Uint8Array));

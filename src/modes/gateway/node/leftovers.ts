@@ -17,8 +17,9 @@ export interface PreviousPods {
 }
 
 /**
- * Starts removing the leftover rules in the background, except from the namespaces in `guarded`. Returns a live set of
- * the namespaces that are still pending. No new rules may be installed in those.
+ * Starts removing the leftover nftables rules in the background. It skips the network namespaces in `guarded`. Returns
+ * the set of namespaces that are still pending, and keeps that set up to date. The caller must not install new rules in
+ * a pending namespace.
  */
 export function removeLeftovers(
   { pods, removeRules }: PreviousPods,

@@ -7,16 +7,16 @@ import { join } from 'node:path';
 import type { Clock } from '../../../base/process/clock.ts';
 
 /**
- * The interval between full scans of the namespaces. They are needed because a pod can get an additional address later,
- * and the directory watch can miss changes.
+ * The interval between full scans of the network namespaces. Scans are needed because a pod can get an additional
+ * address later, and the directory watch can miss changes.
  */
 const SCAN_INTERVAL_MS = 5_000;
 /**
- * The interval at which a new namespace is polled until it has an address. It is short because the pod's containers
- * start right after that.
+ * A new network namespace is polled at this interval until it has an address. The interval is short, because the pod's
+ * containers start as soon as the address is assigned.
  */
 const NEW_NETNS_POLL_MS = 20;
-/** How long a new namespace is polled at that interval. */
+/** How long a new namespace is polled every NEW_NETNS_POLL_MS. */
 const NEW_NETNS_PERIOD_MS = 30_000;
 
 export interface NetworkNamespaces {
@@ -42,8 +42,8 @@ interface NetnsOptions extends NetnsListener {
   readonly directory: string;
   readonly clock: Clock;
   /**
-   * Returns the interface addresses in a namespace, formatted by formatAddress. Throws if `file` is not a namespace, or
-   * not yet.
+   * Returns the interface addresses in a network namespace, formatted by formatAddress. Throws if `file` is not a
+   * namespace. A newly created file may not be one yet.
    */
   addressesIn(file: string): readonly string[];
 }
@@ -117,8 +117,8 @@ export function watchNetworkNamespaces(options: NetnsOptions): NetworkNamespaces
 }
 
 /**
- * Whether the directory contains the network namespace of this process. A gateway runs in a pod, so if its namespace is
- * missing, the container runtime keeps pod namespaces somewhere else.
+ * Whether the directory contains the network namespace of this process. A gateway runs in a pod itself. So if the
+ * gateway's namespace is missing, the container runtime must keep the namespaces of pods somewhere else.
  */
 export function hasOwnNamespace(directory: string): boolean {
   const own = idOf('/proc/self/ns/net');
@@ -148,8 +148,8 @@ function idOf(file: string): string | undefined {
 }
 
 /**
- * Returns the addresses in a namespace. The list is empty if the file is not a namespace yet, because the runtime
- * creates the file shortly before it mounts the namespace.
+ * Returns the addresses in a network namespace. The container runtime creates the file shortly before it mounts the
+ * namespace there. Until the mount, this returns an empty list.
  */
 function readAddresses({ addressesIn }: NetnsOptions, file: string): readonly string[] {
   try {

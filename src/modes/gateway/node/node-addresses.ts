@@ -1,7 +1,7 @@
 /**
- * Finds the addresses of this node's pods before the API server reports them, which can take seconds. The container
- * runtime caches the result of the CNI plugin for each pod. Only root can read those files, so they are read by a
- * `grep` process that gets the necessary capability.
+ * Finds the addresses of this node's pods without waiting for the API server, which can take seconds to report them.
+ * The container runtime caches the CNI plugin's result for each pod in a file. Only root can read those files, so the
+ * gateway reads them through a `grep` process that has the necessary capability.
  */
 import { execFile } from 'node:child_process';
 import { Backoff } from '../../../base/process/backoff.ts';
@@ -91,9 +91,9 @@ export function createNodeAddresses({ clock, read, onChange, onProblem }: NodeAd
 }
 
 /**
- * Parses libcni's cache (libcni/api.go `cachedInfo`), which has one JSON object per line. Other lines are ignored. A
- * result with the namespace and name of `pod` is stored under the UID of `pod`, because the node and the API server use
- * different UIDs for a static pod.
+ * Parses libcni's cache (libcni/api.go `cachedInfo`), which has one JSON object per line. Other lines are ignored. The
+ * node and the API server use different UIDs for a static pod. So if a result has the same namespace and name as `pod`,
+ * it is stored under `pod.uid`.
  */
 export function parseCniResults(
   text: string,

@@ -25,7 +25,10 @@ export interface PodKernel {
   readonly network: Network;
   watchPorts(ports: readonly number[]): PortInterceptionWatch;
   installRules(options: InterceptOptions): Promise<InterceptResult>;
-  /** Replaces the rules with only those that `watchPorts` needs, which do not redirect gossip. */
+  /**
+   * Replaces the pod's nftables rules with the minimal rules that `watchPorts` needs. Those rules do not redirect
+   * gossip.
+   */
   installWatchRulesOnly(fences: readonly FencePorts[]): Promise<void>;
   removeRules(owner: Pick<FencePorts, 'fence'>, options?: { readonly needsTable: boolean }): Promise<InterceptResult>;
   /** Serves the admin API at the pod's addresses. */

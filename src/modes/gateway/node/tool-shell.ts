@@ -1,7 +1,7 @@
 /**
  * Runs all command-line tools for one pod from a single small shell. Installing a pod's rules takes up to eight
- * commands, and each direct child of the gateway starts by copying the gateway's page tables. That copy takes longer
- * than the command itself, and stalls the engine thread.
+ * commands. Starting each command directly would copy the gateway's page tables every time. That copy takes longer than
+ * the command itself, and stalls the engine thread.
  */
 import { spawn } from 'node:child_process';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
@@ -14,8 +14,8 @@ import {
 } from '../../../proxy/transparent/kernel/tools.ts';
 
 /**
- * The shell returns three fields for each command: stdout, exit status and stderr. Each field ends with a NUL byte,
- * which none of the tools prints.
+ * The shell returns three fields for each command: stdout, exit status and stderr. Each field ends with a NUL byte.
+ * None of the tools prints NUL bytes itself.
  */
 const FIELDS_PER_RESULT = 3;
 /** Exit statuses of `timeout`. */
@@ -73,8 +73,8 @@ export function openToolShell(launcher: readonly string[], timeoutMs = TOOL_TIME
   return {
     run(command, toolArgs, input) {
       if (failure !== undefined) return Promise.resolve(failure);
-      // The `timeout` tool enforces the time limit, because a timer here could only kill the whole shell. That would
-      // leave orphans, which are never reaped if Node.js is PID 1 in the container.
+      // The `timeout` tool enforces the time limit. A timer in this process could only kill the whole shell, which
+      // would leave orphaned processes. Nothing reaps orphans if Node.js is PID 1 in the container.
       child.stdin?.write(scriptOf(['timeout', `${timeoutMs / 1_000}`, command, ...toolArgs], input));
       return new Promise((resolve) => waiting.push(resolve));
     },

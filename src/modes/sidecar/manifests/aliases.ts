@@ -1,6 +1,7 @@
 /**
- * Handles YAML aliases, so that an edit changes only one place. An alias that the edit would also affect is replaced by
- * a copy. The alias is restored once the copy equals its anchor again.
+ * Handles YAML aliases, so that an edit changes only one place in a document. If an edit would also affect an alias,
+ * the alias is first replaced by a copy of the anchored value. The alias is restored when the copy equals the anchored
+ * value again.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { type Document, isAlias, isMap, isScalar, isSeq, type Node, visit } from 'yaml';
@@ -17,14 +18,15 @@ import {
   startOf,
 } from './source.ts';
 
-/** Replaces aliases with copies, if they lie on one of `paths` or refer to a node that does. */
+/** Replaces an alias with a copy of its value if the alias, or the node that it refers to, lies on one of `paths`. */
 export function copyAliases({ text, document }: Source, paths: readonly Path[]): Splice[] {
   const touched = new Set(paths.flatMap((path) => nodesOnPath(document, path)));
   const splices: Splice[] = [];
   visit(document, {
     Alias(_, alias, ancestors) {
       if (!touched.has(alias) && !touched.has(alias.resolve(document))) return;
-      // Inside a flow collection, the rest must continue on a new line after the comment.
+      // A comment extends to the end of its line. So inside a flow collection, the text after the alias must move to a
+      // new line.
       const rest = ancestors.some(isFlow) ? lineEndOf(text) + paddingOf(text, ancestors) : '';
       const copy = `${flowText(document, alias)} ${ORIGINAL_VALUE_COMMENT}*${alias.source}${rest}`;
       splices.push({ from: startOf(alias), to: endOf(alias), text: copy });

@@ -64,7 +64,7 @@ export function removeFromBlock({ text }: Source, node: YAMLMap | YAMLSeq, index
   return removal(from, lineAfter(text, item));
 }
 
-/** Sets the value of a key that is empty, or removes all entries from its value. */
+/** Either gives a value to a key that has an empty value, or removes all entries from a key's value. */
 export function replaceInBlock(source: Source, pair: Pair, value: unknown): Splice[] {
   const { text } = source;
   const old = pair.value;

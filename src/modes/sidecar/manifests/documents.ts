@@ -6,8 +6,8 @@ import { type Document, parseDocument, visit } from 'yaml';
 import { splitList } from './list-parts.ts';
 
 /**
- * The size limit of a document. Parsing needs up to 100 times the document's size in memory, unless it can be parsed in
- * parts. Only a List can be this large, because the API server limits an object to 3 MiB.
+ * The size limit of a document. Parsing needs up to 100 times the document's size in memory, unless the document can be
+ * parsed in parts. Only a Kubernetes List can reach this limit, because the API server limits a single object to 3 MiB.
  */
 export const DOCUMENT_MAX_CHARACTERS = 8 * 1024 * 1024;
 export const DOCUMENTS_MAX = 20_000;
@@ -29,7 +29,10 @@ export interface Manifest {
   readonly place: string;
 }
 
-/** Parses YAML as Kubernetes does: version 1.1 without dates and times, where the last of two duplicate keys wins. */
+/**
+ * Parses YAML as Kubernetes does. The YAML version is 1.1, but without its date and time types. If a key occurs twice,
+ * the last value wins.
+ */
 export function parseManifest(text: string): Document.Parsed {
   return parseDocument(text, {
     version: '1.1',

@@ -20,7 +20,10 @@ export function editManifest(manifest: Manifest, value: unknown): Manifest {
   return editInParts(manifest, value as List) ?? editWhole(manifest, value);
 }
 
-/** Edits a large List in parts. Undefined unless the document is a large List and all changes are inside its items. */
+/**
+ * Edits a large Kubernetes List in parts. Returns undefined if the document is not a large List, or if any change is
+ * outside the List's items.
+ */
 function editInParts(manifest: Manifest, value: List): Manifest | undefined {
   const list = splitList(manifest.text);
   const before = manifest.value as List;

@@ -28,8 +28,9 @@ export function insertInFlow({ text }: Source, node: YAMLMap | YAMLSeq, at: numb
 }
 
 /**
- * Removes the items at `indices`, which must be ascending and must leave at least one item. Leading items are removed
- * with the comma after them, and other items with the comma before them.
+ * Removes the items at `indices`. The indices must be in ascending order, and at least one item must remain. An item
+ * before the first remaining item is removed together with the comma after it. Any other item is removed together with
+ * the comma before it.
  */
 export function removeFromFlow({ text }: Source, node: YAMLMap | YAMLSeq, indices: readonly number[]): Splice[] {
   return indices.map((index, i) => {
@@ -40,7 +41,10 @@ export function removeFromFlow({ text }: Source, node: YAMLMap | YAMLSeq, indice
   });
 }
 
-/** Replaces a value. Any whitespace or comment between empty brackets is kept before the closing bracket. */
+/**
+ * Replaces a value. If the old value is a pair of empty brackets, any whitespace or comment between them is kept, and
+ * goes before the new closing bracket.
+ */
 export function replaceInFlow({ text }: Source, parent: unknown, old: unknown, value: unknown): Splice {
   const gap = gapOf(text, parent);
   const from = startOf(old);

@@ -25,14 +25,18 @@ export interface DetectedIdentity extends RingIdentity {
   readonly readyOnlyService?: string | undefined;
 }
 
-/** Returns a lookup by ring name. Members without a sidecar are included, because the other members must allow them. */
+/**
+ * Returns a function that takes a ring's name, and returns how to identify that ring's members. Members without a
+ * sidecar are included, because the other members' fences must allow them.
+ */
 export function identifyRings(
   workloads: readonly Workload[],
   objects: readonly KubernetesObject[],
 ): (cluster: string) => DetectedIdentity {
   const all = workloads.filter(({ object }) => !controllerOf(object));
   const members = all.filter(({ target }) => !whyNotMember(target));
-  // Charts set the namespace on only some objects. Assume that the others go into the same namespace.
+  // Helm charts set the namespace on only some objects. Assume that the objects without a namespace go into the same
+  // one.
   const named = new Set(members.flatMap(({ object }) => object.namespace ?? []));
   const [defaultNamespace = UNKNOWN_NAMESPACE] = named.size === 1 ? named : [];
   const keyOf = (cluster: string) => cluster.replaceAll(UNKNOWN_NAMESPACE, () => defaultNamespace);
@@ -72,8 +76,9 @@ function identify(
 }
 
 /**
- * Returns the selectors for a member. It prefers the Kubernetes labels in the ring's name, which also match members
- * outside the input. If those also match `others`, it uses the workload's own selector.
+ * Returns the label selectors for a member. The ring's name may be derived from Kubernetes labels. A selector on those
+ * labels is preferred, because it also matches members that are not in the input. If there are no such labels, or if
+ * they also match a workload in `others`, the selector of the member's own workload is used instead.
  */
 function selectorsFor(member: MemberWorkload, others: readonly Workload[]): string[] {
   const { target, object } = member;
@@ -81,14 +86,16 @@ function selectorsFor(member: MemberWorkload, others: readonly Workload[]): stri
   const own = selectorOf(textsOf(valueAt(object.value, ['spec', 'selector', 'matchLabels']) ?? target.pod.labels));
   const chosen =
     labels === undefined || others.some((other) => matchesLabels(labels, object, other)) ? own : selectorOf(labels);
-  // Keep the selectors from an earlier run, whose input may have covered more of the ring.
+  // Keep the selectors from an earlier run of `ringfence inject`. The input of that run may have covered more of the
+  // ring.
   const earlier = listOf(valueAt(earlierFence(member), ['admit', 'pods', 'selector'])).map(textOf);
   return earlier.includes(own) || earlier.includes(chosen) ? earlier : [chosen];
 }
 
 /**
- * Whether a headless Service selects the member and exposes its gossip port, or no port at all. A Service with only
- * other ports may cover just one component of a ring whose other components are not in the input.
+ * Whether a headless Service lists the member. The Service must select the member, and must expose either the gossip
+ * port or no port at all. A Service that exposes only other ports does not count. It may cover just one component of
+ * the ring, and the other components may be missing from the input.
  */
 function listsMember(service: KubernetesObject, member: MemberWorkload): boolean {
   const { clusterIP, selector, ports } = fieldsOf(valueAt(service.value, ['spec']));
@@ -112,7 +119,10 @@ function matchesLabels(labels: Fields, { namespace }: KubernetesObject, { object
   return Object.entries(labels).every(([key, value]) => target.pod.labels[key] === value);
 }
 
-/** Returns the Service that an earlier run found, if it is missing from this input. */
+/**
+ * Returns the Service that an earlier run of `ringfence inject` found, if that Service is missing from the current
+ * input.
+ */
 function earlierService(ring: readonly MemberWorkload[], services: readonly KubernetesObject[]): string | undefined {
   return ring
     .map((member) => textOf(valueAt(earlierFence(member), ['admit', 'dns', 0])))

@@ -1,18 +1,18 @@
 /**
- * Splits the text of a large List into small Lists, because parsing needs up to 100 times the text's size in memory.
- * The split is based on lines, as kubectl prints them in YAML and JSON. The caller must parse each part, and fall back
- * to the whole text if a part is not a List with the expected number of items.
+ * Splits the text of a large Kubernetes List into small Lists, because parsing needs up to 100 times the text's size in
+ * memory. The split relies on the line layout that kubectl prints, in YAML or JSON. The caller must parse each part. If
+ * a part is not a List with the expected number of items, the caller must parse the whole text instead.
  */
 
-/** A part ends with the first item that takes it beyond this size. */
+/** The target size of a part. Items are added to a part until it exceeds this size. */
 const PART_CHARACTERS = 4 * 1024;
 /** A smaller document is not worth splitting. */
 export const LARGE_CHARACTERS = 128 * 1024;
 
 export interface ListParts {
   /**
-   * The text before the first item (`head`) and after the last (`tail`). Each part forms a complete document together
-   * with them.
+   * `head` is the text before the first item, and `tail` is the text after the last item. Placing any part between
+   * `head` and `tail` gives a complete document.
    */
   readonly head: string;
   readonly tail: string;

@@ -30,7 +30,7 @@ export interface WorkloadOutcome {
   /** The workload's pod or pod template in the output. */
   readonly pod: unknown;
   readonly sidecar?: Patched;
-  /** The reason for the action. Like each warning, it is phrased to follow the workload's name. */
+  /** The reason for the action. This text and each warning continue a sentence that starts with the workload's name. */
   readonly why?: string | undefined;
   readonly warnings?: readonly string[];
 }
@@ -121,8 +121,9 @@ function inject(
 }
 
 /**
- * Fills in omitted flags from the existing sidecar. Otherwise a forgotten flag could leave a pod with an image that it
- * cannot pull, a native sidecar that its cluster cannot run, or a fence that cannot start on its kernel.
+ * Takes the value of each omitted flag from the pod's existing sidecar. Otherwise a forgotten flag could break the pod.
+ * It could get an image that it cannot pull, a native sidecar that the Kubernetes cluster cannot run, or a fence that
+ * cannot start on the node's kernel.
  */
 function optionsFor({ original }: Workload, options: ManifestOptions): SidecarOptions {
   const earlier = injectedWith(original);
@@ -146,8 +147,8 @@ function withOutcomes(manifest: Manifest, outcomes: readonly WorkloadOutcome[]):
 }
 
 /**
- * Decides which Roles and RoleBindings to add and remove. One is removed only if its workloads are in the input and
- * none of them could still need it.
+ * Decides which Roles and RoleBindings to add and remove. A Role or RoleBinding is removed only if the workloads that
+ * it was created for are in the input, and none of them could still need it.
  */
 function planRoles(outcomes: readonly WorkloadOutcome[], objects: readonly KubernetesObject[]): RewriteResult['roles'] {
   const rolesOf = (some: readonly WorkloadOutcome[]) =>

@@ -31,8 +31,8 @@ export const POD_PATHS: ReadonlyMap<string, Path> = new Map([
 ]);
 
 /**
- * Returns the objects in a value, with a List before its items. `implied` is the type that a typed list, such as
- * PodList, gives its items.
+ * Returns the Kubernetes objects in a value. A List comes before its items in the result. A typed list, such as
+ * PodList, implies the type of its items, and `implied` holds that type.
  */
 export function objectsIn(value: unknown, document: number, path: Path = [], implied: Fields = {}): KubernetesObject[] {
   const { apiVersion, kind, metadata, items } = { ...implied, ...fieldsOf(value) };
@@ -56,7 +56,10 @@ export function titleOf({ kind, namespace, name }: Pick<KubernetesObject, 'kind'
   return `${kind} ${namespace === undefined ? '' : `${namespace}/`}${name}`;
 }
 
-/** Returns the kind and name of the object's controller, which would revert any change to the object. */
+/**
+ * Returns the kind and name of the object's controller, if it has one. A controller would revert any change to the
+ * object.
+ */
 export function controllerOf({ metadata }: KubernetesObject): string | undefined {
   const owner = listOf(metadata['ownerReferences']).find((one) => valueAt(one, ['controller']) === true);
   const { kind, name } = fieldsOf(owner);

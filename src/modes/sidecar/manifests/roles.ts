@@ -20,8 +20,8 @@ export function rolesFor({
   target: { spec, pod },
 }: Workload): KubernetesObject[] {
   const account = textOf(spec['serviceAccountName']) || textOf(spec['serviceAccount']) || 'default';
-  // The name includes the release, because releases may share a service account, and Helm does not let two releases own
-  // one object.
+  // Two Helm releases may share a service account, but Helm does not let them own the same object. So the Role's name
+  // includes the Helm release.
   const name = `ringfence:${pod.labels[RELEASE_LABEL] ?? workload}:${account}`;
   const place = namespace === undefined ? {} : { namespace };
   const metadata = { name, ...place, annotations: { [RECORD_ANNOTATION]: '{}' } };
@@ -39,7 +39,10 @@ export function isInjectedRole({ type, value }: KubernetesObject): boolean {
   return type.startsWith(`${RBAC}/`) && annotationOf(value, RECORD_ANNOTATION) !== undefined;
 }
 
-/** Returns the text of `manifest` without `objects`, which are either the whole document or items of its List. */
+/**
+ * Returns the text of `manifest` without `objects`. Each object is either the whole document, or an item of the List in
+ * the document.
+ */
 export function textWithout(manifest: Manifest, objects: readonly KubernetesObject[]): string {
   if (objects.some(({ path }) => path.length === 0)) return '';
   return objects.reduceRight((rest, { path }) => {

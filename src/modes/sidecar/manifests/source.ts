@@ -13,7 +13,10 @@ import {
 } from 'yaml';
 import type { Path } from '../../../inputs/config/problem.ts';
 
-/** The prefix of a comment that preserves what an edit replaced, so that the reverse edit can restore it. */
+/**
+ * An edit can save the text that it replaces in a YAML comment, so that the reverse edit can restore that text. This is
+ * the prefix of such a comment.
+ */
 export const ORIGINAL_VALUE_COMMENT = '# before ringfence inject: ';
 
 export interface Source {

@@ -1,4 +1,7 @@
-/** Warnings that depend on the whole input instead of a single pod. Each is phrased to follow the workload's name. */
+/**
+ * Warnings that depend on the whole input instead of a single pod. Each warning continues a sentence that starts with
+ * the workload's name.
+ */
 
 import { STAGES } from '../../../core/policy/stage.ts';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
@@ -75,9 +78,9 @@ export function missedMembers(workloads: readonly Workload[], objects: readonly 
 }
 
 /**
- * Warns about known apps and likely siblings (unlabelled members from the same release) that get no sidecar. A gateway
- * can check whether a sibling listens on the gossip port, but a manifest only shows whether it runs the same image as
- * the members.
+ * Warns about known apps and likely siblings that get no sidecar. A sibling is a pod that is in the same Helm release
+ * as the members, but lacks the member label. A gateway can check whether a sibling listens on the gossip port. A
+ * manifest shows only whether the sibling runs the same image as the members.
  */
 function unfencedSiblingWarnings(workloads: readonly Workload[]): string[] {
   const keysOf = ({ target }: Workload) => {
@@ -110,8 +113,8 @@ function hasMemberTemplate(value: unknown): boolean {
 }
 
 /**
- * Warns about workloads that list a member's gossip port under an unrecognised name. Releases that put MEMBER_LABEL on
- * their members are skipped, because the port proves nothing there.
+ * Warns about workloads that list the same port as a member's gossip port, but under an unrecognised port name. A Helm
+ * release that puts MEMBER_LABEL on its members is skipped, because a listed port proves nothing in such a release.
  */
 function unnamedPortWarnings(workloads: readonly Workload[]): string[] {
   const rings = workloads.filter(({ target }) => !whyNotMember(target)).map(({ target }) => membershipsOf(target));
@@ -156,8 +159,8 @@ function highStage({ original, target: { values } }: Workload): string | undefin
 }
 
 /**
- * Warns about an unsafe change of stage. A configured stage skips all safety checks, and old and new fences share the
- * ring during a rollout.
+ * Warns about an unsafe change of stage. A stage that is set in the configuration skips all safety checks. During a
+ * rollout, fences at the old stage and fences at the new stage must gossip with each other.
  */
 function stageJump({ original, target: { values } }: Workload): string | undefined {
   const [fence] = configuredFences(original);
@@ -174,8 +177,9 @@ function stageJump({ original, target: { values } }: Workload): string | undefin
 }
 
 /**
- * Warns if the settings for whether traffic carries a cluster label would be lost. An earlier run may have read them
- * from a Namespace that is missing from this input.
+ * Warns if the new sidecar would lose settings that the existing sidecar has. The settings in question declare the
+ * app's transport, and whether traffic carries a cluster label. An earlier run of `ringfence inject` may have read them
+ * from a Namespace that is missing from the current input.
  */
 function lostLabelModes({ original }: Workload, pod: unknown): string | undefined {
   const [before, after] = [original, pod].map((one) => configuredFences(one)[0]);
@@ -201,8 +205,8 @@ function changedClusterLabel({ original }: Workload, pod: unknown): string | und
 const CLUSTER_LABEL_PATTERN = /^(?: *cluster_label: +|--?(?:memberlist\.cluster-|cluster\.)label=)["']?([^\s"'#]+)/m;
 
 /**
- * Warns if the app sets a cluster label of its own. The label is not applied automatically, because the running pods
- * may have been started without it.
+ * Warns if the app sets a cluster label of its own. The injector does not give that label to the fence automatically,
+ * because the running pods may have been started without the label.
  */
 function appClusterLabel(
   workload: Workload,

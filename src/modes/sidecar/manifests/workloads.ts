@@ -1,5 +1,6 @@
 /**
- * Finds the workloads among the objects, and adds what the other objects reveal about each one's namespace and release.
+ * Finds the workloads among the Kubernetes objects. Adds to each workload what the other objects reveal about its
+ * namespace and its Helm release.
  */
 
 import { valueAt } from '../../../inputs/config/file/fields.ts';
@@ -18,8 +19,8 @@ export const WORKLOADS_MAX = 2_000;
 
 export interface WorkloadOptions {
   /**
-   * Annotations from the command line, without their prefix. An empty value removes a setting that an earlier run
-   * stored in the pod.
+   * Annotations from the command line, without their prefix. An empty value removes a setting that an earlier run of
+   * `ringfence inject` stored in the pod.
    */
   readonly settings?: StringMap;
   readonly all?: boolean;
@@ -59,7 +60,7 @@ export function findWorkloads(objects: readonly KubernetesObject[], options: Wor
       target: readTarget(withoutSidecar(original), context),
     };
   });
-  // If a release puts MEMBER_LABEL on some of its pods, only those pods are members.
+  // If a Helm release puts MEMBER_LABEL on some of its pods, only those pods are members.
   const labelled = new Set(workloads.filter(({ target }) => hasMemberLabel(target.pod)).map(releaseOf));
   return workloads.map((workload) => {
     const { target, original } = workload;

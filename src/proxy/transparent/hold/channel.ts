@@ -1,4 +1,7 @@
-/** The sockets through which one fence sends commands ("orders") to the kernel fallback's rules (messages.ts). */
+/**
+ * The kernel fallback is the set of nftables rules that handle gossip while a fence is down. This module has the
+ * sockets through which one fence sends commands ("orders") to those rules (messages.ts).
+ */
 import { parseAddress } from '../../../core/protocol/address.ts';
 import { LOOPBACK } from '../kernel/self-test.ts';
 import { sockaddr } from '../sockaddr.ts';
@@ -13,8 +16,9 @@ export interface HoldChannel {
   /** Sends a command, and returns whether the rules acknowledged it. */
   give(order: number, number?: number): boolean;
   /**
-   * Sends a command about a member. Call it only after the rules have acknowledged another command, because rules
-   * without the kernel fallback would mistake this datagram for gossip and redirect it to the fence.
+   * Sends a command about a member. Call this only after the nftables rules have acknowledged another command, which
+   * proves that they include the kernel fallback. Rules without the kernel fallback would mistake this datagram for
+   * gossip, and redirect it to the fence.
    */
   giveAbout(order: number, address: string): boolean;
   /** Reads a number that is stored in the kernel. Returns 0 if it was never written. */

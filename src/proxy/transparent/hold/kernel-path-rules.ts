@@ -1,11 +1,13 @@
 /**
- * The kernel rules of the kernel path (docs/design/kernel-path.md). While the fence keeps the path open
- * (kernel-path.ts), connections between members bypass the fence.
+ * The nftables rules of the kernel path (docs/design/kernel-path.md), which lets TCP connections between members bypass
+ * a running fence. The fence opens and closes the path (kernel-path.ts).
  *
- * Each connection is verified by its own handshake. The peer's SYN or SYN-ACK must carry a DSCP mark, and its TCP
- * window must be the tag, a number derived from the ring's name (protocol/ring-tag.ts). The peer's rules add both only
- * for their own members. A SYN is tagged only if it took the sender's kernel path. So a connection that one fence dials
- * or samples also goes through the other fence.
+ * The rules verify each connection by its handshake. The peer's SYN or SYN-ACK must carry a DSCP mark, and its TCP
+ * window must equal the tag, a number derived from the ring's name (protocol/ring-tag.ts). The peer's rules add the
+ * mark and the tag only to packets for members of the peer's ring.
+ *
+ * The sender's rules tag a SYN only if it took the kernel path. So a connection that goes through the sender's fence
+ * also goes through the receiver's fence.
  */
 import { kernelPathTagOf } from '../../../core/protocol/ring-tag.ts';
 import { ANY_DSCP, DSCP } from './mark-rules.ts';
@@ -24,8 +26,9 @@ import {
 } from './rule-parts.ts';
 
 /**
- * Returns the kernel path's sets. The command rules refer to them even if the path is unavailable. `tagged` contains
- * the members whose last SYN-ACK showed an open kernel path.
+ * Returns the nftables sets of the kernel path. The rules for the fence's commands (order-rules.ts) refer to these sets
+ * even if the path is unavailable. The set `tagged` contains a member if its last SYN-ACK showed that its kernel path
+ * is open.
  */
 export function kernelPathSets(port: number): readonly string[] {
   return [
@@ -56,7 +59,8 @@ export function kernelPathRules({ port, gossipPorts, ringTag }: HeldFence, sends
       `numgen inc mod ${SAMPLE_EVERY} 0 return`,
       ...FAMILIES.map(({ ip, v }) => `${ip} daddr @members${v}_${port} ${ip} daddr @tagged${v}_${port} ${pass}`),
     ]),
-    // Nothing adds or strips the label on this path, so either both apps must set the label themselves, or neither.
+    // Nothing adds or strips the cluster label on this path. So the two apps must agree: both set the label themselves,
+    // or neither does.
     chain(`kernel_in_${port}`, [
       ...fromMember(DSCP.plain, pathTag, () => `${FACT} @unlabelled_${port} ${pass}`),
       ...fromMember(DSCP.labelled, pathTag, () => `${FACT} != @unlabelled_${port} ${pass}`),

@@ -1,6 +1,6 @@
 /**
- * Keeps the kernel path (kernel-path-rules.ts) open while `FenceRules.isKernelPathOpen` is set, and counts the
- * connections that take it.
+ * The kernel path (kernel-path-rules.ts) lets TCP connections between members bypass a running fence. This file keeps
+ * the path open while `FenceRules.isKernelPathOpen` is set, and counts the connections that take the path.
  */
 import type { HoldChannel } from './channel.ts';
 import { KERNEL_PATH_MS, ORDER } from './messages.ts';
@@ -17,7 +17,10 @@ export function driveKernelPath(
   /** Undefined while the path is closed. */
   let open: { renewedMs: number; countedMs: number; count: number } | undefined;
 
-  /** The count restarts when the rules are reinstalled, and the command that reads it also increments it. */
+  /**
+   * The kernel's counter restarts when the rules are reinstalled. The command that reads the counter also increments
+   * it.
+   */
   const takeCount = (before: number): number => {
     channel.give(ORDER.countInKernel);
     const count = channel.read('count');

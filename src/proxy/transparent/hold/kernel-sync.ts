@@ -1,6 +1,7 @@
 /**
- * Keeps the kernel's copy of a fence's flags (FACTS) and members up to date, and finds the members whose DSCP marks do
- * not arrive. It works in small steps, one per lease renewal.
+ * The kernel fallback (rules.ts) forwards gossip while the fence is down, so it needs a copy of the fence's flags
+ * (FACTS) and member list. This file keeps that copy up to date. It also finds members from which no DSCP marks arrive.
+ * It works in small steps, one each time the fence renews its lease (lease.ts).
  */
 import { wireLabelMode } from '../../../core/policy/stage.ts';
 import type { FenceRules, HoldSettings } from '../../contract.ts';
@@ -8,8 +9,8 @@ import type { HoldChannel } from './channel.ts';
 import { type Fact, factOrder, ORDER } from './messages.ts';
 
 /**
- * The most changes that one step sends. A gateway's fences share a thread, so all of their steps together must take
- * much less time than a lease lasts.
+ * The maximum number of member changes that one step sends to the kernel. A gateway's fences share a thread, so one
+ * step of every fence must together take much less time than a lease lasts (LEASE_MS).
  */
 export const CHANGES_PER_STEP = 128;
 /**
@@ -28,8 +29,9 @@ export interface KernelSync {
 type Orders = ReadonlyMap<string, number>;
 
 /**
- * `onUnmarked` receives the addresses from which no DSCP marks arrive, once they are known and whenever they change. An
- * address is reported only after two rounds, because a new member may not have sent anything yet.
+ * `onUnmarked` receives the addresses of the members from which no DSCP marks arrive. It is called as soon as that list
+ * is known, and whenever the list changes. A new member may not have sent anything yet, so an address is listed only
+ * after two rounds without marks.
  */
 export function createKernelSync(
   channel: HoldChannel,
@@ -107,14 +109,15 @@ function factsOf(
   const { stage, sends, takes, wire, appLabel, takesAny, isLabelShared } = policy;
   const { whenDown, dscpMarks, opensAtObserve } = settings;
   const translates = stage !== 'observe' && (wireLabelMode(stage, wire) !== sends || appLabel !== undefined);
-  // If the fence adds or strips the label, frames that bypass it would arrive with a missing or unexpected label and be
-  // lost. So they wait for the fence instead, unless DSCP marks can signal the peers to omit the label.
+  // Suppose that the fence adds or strips the cluster label. Frames that bypass the fence would have a missing or
+  // unexpected label, and would be lost. So the kernel lets frames bypass such a fence only if DSCP marks can signal
+  // the peers to omit the label.
   const canPass = !translates || (sends === 'none' && dscpMarks);
   const holds = stage !== 'observe' && whenDown !== 'closed' && canPass;
   const sendsMarks = holds && dscpMarks;
   const lacksLabel = sendsMarks && sends === 'none';
-  // An app that verifies the label itself needs no fence to reject a foreign process that has taken over a member's
-  // address.
+  // A foreign process may take over a member's address. An app that verifies the cluster label rejects that process
+  // without help from the fence.
   const appRefuses = takes === 'own' && !takesAny && !isLabelShared;
   return [
     ['trusting', whenDown !== 'closed' && (whenDown !== undefined || appRefuses)],

@@ -1,6 +1,9 @@
 /**
- * Renews a fence's lease in the kernel, and reports the periods in which the lease had expired (absences). It runs in
- * the engine thread, so the lease expires exactly when forwarding stalls.
+ * A fence's lease is an expiring entry in an nftables set, which shows the kernel that the fence is running. When the
+ * lease expires, the kernel fallback (rules.ts) forwards gossip in place of the fence.
+ *
+ * This file renews the lease, and reports each period without a lease (an "absence"). It runs in the thread that
+ * forwards gossip, so the lease expires exactly when forwarding stalls.
  */
 
 import { wallAheadMs } from '../../../base/process/clock.ts';
@@ -11,20 +14,20 @@ import { createKernelSync } from './kernel-sync.ts';
 import { factOrder, LEASE_MS, type Note, ORDER, writeOrder } from './messages.ts';
 
 /**
- * Waking the thread is the main cost of the kernel fallback, so the lease is renewed as rarely as possible. This
- * interval still allows a renewal to be 250 ms late.
+ * The main cost of the kernel fallback is waking the thread for each renewal, so the fence renews its lease as rarely
+ * as possible. With this interval, a renewal can still be 250 ms late before the lease expires.
  */
 export const RENEW_EVERY_MS = 200;
 /**
- * A fence that has lost its lease takes it back only after running without delays for this long, because each expiry
- * loses packets.
+ * The lease shows the kernel that the fence is running, and packets are lost each time it expires. So after a stall
+ * that outlasts the lease, the fence resumes renewing only once this much time has passed without another such stall.
  */
 export const STEADY_MS = 3_000;
-/** How often a fence that is running but keeps lagging reports an absence. */
+/** A fence that stalls repeatedly stays without its lease. It reports that ongoing absence at this interval. */
 const REPORT_EVERY_MS = 10_000;
 /**
- * The shortest gap since a previous process's last renewal that counts as an absence. Shorter gaps cannot be measured,
- * because the kernel stores the time of that renewal in whole seconds.
+ * A new process measures the time since the previous process last renewed the lease. This is the shortest such gap that
+ * counts as an absence. The kernel stores the renewal time in whole seconds, so shorter gaps cannot be measured.
  */
 const NOTED_GAP_MS = 2_000;
 
@@ -53,7 +56,10 @@ export interface LeaseOptions {
   readonly settings: HoldSettings;
   readonly renewals: Renewals;
   now(): number;
-  /** Returns wall clock time, which is used to store the last renewal, because the next process reads that value. */
+  /**
+   * Returns the wall clock time. The fence stores the time of its last renewal in the kernel for the next process to
+   * read, so that time must come from the wall clock.
+   */
   wallNow(): number;
   rules(): FenceRules;
   /**
@@ -68,7 +74,9 @@ export interface LeaseOptions {
   onUnmarked(addresses: readonly string[]): void;
 }
 
-/** Starts renewing the lease, and returns a function that stops. The lease then expires automatically. */
+/**
+ * Starts renewing the lease. Returns a function that stops the renewals, after which the lease expires automatically.
+ */
 export function keepLease(options: LeaseOptions): () => void {
   const { channel, renewals, now, rules, onAbsence } = options;
   const sync = createKernelSync(channel, options.settings, options.onUnmarked);
@@ -93,8 +101,8 @@ export function keepLease(options: LeaseOptions): () => void {
     const nowMs = now();
     if (nowMs - tickMs > LEASE_MS) lateMs = nowMs;
     tickMs = nowMs;
-    // A starting fence needs the lease, because it learns its stage from frames. Until it has a stage, the kernel keeps
-    // the previous process's flags and members.
+    // A starting fence learns its stage from frames, and receives frames only while it has the lease. Until the fence
+    // has a stage, the kernel keeps the flags and members that the previous process set.
     const isSteady = (nowMs - lateMs >= STEADY_MS || rules().starting) && !options.isBlocked();
     hasLapsed ||= !isSteady || lateMs === nowMs;
     const aheadMs = wallAheadMs(options);
@@ -125,8 +133,8 @@ function secondsOf(ms: number): number {
 }
 
 /**
- * Returns the absence that has just ended. Undefined if no fence has run before, or if another process has only just
- * handed over.
+ * Returns the absence (the period without a lease) that has just ended. Returns undefined if no fence has run before,
+ * or if this process has taken over from another without a gap.
  */
 function readAbsence(
   channel: HoldChannel,

@@ -1,18 +1,20 @@
 /**
- * The kernel rules that write and read the DSCP marks of the kernel fallback.
+ * The nftables rules that write and read DSCP marks. The kernel fallback (rules.ts), which forwards gossip while the
+ * fence is down, uses these marks for two purposes.
  *
- * Datagrams, SYNs and SYN-ACKs to members carry a DSCP mark. An address that has sent marks must keep sending them, so
- * the kernel can detect without any lookup that another process (a "new owner") has taken over the address.
+ * First, they reveal a reassigned address. The rules put a mark on datagrams, SYNs and SYN-ACKs to members. If an
+ * address has sent marks and then stops, the kernel concludes that another process (a "new owner") has taken over the
+ * address. That needs no lookup.
  *
- * The marks also signal to the peers' kernels that a fence is down and its app cannot set the label. Those peers then
- * bypass their own fences, which would add the label, and talk to that member directly. Each peer's first datagram is
- * lost, or its first connection waits for the fence.
+ * Second, a mark can signal that the sender's fence is down and the sender's app cannot set the cluster label. The
+ * peers' fences would add the label, so the peers bypass their own fences and talk to that member directly. Until a
+ * peer has seen the signal, its first datagram is lost, or its first connection waits for the fence.
  *
- * While this fence is down, a member that has stopped sending marks is mistaken for a new owner. This also happens in
+ * While this fence is down, the rules mistake a member that has stopped sending marks for a new owner. That includes
  * two less obvious cases:
- * - The member stopped earlier, but has sent nothing to this app since. In a quiet ring of 1,000 that can last 15
- *   minutes.
- * - The member was lowered to `observe`, and has received nothing from this app for a minute.
+ * - The member stopped sending marks earlier, but has sent nothing to this app since. In a quiet ring of 1,000 members,
+ *   that can last 15 minutes.
+ * - The member's stage was lowered to `observe`, and the member has received nothing from this app for a minute.
  */
 import { kernelPathTagOf } from '../../../core/protocol/ring-tag.ts';
 import { markText } from '../kernel/layout.ts';
@@ -61,18 +63,19 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
     const newOwner = `ct mark ${heldMark(port)} ${is('holding')} ${ip} saddr @marking${v}_${port} ct mark set 0x0 drop`;
     return [
       chain(`marked${v}_${port}`, [
-        // Fences at `observe` reply with `plain`, so that mark must not itself request marks in return.
+        // A fence at `observe` answers marked packets with the mark `plain`. So `plain` must not count as a request for
+        // marks in return.
         `${ip} dscp ${DSCP.plain} ${note('delete', 'needing_marks')}`,
         `${ip} dscp != ${DSCP.plain} ${note('update', 'needing_marks')}`,
-        // This member's app sets the label and ours cannot, so they cannot talk directly, and their frames must wait
-        // for the fence.
+        // The sender's app sets the cluster label, and the local app cannot. The two apps cannot talk directly, so
+        // their frames must wait for the local fence.
         `${is('translating')} ${ip} dscp ${DSCP.labelled} ${note('delete', 'marking')} ${note('delete', 'away_peers')} return`,
         note('update', 'marking'),
         `${ip} dscp ${DSCP.away} ${note('update', 'away_peers')} return`,
         `${ip} dscp != ${DSCP.late} ${note('delete', 'away_peers')}`,
       ]),
-      // Either the address was reassigned, or its fence has stopped sending marks. Only a running fence can determine
-      // which.
+      // A packet from a member's address has no DSCP mark. Either the address was reassigned, or that member has
+      // stopped sending marks. The rules cannot determine which without a running fence.
       chain(`unmarked${v}_${port}`, [
         note('delete', 'away_peers'),
         note('delete', 'needing_marks'),
@@ -97,9 +100,10 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
 }
 
 /**
- * Returns the rules that write a tag, which identifies the ring, into the TCP window of a handshake
- * (protocol/ring-tag.ts). A SYN-ACK gets the ring's tag, or the kernel path's tag while that path is open. A SYN gets
- * the kernel path's tag if it took that path.
+ * Returns the rules that write a tag into the TCP window field of a handshake. The tag is a number that identifies the
+ * ring (protocol/ring-tag.ts). The kernel path, on which connections bypass a running fence, has a tag of its own. A
+ * SYN-ACK gets the path's tag while the path is open, and otherwise the ring's tag. A SYN gets the path's tag if it
+ * took the path.
  */
 function tagRules(port: number, ringTag: number): readonly string[] {
   const announce = (tag: number) => `tcp window > ${tag} tcp window set ${tag}`;
@@ -127,7 +131,7 @@ export function markingChains({ fences, uid, sendsDscp, marks }: HoldOptions): r
         `${FACT} != @lease_${port} tcp flags ack ${ip} dscp set ${DSCP.away} return`,
         `meta skuid ${uid} return`,
         `meta mark ${markText(marks.asPeer)}-${markText(marks.fence)} return`,
-        // The kernel's SYN-ACK for the fence's own listener has no uid.
+        // The kernel sends the SYN-ACK for the fence's listener without a uid, so the uid rule above does not match it.
         `meta l4proto tcp ct mark != ${heldMark(port)} return`,
         `${ip} dscp set ${DSCP.direct} ${FACT} != @lease_${port} ${ip} dscp set ${DSCP.away}`,
       ]),

@@ -1,14 +1,15 @@
 /**
- * The protocol between a fence and the kernel fallback's rules (rules.ts). The fence lacks CAP_NET_ADMIN, so it cannot
- * read or change the rules. Instead it sends commands ("orders" in the code) as datagrams on lo, and the rules act on
- * them. A command is accepted only with the fence's uid and a packet mark, so neither the app nor a peer can send one.
+ * The protocol between a fence and the kernel fallback (rules.ts), the nftables rules that forward gossip while the
+ * fence is down. The fence lacks CAP_NET_ADMIN, so it cannot read or change the rules. Instead it sends commands
+ * ("orders" in the code) as datagrams on lo, and the rules act on them. The rules accept a command only if it has both
+ * the fence's uid and a packet mark, so neither the app nor a peer can send one.
  *
  * The rules can reply with one bit: they acknowledge a command by dropping its datagram, which the sender sees as
  * EPERM. The code calls an acknowledged command "taken".
  *
- * A datagram contains MAGIC, the fence's gossip port, the command, a spare byte, and a number. The number is encoded as
- * one byte for each of its 32 bits, lowest first, because nft versions disagree on the byte order when they copy a
- * field between a packet and its mark.
+ * A datagram contains MAGIC, the fence's gossip port, the command, a spare byte, and a 32-bit number. Versions of nft
+ * disagree on the byte order when they copy a field between a packet and its mark. So each bit of the number is encoded
+ * as a whole byte, lowest bit first.
  */
 
 /** "hold" in ASCII. */
@@ -21,19 +22,20 @@ export const MESSAGE_BYTES = NUMBER_AT + NUMBER_BITS;
 
 /**
  * A self-test datagram (kernel/self-test.ts) starts with "selftest" in ASCII, followed by MAGIC. A self-test without
- * MAGIC comes from an older fence, which does not renew a lease.
+ * MAGIC comes from an earlier Ringfence release, which does not renew a lease (lease.ts).
  */
 export const SELF_TEST_START = '0x73656c6674657374';
 export const SELF_TEST_MAGIC_AT = 8;
 
 /**
- * The duration of the lease. It is shorter than the 500 ms after which serf retries a failed ping indirectly and over
- * TCP.
+ * How long the kernel treats the fence as running after each renewal of its lease (lease.ts). Serf retries a failed
+ * ping indirectly and over TCP after 500 ms, and the lease is shorter than that.
  */
 export const LEASE_MS = 450;
 
 /**
- * The kernel path closes automatically this long after the fence last opened it, so that it cannot outlive the process.
+ * The kernel path lets connections between members bypass a running fence. It must not outlive the process, so it
+ * closes automatically this long after the fence last opened it.
  */
 export const KERNEL_PATH_MS = 2_000;
 /** While the kernel path is open, one in this many of the app's connections still goes through the fence. */
@@ -41,19 +43,20 @@ export const SAMPLE_EVERY = 16;
 
 export const ORDER = {
   /**
-   * Renews the lease. It is acknowledged only if the `greeted` flag is set, so the fence notices when the rules were
-   * reinstalled or were used by an older fence.
+   * Renews the lease. The rules acknowledge this command only if the `greeted` flag is set. That is how the fence
+   * notices that the rules were reinstalled, or that an earlier Ringfence release has used them.
    */
   renew: 1,
   /**
-   * This command and the next two are sent to the member's address. The rules always add the member, but acknowledge
-   * the command only if DSCP marks have arrived from that address.
+   * Adds a member. The fence sends this command and the next two to the member's address. The rules always add the
+   * member, but acknowledge the command only if DSCP marks have arrived from that address.
    */
   addMember: 2,
   removeMember: 3,
   /**
-   * Reports a member that no longer replies to pings with its name. The rules keep it only if it has sent DSCP marks,
-   * because missing marks then reveal a reassigned address. Acknowledged like `addMember`.
+   * Reports that a member no longer replies to pings for its name. The rules keep the member only if it has sent DSCP
+   * marks, because they can then detect a reassigned address by the missing marks. They acknowledge this command like
+   * `addMember`.
    */
   doubtMember: 4,
   /**
@@ -78,24 +81,27 @@ export const ORDER = {
  * if the fence starts at `observe`.
  */
 export const FACTS = [
-  /** A fence that renews a lease has contacted these rules. */
+  /** A fence has contacted these rules, and it is from a Ringfence release that renews a lease. */
   'greeted',
   /** The stage is `observe`, so all traffic passes while the fence is down. */
   'observing',
-  /** Members pass while the fence is down. */
+  /** The kernel forwards the members' gossip while the fence is down. */
   'holding',
-  /** Members that have never sent DSCP marks pass too. */
+  /** The kernel also forwards the gossip of members that have never sent DSCP marks. */
   'trusting',
-  /** DSCP marks are sent. */
+  /**
+   * The rules put a DSCP mark on packets to members. The mark signals that this fence knows the receiver as a member
+   * (mark-rules.ts).
+   */
   'sendingMarks',
-  /** DSCP marks are sent, and the app sends no label. */
+  /** `sendingMarks` is set, and the app does not put a cluster label on its traffic. */
   'unlabelled',
-  /** DSCP marks are sent, the app sends no label, and the fence adds the label on the network. */
+  /** `unlabelled` is set, and the fence adds the cluster label to the app's outbound traffic. */
   'translating',
   /**
-   * The fence was lowered to `observe`. It sends DSCP marks only to members whose own marks showed a higher stage
-   * within the last minute. Without marks, their kernel fallback would assume that this member's address was
-   * reassigned.
+   * The fence's stage was lowered to `observe`. A member at a higher stage still expects DSCP marks from this address,
+   * and its kernel fallback would take missing marks for a reassigned address. So the rules keep sending marks to a
+   * member, but only if that member's marks have shown a higher stage within the last minute.
    */
   'answeringMarks',
 ] as const;

@@ -1,6 +1,6 @@
 /**
- * Warns if a sidecar's kernel rules work but lack the kernel fallback. A gateway needs no warning, because it replaces
- * such rules automatically.
+ * Warns if a sidecar's nftables rules work but lack the kernel fallback, which forwards gossip while the fence is down.
+ * A gateway needs no warning, because it replaces such rules automatically.
  */
 import type { Fault } from '../../contract.ts';
 import { LEASE_MS } from './messages.ts';
@@ -12,9 +12,9 @@ const HOLD_MISSING: Fault = {
 };
 
 /**
- * Returns a function to call after each successful self-test, with the time at which the test began. It warns at most
- * once. Rules that were just installed have not seen a lease renewal yet, so it warns only if the fallback was also
- * missing at an earlier test.
+ * Returns a function that warns at most once. Call it after each successful self-test, with the time at which the test
+ * began. The fence detects the fallback by renewing its lease, and newly installed rules have not received a renewal
+ * yet. So the function warns only if the fallback was also missing at an earlier test.
  */
 export function watchForMissingHold(
   hasHold: () => boolean,

@@ -15,8 +15,8 @@ import {
 import { chain, FACT, FAMILIES, type Family, field, type HoldOptions, LASTING } from './rule-parts.ts';
 
 /**
- * Returns the chains that count packets. A fence lacks the capability to read nft counters, so they use `numgen`
- * instead, and write the count into the mark of each packet that traverses them.
+ * Returns the chains that count packets. A fence lacks the capability to read nft counters, so the chains count with
+ * `numgen` instead. Each chain writes its count into the packet mark of every packet that traverses it.
  */
 export function counterChains(port: number): readonly string[] {
   return ['passed', 'dropped', 'in_kernel'].map((name) =>
@@ -32,8 +32,8 @@ export function orderChains(port: number): readonly string[] {
     const hasNoMarks = `${ip} daddr != @marking${v}_${port}`;
     return [
       on(ORDER.addMember, change('update', 'members')),
-      // Refresh the entry, because two members of a large ring may exchange no traffic for longer than the kernel
-      // remembers their marks.
+      // The kernel forgets after a while that a member sends DSCP marks. In a large ring, two members may exchange no
+      // traffic for longer than that, so refresh the entry.
       on(ORDER.addMember, `${ip} daddr @marking${v}_${port} ${change('update', 'marking')}`),
       on(ORDER.doubtMember, `${hasNoMarks} ${change('delete', 'members')}`),
       ...[ORDER.addMember, ORDER.doubtMember].map((order) => on(order, `${hasNoMarks} meta mark set 0x0 accept`)),
@@ -69,8 +69,8 @@ export function orderChains(port: number): readonly string[] {
       ...notes,
       'drop',
     ]),
-    // A fence of an earlier release does not renew the lease. Give it a lease that lasts until it dies, and clear the
-    // flags that a newer fence has set.
+    // Fences of earlier Ringfence releases do not renew the lease (lease.ts). Give such a fence a lease that lasts
+    // until the fence dies, and clear any flags that a newer fence has set.
     chain(`older_fence_${port}`, [
       `update @lease_${port} { ${FACT} timeout ${LASTING} }`,
       ...FACTS.map((name) => fact('delete', name)),

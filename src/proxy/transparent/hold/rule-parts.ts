@@ -14,44 +14,54 @@ export interface HeldFence {
   readonly gossipPorts: string;
   /** Whether all traffic passes while the fence is down. */
   readonly failOpen: boolean;
-  /** The TCP window that SYN-ACKs to members announce, which identifies the ring (protocol/ring-tag.ts). */
+  /**
+   * A number that identifies the ring (protocol/ring-tag.ts). The rules write it into the TCP window field of SYN-ACKs
+   * to members.
+   */
   readonly ringTag?: number | undefined;
 }
 
 export interface HoldOptions {
   readonly fences: readonly HeldFence[];
   readonly uid: number;
-  /** Whether the fence's process is also recognised by the marks of its sockets, as a gateway is. */
+  /**
+   * Whether the rules recognise the fence's process by the marks of its sockets, in addition to its uid. That is the
+   * case for a gateway.
+   */
   readonly marksSockets: boolean;
   readonly sendsDscp: boolean;
   readonly marks: Marks;
 }
 
 /**
- * The conntrack mark of a connection that bypassed the fence of `port` when it began, and keeps bypassing it for a
- * while. A pod is unlikely to use such a value itself.
+ * Returns the conntrack mark for a connection that the kernel fallback let bypass the fence of `port`. Such a
+ * connection keeps bypassing the fence for a while. Other programs in a pod are unlikely to use this value.
  */
 export const heldMark = (port: number): string => `0x7266${port.toString(16).padStart(4, '0')}`;
-/** The conntrack mark of a connection on the kernel path. The connection keeps it until it ends. */
+/**
+ * Returns the conntrack mark for a connection on the kernel path, which bypasses a running fence. The mark stays for
+ * the life of the connection.
+ */
 export const kernelPathMark = (port: number): string => `0x726b${port.toString(16).padStart(4, '0')}`;
 export const IS_SYN = 'tcp flags & (syn | ack) == syn';
-/** The kernel forgets a member if the fence has not refreshed it and it has sent nothing for this long. */
+/** The kernel forgets a member after this long with neither a refresh from the fence nor a packet from the member. */
 export const MEMBER_TIMEOUT = '15m';
 /**
- * A flag (FACTS) is implemented as a set with one element or none. This is the element's key, which is 0 for every
- * packet.
+ * Each flag (FACTS) is an nftables set that has one element or is empty. This expression is the key of that element. It
+ * evaluates to 0 for every packet.
  */
 export const FACT = 'meta mark & 0';
 /**
- * Returns the condition that the kernel path is open and the fence has its lease. Without the lease the kernel fallback
- * must apply instead, because the peers of a lagging fence depend on the fallback's DSCP marks.
+ * Returns the nft condition that the kernel path is open and the fence has its lease (lease.ts). A stalled fence loses
+ * its lease, and its peers then depend on the DSCP marks of the kernel fallback. So without the lease, the fallback
+ * must apply instead of the kernel path.
  */
 export const isKernelPathOpen = (port: number): string => `${FACT} @kernel_path_${port} ${FACT} @lease_${port}`;
 
 /**
- * Returns the options of a set whose entries expire. The options omit the size, because the kernel would otherwise
- * reserve 2 MB for each such set up front. Without a size the set grows as needed, up to the kernel's limit of 65,535
- * entries, which is six times the number of addresses that a DNS response may list.
+ * Returns the options for a set with expiring entries. They specify no size, because the kernel would reserve 2 MB up
+ * front for each set with a size. Without a size, the set grows as needed, up to the kernel's limit of 65,535 entries.
+ * That limit is six times the number of addresses that a DNS response may list.
  */
 export function expiring(timeout: string): string {
   return `timeout ${timeout}; gc-interval 1m;`;

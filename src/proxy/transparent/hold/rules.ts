@@ -1,7 +1,10 @@
 /**
- * The kernel fallback (called "hold" in the code), as text for the table in kernel/rules.ts. While a fence renews its
- * lease (lease.ts), all gossip goes through the fence. Once the lease has expired, the kernel forwards the gossip of
- * the members that the fence has listed, as far as the fence's flags (FACTS in messages.ts) allow.
+ * Generates the kernel fallback (called "hold" in the code): the nftables rules that forward gossip while the fence is
+ * down. kernel/rules.ts inserts them into its table.
+ *
+ * A running fence keeps renewing a lease in the kernel (lease.ts), and all gossip then goes through the fence. Once the
+ * lease has expired, the kernel forwards the gossip of the members that the fence has listed, provided that the fence's
+ * flags (FACTS in messages.ts) allow it.
  *
  * order-rules.ts executes the fence's commands, and mark-rules.ts writes and reads the DSCP marks.
  */
@@ -40,9 +43,9 @@ const PROBED = heldMark(0);
  */
 const AWAY_TIMEOUT = '1m';
 /**
- * How long connections that bypass the fence may continue after it has recovered. Each new such connection restarts
- * this timer. memberlist closes its connections within 10 s. Alertmanager's TLS connections never close, so they are
- * reset after this time, and the app reconnects through the fence.
+ * How long a connection may keep bypassing the fence after the fence has recovered. Each new bypassing connection
+ * restarts this timer. memberlist closes its connections within 10 s. Alertmanager's TLS connections never close, so
+ * the rules reset them after this time, and the app reconnects through the fence.
  */
 const DRAIN_TIMEOUT = '30s';
 /** The uid that the kernel reports for a user that is not mapped in the pod's user namespace. */
@@ -133,7 +136,8 @@ export function holdRules(options: HoldOptions): HoldRules {
       ),
     ],
     outputTcp: [
-      // A new connection may reuse the ports of a closed one, and would inherit its mark.
+      // A new connection may reuse the ports of a closed one, and would inherit the old conntrack mark. So clear the
+      // mark at the SYN.
       `${IS_SYN} ${connectionMarks} ct mark set 0x0`,
       ...drain,
       `${connectionMarks} return`,
@@ -141,7 +145,8 @@ export function holdRules(options: HoldOptions): HoldRules {
       ...each(({ port, gossipPorts }) => `tcp dport ${gossipPorts} ${IS_SYN} jump hold_out_${port}`),
     ],
     outputUdp: [
-      // This is a gateway's self-test. In a user namespace the rules cannot recognise it by its uid.
+      // A datagram with this mark is a gateway's self-test. In a pod with its own user namespace, the rules cannot
+      // recognise the gateway by its uid.
       `meta mark ${toFence} return`,
       ...each(({ port }) => `udp sport ${port} jump hold_out_${port}`),
       ...each(({ port, gossipPorts }) => `udp sport != ${port} udp dport ${gossipPorts} jump hold_out_${port}`),
@@ -166,8 +171,8 @@ export function holdRules(options: HoldOptions): HoldRules {
 }
 
 /**
- * Returns the initial flags of new rules, as lines of an nftables file. They include a lease, so that no gossip
- * bypasses a fence that is already running.
+ * Returns the lines of an nftables file that set the initial flags of newly installed rules. The lines also grant the
+ * fence a lease, so that no gossip bypasses a fence that is already running.
  */
 export function firstFacts(table: string, port: number, isObserving: boolean): readonly string[] {
   return ['lease', ...(isObserving ? ['observing'] : [])].map((name) => `add element ${table} ${name}_${port} { 0 }`);
@@ -189,8 +194,8 @@ function setsOf(port: number): readonly string[] {
     ...addresses('members', MEMBER_TIMEOUT),
     ...addresses('marking', MEMBER_TIMEOUT),
     ...addresses('away_peers', AWAY_TIMEOUT),
-    // These entries expire quickly, so that lowering the stage to `observe` also helps if the network has started to
-    // drop marked packets.
+    // A network may start to drop packets that have a DSCP mark. Lowering the stage to `observe` should fix that too,
+    // and the marks stop only when these entries expire. So they expire quickly.
     ...addresses('needing_marks', AWAY_TIMEOUT),
     set(`draining_${port}`, 'mark', expiring(DRAIN_TIMEOUT)),
     ...kernelPathSets(port),
@@ -227,8 +232,8 @@ function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): reado
     ),
     chain(`hold_in_${port}`, [
       `${is('lease')} goto from_away_${port}`,
-      // The app would close a labelled connection, so this one waits for the fence. The DSCP mark on its SYN-ACK makes
-      // the peer's next connections bypass the peer's fence.
+      // The app would close a connection that has a cluster label, so such a connection waits for the local fence. The
+      // SYN-ACK carries a DSCP mark, which makes the peer's later connections bypass the peer's fence.
       ...both(({ ip, v }) => [
         `${is('unlabelled')} meta l4proto tcp ${ip} dscp { ${DSCP.translated}, ${DSCP.late} } ${ip} saddr @members${v}_${port} return`,
       ]),
@@ -278,8 +283,8 @@ function directChains(port: number): readonly string[] {
 function noSocketChains(port: number): readonly string[] {
   return [
     chain(`no_socket_${port}`, [
-      // These rules read the last field of each header, so that a truncated packet cannot make a running fence look
-      // dead.
+      // These rules conclude that the fence is dead. A truncated packet must not trigger them, so each rule reads the
+      // last field of the TCP or UDP header.
       `${IS_SYN} tcp urgptr 0-65535 ct state new goto dead_${port}`,
       `udp checksum 0-65535 iif "lo" goto dead_${port}`,
       `udp checksum 0-65535 udp dport ${port} goto dead_${port}`,
@@ -294,8 +299,8 @@ function noSocketChains(port: number): readonly string[] {
       `iif != "lo" jump hold_in_${port}`,
       `jump dropped_${port}`,
       'meta mark set 0x0',
-      // The SYN-ACK is enough for a kubelet's probe of the gossip port. The ACK is dropped, so the app never receives
-      // the connection.
+      // The kubelet may probe the gossip port while the fence is dead. The app's SYN-ACK is enough for that probe, so
+      // let the SYN through. The rules drop the final ACK, so the app never receives the connection.
       `iif != "lo" meta l4proto tcp ${FACT} @holding_${port} ct mark set ${PROBED} accept`,
     ]),
   ];

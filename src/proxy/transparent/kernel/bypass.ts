@@ -1,7 +1,7 @@
 /**
  * Reads how many packets the kernel dropped because the fence did not receive them (the bypass counters in rules.ts).
- * This needs nft and NET_ADMIN, which a running fence does not otherwise need. Without them the numbers are unknown,
- * not zero.
+ * Reading the counters requires nft and NET_ADMIN, and a running fence needs those for nothing else. If either is
+ * missing, the counts are unknown, not zero.
  */
 import { execFile } from 'node:child_process';
 import type { BypassDropped } from '../../contract.ts';

@@ -1,7 +1,7 @@
 /**
- * Tests whether a host lets the fence forward its members' gossip. Other programs can prevent that at any time, in ways
- * that the self-test (self-test.ts) does not detect: an anti-spoofing firewall rule drops the packets that the fence
- * delivers to the app, and br_netfilter keeps a bridge's packets from reaching the fence.
+ * Tests whether a host lets the fence forward the members' gossip. Other programs can block it at any time, in two ways
+ * that the self-test (self-test.ts) does not detect. An anti-spoofing firewall rule can drop the packets that the fence
+ * delivers to the app. br_netfilter can keep packets from a bridge from reaching the fence.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Clock, every } from '../../../base/process/clock.ts';
@@ -14,11 +14,11 @@ import { findBridgeClash, interfacesIn } from './host-clashes.ts';
 
 /** The interval between tests. Consul declares a member dead about 5 s after its last response. */
 export const DELIVERY_TEST_MS = 1_000;
-/** How many members are tested at once if the test fails for the member that passed last. */
+/** Normally one member's address is tested. If that test fails, up to this many members are tested at once. */
 export const TESTED_MAX = 8;
 /**
- * How many times a test datagram is sent. It arrives immediately or not at all, but a full conntrack table drops
- * individual datagrams.
+ * The maximum number of times that a test datagram is sent. A datagram arrives immediately or not at all. Retries are
+ * still needed, because a full conntrack table drops individual datagrams.
  */
 const TRIES_MAX = 10;
 const RETRY_MS = 20;
@@ -26,8 +26,8 @@ const RETRY_MS = 20;
 export interface DeliveryOptions {
   readonly clock: Clock;
   /**
-   * The addresses to test: members from DNS or gossip, or after a boot from the state file. With `whenDown: closed`
-   * only the members that DNS lists are known.
+   * Returns the member addresses to test. They come from DNS or gossip, or from the state file after a boot. With
+   * `whenDown: closed`, they come only from DNS.
    */
   members(): readonly string[];
   /**

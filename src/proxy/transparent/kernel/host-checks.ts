@@ -1,6 +1,6 @@
 /**
- * Checks whether the rules may be installed here. Each check returns one sentence with the reason why not, or
- * undefined. intercept.ts collects the inputs.
+ * Checks whether the kernel rules may be installed in this network namespace. Each check returns a one-sentence reason
+ * for refusing, or undefined if it passes. intercept.ts collects the inputs.
  */
 import { isIP } from 'node:net';
 import { COMMENT_PREFIX } from './interception-rules.ts';
@@ -98,8 +98,9 @@ export interface NamespaceFacts {
 }
 
 /**
- * Refuses to install a pod's rules in the host's namespace. Devices are considered only if the sysctls cannot be read,
- * because a pod may have a device (SR-IOV), and /sys may show another namespace.
+ * Refuses to install a pod's rules in the host's network namespace. The sysctls are the better evidence, so network
+ * devices count only if the sysctls cannot be read. Devices can mislead: a pod may have one (SR-IOV), and /sys may show
+ * another namespace.
  */
 export function refuseHostNetwork({ netns, initialSysctls, devices }: NamespaceFacts): string | undefined {
   const inode = /\[(\d+)\]/.exec(netns)?.[1] ?? '';
@@ -114,9 +115,9 @@ export function refuseHostNetwork({ netns, initialSysctls, devices }: NamespaceF
 }
 
 /**
- * Refuses to replace a table that belongs to another installation. `ruleset` is the output of `nft list ruleset`. A
- * table that has a rule of any of `fences` may be replaced: it is an earlier installation of the same configuration,
- * which may have had more or fewer fences.
+ * Refuses to replace an nftables table that belongs to another installation. `ruleset` is the output of `nft list
+ * ruleset`. The table may be replaced if it has a rule for at least one of `fences`. It then comes from an earlier
+ * version of the same configuration, which may have had more or fewer fences.
  */
 export function refuseOtherTable(ruleset: string, fences: readonly Pick<FencePorts, 'fence'>[]): string | undefined {
   const at = ruleset.indexOf(`table inet ${TABLE} {`);
@@ -155,8 +156,8 @@ export function isOwnRoute(route: IpRoute): boolean {
 }
 
 /**
- * Refuses if another program's routing rule matches Ringfence's marks or sends unmarked packets to its table, or if
- * table 100 has a route that does not lead to lo.
+ * Refuses in three cases: another program's routing rule matches Ringfence's packet marks; such a rule sends unmarked
+ * packets to Ringfence's routing table (100); or that table has a route that does not lead to lo.
  */
 export function refuseRouting(
   family: FamilyFlag,

@@ -1,7 +1,7 @@
 /**
- * Detects conflicts between the rules and the configuration of other programs on a host. Each check returns one
- * sentence that describes the conflict, or undefined. The checks cannot see marks that a program sets on its own
- * sockets or with eBPF, or iptables rules that `nft list ruleset` does not translate.
+ * Detects conflicts between Ringfence's kernel rules and other programs on a host. Each check returns one sentence that
+ * describes the conflict, or undefined. The checks have two blind spots: marks that a program sets on its own sockets
+ * or with eBPF, and iptables rules that `nft list ruleset` does not translate.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
@@ -18,17 +18,19 @@ export function isOwnHostRule({ fwmark, fwmask, table }: IpRule): boolean {
   return Number(fwmark) === marks.toFence && fwmask === undefined && table === `${ROUTE_TABLE}`;
 }
 
-/** Returns the first rule of another program that could route the app's marked packets past the fence. */
+/** Returns the first foreign routing rule that could send the app's marked packets somewhere other than the fence. */
 function firstRival(rules: readonly IpRule[]): IpRule | undefined {
   const others = rules.filter((rule) => !isOwnHostRule(rule) && rule.table !== LOCAL_TABLE);
   return others.find((rule) => 'not' in rule || selects(rule, marks.toFence));
 }
 
 /**
- * Returns the preference that puts Ringfence's routing rule before all competing rules, or undefined if it is already
- * ahead of them. It returns the highest such number, to leave lower numbers free. A rule that is added later without a
- * preference (as wg-quick does) gets the number just below the lowest one in use, and such rules keep their order only
- * while free numbers remain.
+ * Returns the preference that puts Ringfence's routing rule before all competing rules, or undefined if the rule is
+ * already ahead of them.
+ *
+ * Programs such as wg-quick add rules without a preference, and each such rule gets the number just below the lowest
+ * one in use. Those rules keep their order only while free numbers remain. So this function returns the highest number
+ * that works.
  */
 export function preferenceToTake(rules: readonly IpRule[]): number | undefined {
   const rival = firstRival(rules)?.priority ?? MAIN_PREFERENCE;
@@ -110,8 +112,8 @@ const SAVES_EVERY_MARK = [
 ];
 
 /**
- * Checks for another program's rule that uses Ringfence's marks or overwrites the connection mark. `rulesets` are the
- * listings of nftables and of legacy iptables, without comments.
+ * Checks whether another program has a rule that uses Ringfence's marks or overwrites the connection mark. `rulesets`
+ * are the listings of nftables and of legacy iptables, without comments.
  */
 export function findMarkClash(rulesets: readonly string[]): string | undefined {
   let table = '';

@@ -1,10 +1,11 @@
 /**
- * The base chains on a host. They pass two kinds of traffic to the chains in interception-rules.ts: traffic to or from
- * a gossip port on one of the host's own addresses, and traffic from the app or the fence to a remote gossip port.
- * Unlike a pod's chains, they need nft_fib_inet and nft_socket.
+ * The nftables base chains for a fence that runs on a host instead of in a pod. They pass two kinds of traffic to the
+ * chains in interception-rules.ts: traffic to or from a gossip port on one of the host's own addresses, and traffic
+ * from the app or the fence to a remote gossip port. Unlike a pod's chains, they need the kernel modules nft_fib_inet
+ * and nft_socket.
  *
- * Also unlike in a pod, gossip keeps connection tracking. NAT must distinguish a container's datagrams from the host's,
- * and a stateful firewall must recognise replies.
+ * A pod's chains exempt UDP gossip from connection tracking, but these do not. On a host, NAT must distinguish a
+ * container's datagrams from the host's, and a stateful firewall must recognise replies.
  */
 import { chain, hookChain, IS_SYN, portSet } from '../hold/rule-parts.ts';
 import type { HoldRules } from '../hold/rules.ts';
@@ -16,8 +17,8 @@ export interface HostFence extends Ports {
 }
 
 /**
- * The bit offset of the original packet's destination port in an ICMP error. It follows the ICMP header, an IP header
- * and the source port.
+ * An ICMP error quotes the packet that caused it. This is the bit offset of the quoted destination port, which follows
+ * the ICMP header, an IP header and the source port.
  */
 const QUOTED_PORT_AT = { icmp: 8 * (8 + 20 + 2), icmpv6: 8 * (8 + 40 + 2) } as const;
 
@@ -36,29 +37,31 @@ export function hostHooks(fences: readonly HostFence[], uid: number, hold: HoldR
     ...fromApps.map((fromApp) => `${TCP_OR_UDP} ${fromApp}`),
     `tcp dport ${all} ${hasOurMark}`,
   ];
-  // wg-quick and others replace an arriving packet's mark with its connection's mark, so accept several marks here.
-  // That is safe, because only a packet marked for the fence reaches lo with a remote destination.
+  // wg-quick and other programs replace an arriving packet's mark with the mark of its connection, so accept several
+  // marks here. That is safe: a packet with a remote destination reaches lo only if it was marked for the fence.
   const isFromApp = `iif "lo" meta mark { 0x0, ${toFence}, ${asPeer} } fib daddr type != local`;
   const errors = fences.flatMap(({ port }) =>
     Object.entries(QUOTED_PORT_AT).map(([icmp, at]) => `${icmp} type destination-unreachable @th,${at},16 ${port}`),
   );
   return [
     hookChain('host_untracked', 'filter hook output priority raw', hold.untrackedOutput),
-    // This chain runs after NAT and the firewall, so they see the app's packets as they would without a fence, and
-    // cannot overwrite the mark.
+    // This chain runs after the host's NAT and firewall chains. Those chains therefore see the app's packets as they
+    // would without a fence, and cannot overwrite the packet mark.
     hookChain('host_out', 'route hook output priority filter + 20', [
-      // A new connection may reuse the ports of a closed one, and would inherit its mark.
+      // A new connection may reuse the ports of a closed one, and would inherit the old conntrack mark. So clear the
+      // mark at the SYN.
       `tcp dport ${all} ${IS_SYN} ${hasOurMark} ct mark set 0x0`,
       // The last segments of the app's connection have no uid, so mark the connection at its SYN.
       ...fromApps.map((fromApp) => `${IS_SYN} ${fromApp} ct mark set ${toFence}`),
-      // A rule that restores packet marks from connection marks may have cleared the socket's mark.
+      // Another program's rule may copy connection marks to packet marks, which clears the mark that the fence's socket
+      // set. So set the mark again.
       `tcp dport ${own} meta skuid ${uid} fib saddr type != local meta mark set ${asPeer}`,
       ...outbound.map((match) => `${match} goto host_outbound`),
     ]),
     chain('host_outbound', ['meta l4proto udp goto out_udp', 'meta l4proto tcp goto out_tcp']),
-    // This chain runs after DNAT, so packets for a container's published port, and replies to a masqueraded container,
-    // already have the container's address. It also runs after firewalld's reverse-path filter, which on newer kernels
-    // drops a packet on lo once tproxy has assigned it a socket.
+    // This chain runs after DNAT. So packets for a container's published port, and replies to a masqueraded container,
+    // already have the container's address. The chain also runs after firewalld's reverse-path filter. On newer
+    // kernels, that filter drops a packet on lo if tproxy has already assigned a socket to the packet.
     hookChain('host_in', 'filter hook prerouting priority filter + 20', [
       ...[`sport ${own}`, `dport ${all}`].map(
         (port) => `${TCP_OR_UDP} th ${port} ${isFromApp} meta mark set ${toFence} goto from_app`,

@@ -79,15 +79,18 @@ export interface RulesPlace {
 
 const HERE: RulesPlace = { inside: (work) => work(), run: runTool };
 
-/** Installs the rules, or replaces those of the same configuration. Idempotent. Rejects with a StartError. */
+/**
+ * Installs the rules. If the same configuration has installed rules before, replaces those. Idempotent. Rejects with a
+ * StartError.
+ */
 export async function installRules(options: InterceptOptions, place = HERE): Promise<InterceptResult> {
   refuse('options_invalid', refuseOptions(options));
   const layout = layoutOf(options);
   const state = await readHost(place, layout);
   refuse('other_fence', refuseOtherTable(state.ruleset, options.fences));
   const clash = layout === HOST_LAYOUT ? checkHost(state, options) : checkPod(state);
-  // Install the nftables table last. It is one transaction, and the routes have no effect without it, so no gossip is
-  // lost between the steps or if one fails.
+  // Install the routes first and the nftables table last. The routes have no effect without the table, and the table is
+  // installed in one transaction. So no gossip is lost between the two steps, or if either step fails.
   const routes = (await Promise.all(state.routing.map((routing) => addRouting(place, layout, routing)))).flat();
   const wasInstalled = isInstalled(options, state);
   let limit: string | undefined;
@@ -119,8 +122,8 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
 }
 
 /**
- * Reduces a pod's installed rules to those that detect another program on the gossip ports, so that gossip is no longer
- * intercepted. Rejects with a StartError.
+ * Stops intercepting gossip in a pod. Only the rules that detect another program on the gossip ports
+ * (port-watch-rules.ts) remain. Rejects with a StartError.
  */
 export async function leaveOnlyWatch(fences: readonly FencePorts[], place: RulesPlace): Promise<void> {
   const state = await readHost(place, POD_LAYOUT);
@@ -139,9 +142,9 @@ function checkPod({ routing }: HostState): undefined {
 }
 
 /**
- * Throws a StartError if the rules would conflict with another program on a host. If some of the rules are already
- * installed, or a fence is above `observe`, it returns the conflict instead, because the member could be cut off
- * without the rules.
+ * Checks whether the rules would conflict with another program on a host. A conflict normally throws a StartError. But
+ * if some of the rules are already installed, or a fence is above `observe`, the member could be cut off without the
+ * rules. In that case the function returns the conflict instead.
  */
 function checkHost(state: HostState, options: InterceptOptions): string | undefined {
   const clash = hostClashIn(state, options);
@@ -172,9 +175,10 @@ function hostClashIn(state: HostState, { fences }: InterceptOptions): string | u
 }
 
 /**
- * Removes exactly what `installRules` created for these fences. Idempotent. Rejects with a StartError. With
- * `needsTable`, nothing is removed unless the nftables table exists: only the table identifies its owner, so routes
- * without a table may belong to an installation in progress.
+ * Removes exactly what `installRules` created for these fences. Idempotent. Rejects with a StartError.
+ *
+ * Only the nftables table identifies its owner, so routes without a table may belong to another installation that is
+ * still in progress. With `needsTable`, the function therefore removes nothing unless the table exists.
  */
 export async function removeRules(
   fences: readonly Pick<FencePorts, 'fence'>[],
@@ -243,7 +247,7 @@ function refuse(code: string, why: string | undefined): void {
 interface HostState {
   readonly ruleset: string;
   readonly legacy: readonly string[];
-  /** Why legacy tables could not be read. */
+  /** Why the legacy iptables rules could not be read. */
   readonly unreadLegacy: string | undefined;
   readonly routing: readonly Routing[];
 }
@@ -254,7 +258,10 @@ interface Routing {
   /** The routes in Ringfence's routing table. */
   readonly routes: readonly IpRoute[];
   readonly ownRules: readonly IpRule[];
-  /** Ringfence's own routes. There may be two, because earlier releases gave a pod's route no metric. */
+  /**
+   * Ringfence's own routes. There may be two: the current route, and a route without a metric that an earlier Ringfence
+   * release installed in the pod.
+   */
   readonly ownRoutes: readonly IpRoute[];
   /** The interfaces of the default routes. */
   readonly uplinks: readonly string[];
@@ -325,8 +332,8 @@ async function addRouting(place: RulesPlace, layout: Layout, routing: Routing): 
   try {
     await runIp(place, family, routingCommands(layout, moveTo ?? ownRules[0]?.priority));
   } catch (error) {
-    // Only the last command, which adds the rule, can fail with this error. Either only the route was missing, or
-    // another process has just installed the same rule.
+    // "File exists" is harmless. Only the last command, which adds the routing rule, can fail with it. Either the rule
+    // existed and only the route was missing, or another process has just installed the same rule.
     if (!(error as Error).message.endsWith('File exists')) throw error;
   }
   const overtaken = moveTo === undefined ? [] : ownRules.map(({ priority }) => ruleDelete(layout, priority));
@@ -395,7 +402,8 @@ function failure(
     return new StartError('tool_missing', `${tool} is not installed, and interception needs it`);
   }
   const { why } = result;
-  // Rely on the tool's own error, because a file capability may give it CAP_NET_ADMIN although this process lacks it.
+  // Decide by the tool's error message, not by this process's capabilities. A file capability may give the tool
+  // CAP_NET_ADMIN even though this process lacks it.
   if (isRefused(why)) return new StartError('no_net_admin', NET_ADMIN_MISSING);
   const missing = command === 'ip' ? missingForIp(why) : missingForNft(why, input);
   if (missing !== undefined) return new StartError('kernel_lacks', missing);
@@ -420,9 +428,9 @@ const LEGACY = [
 ] as const;
 
 /**
- * Whether legacy iptables may have rules here. Newer kernels list a table in the file `names` once it has been used in
- * this namespace, and older kernels always list it. The file does not exist without legacy iptables, and only root may
- * read it.
+ * Whether legacy iptables may have rules in this namespace. `names` is the path of the /proc file that lists the legacy
+ * tables. Newer kernels list a table only once it has been used in this namespace, and older kernels always list it.
+ * The file does not exist without legacy iptables, and only root may read it.
  */
 function mayHoldTables(names: string): boolean {
   try {

@@ -2,10 +2,12 @@
  * The chains that redirect gossip to the fence, in a pod and on a host. They have no hooks: pod-hooks.ts and
  * host-hooks.ts select the packets for them. docs/design/kernel.md has a diagram.
  *
- * They need nftables' `tproxy`, which continues with the next rule if it finds no transparent socket. The rules rely on
- * that to detect a dead fence immediately, to answer the kubelet's probes meanwhile, and to leave existing connections
- * intact at `observe`. iptables' TPROXY target drops such a packet instead. It would also need one more table per IP
- * family, so the rules could not be replaced in one transaction.
+ * The chains need the `tproxy` statement of nftables, which continues with the next rule if it finds no transparent
+ * socket. The rules rely on that behaviour to detect a dead fence immediately, to answer the kubelet's probes while the
+ * fence is dead, and to leave existing connections intact at `observe`.
+ *
+ * The TPROXY target of iptables drops the packet in that case. Using it would also take one more table per IP family,
+ * so the rules could not be replaced in one transaction.
  */
 import { chain } from '../hold/rule-parts.ts';
 import type { HoldRules } from '../hold/rules.ts';
@@ -25,7 +27,7 @@ export interface Interception {
   readonly fences: readonly InterceptedFence[];
   /** The user id of the fences' process. */
   readonly uid: number;
-  /** Whether that process is also recognised by the marks of its sockets. */
+  /** Whether the rules recognise the fences' process by the marks of its sockets, in addition to its uid. */
   readonly marksSockets: boolean;
   readonly isHost: boolean;
   readonly hold: HoldRules;
@@ -78,8 +80,9 @@ function marksOf({ isHost }: Interception): ReturnType<typeof markTexts> {
 }
 
 /**
- * Returns a rule that skips packets for a local address. In a pod those are routed to lo. A host's chains run after
- * NAT, where `oif` is still the interface of the original destination, so they look up the new destination instead.
+ * Returns a rule that skips packets for a local address. In a pod, the rule checks whether the packet is routed to lo.
+ * On a host that does not work: the chains run after NAT, but `oif` is still the interface for the original
+ * destination. So a host's rule looks up the new destination instead.
  */
 function returnIfLocal({ isHost }: Interception): string {
   return isHost ? 'fib daddr type local return' : 'oif "lo" return';
@@ -116,14 +119,16 @@ function outboundTcpChain(options: Interception): string {
   const ports = gossipPorts(fences);
   const ofFence = (isFence: string) => [
     `${isFence} meta mark ${asPeer} ct mark set ${asPeer} return`,
-    // Only connections that the fence dials get this mark. The app's connections, which the fence accepts, must not.
+    // Set this conntrack mark only on connections that the fence dials. A connection that the fence accepts from the
+    // app must not get it.
     `${isFence} ct direction original tcp dport ${ports} ct mark set ${fence} return`,
     `${isFence} return`,
   ];
   return chain('out_tcp', [
     ...ofFence(`meta skuid ${uid}`),
     ...(marksSockets ? ofFence(`meta mark ${asPeer}-${fence}`) : []),
-    // On a connection that the fence opened from a peer's address, the app's replies go back to the fence.
+    // The fence connects to the app from a peer's address. The app's replies on such a connection must go back to the
+    // fence.
     `ct mark ${asPeer} ct direction reply meta mark set ${toFence} return`,
     `tcp flags & (syn | ack) == syn ct mark { ${asPeer}, ${fence} } ct mark set 0x0`,
     `ct mark ${fence} ct direction original return`,
@@ -155,8 +160,8 @@ function fenceChain({ fences, hold }: Interception, fence: InterceptedFence): st
 }
 
 /**
- * Handles packets that were marked for the fence but are about to leave the namespace, because the routing rule that
- * should send them to lo is missing.
+ * A routing rule sends packets that are marked for the fence to lo. If that rule is missing, the packets are about to
+ * leave the namespace, and this chain handles them.
  */
 function leakedChain({ fences, hold }: Interception): string {
   const drop = (fence: Ports) => `${hold.unlessObserving(fence.port)}${countAndDrop(fences, fence, 'out')}`;

@@ -1,6 +1,6 @@
 /**
- * The packet marks and the routing table that the kernel rules use. A pod has its network namespace to itself, but on a
- * host they must not collide with those of other programs.
+ * The packet marks and the routing table that the kernel rules use. A pod has its network namespace to itself. On a
+ * host, the marks and the table must not collide with those of other programs.
  */
 
 /**
@@ -22,8 +22,8 @@ export interface Marks {
    */
   readonly fence: number;
   /**
-   * The mark of the fence's commands to the kernel fallback, except those about a member (hold/messages.ts). Rules
-   * without the fallback do not redirect datagrams with this mark to the fence.
+   * The mark of the fence's commands to the kernel fallback (hold/messages.ts), except for commands about a member. If
+   * the installed rules lack the fallback, they do not redirect datagrams with this mark to the fence.
    */
   readonly toRules: number;
 }
@@ -32,7 +32,10 @@ export interface Layout {
   readonly marks: Marks;
   /** The number of the routing table that routes packets to lo. */
   readonly table: number;
-  /** The `protocol` of the routing rule and the route. In a pod it distinguishes them from those of other programs. */
+  /**
+   * The `protocol` attribute of Ringfence's routing rule and route. In a pod, it distinguishes them from the rules and
+   * routes of other programs.
+   */
   readonly protocol: number;
 }
 
@@ -43,8 +46,9 @@ export const POD_LAYOUT: Layout = {
 };
 
 /**
- * In a pod, the mark of gossip from the network whose destination is not a known address of the pod (pod-hooks.ts).
- * Forwarded packets keep it, so it has a value that other programs are unlikely to set or test.
+ * In a pod, the rules put this mark on inbound gossip if its destination is not a known address of the pod
+ * (pod-hooks.ts). Packets that the pod forwards keep the mark, so the value is one that other programs are unlikely to
+ * set or test.
  */
 export const UNKNOWN_ADDRESS_MARK = 0x7275_0000;
 

@@ -18,8 +18,8 @@ const MODULES: readonly (readonly [RegExp, string])[] = [
 const OTHERWISE = 'use another kernel or node image, or listen mode, which needs no nftables rules';
 
 /**
- * Returns one sentence with the missing module and the fix, or undefined if `stderr` shows nothing missing. `input` is
- * the file that was passed to nft.
+ * Returns one sentence that names the missing kernel module and the fix. Returns undefined if `stderr` does not point
+ * to a missing module. `input` is the text that was passed to nft.
  */
 export function missingForNft(stderr: string, input: string): string | undefined {
   const lines = input.split('\n');
@@ -43,8 +43,8 @@ function modulesFor(rules: string): readonly string[] {
 }
 
 /**
- * Returns the kernel modules to report as missing. A failed rule may need several modules. If one of them is known to
- * be missing, the others are not reported.
+ * Returns the kernel modules to report as missing. A failed rule may need several modules. If one of those modules is
+ * already known to be missing, the rule's other modules are not reported.
  */
 function modulesToBlame(refusedRules: readonly string[]): readonly string[] {
   const needs = refusedRules.map(modulesFor);
@@ -59,7 +59,8 @@ function lacks(modules: readonly string[], options = modules.map((name) => `CONF
 }
 
 /**
- * Returns one sentence with the missing kernel feature for an error from ip, or undefined if it shows nothing missing.
+ * Takes the error output of `ip`, and returns one sentence that names the missing kernel feature. Returns undefined if
+ * the error does not point to a missing feature.
  */
 export function missingForIp(stderr: string): string | undefined {
   if (!/not supported/.test(stderr)) return undefined;

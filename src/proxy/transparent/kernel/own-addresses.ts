@@ -16,7 +16,8 @@ export const IS_FOR_POD = [
 ];
 
 /**
- * Returns the lines of an nftables file that fill the sets. Without them, the first packet for each address is dropped.
+ * Returns the lines of an nftables file that fill the sets. If an address is not in its set, the rules drop the first
+ * packet for that address.
  */
 export function addOwnAddresses(table: string, addresses: readonly string[]): readonly string[] {
   return addresses.map((address) => `add element ${table} own${address.includes(':') ? 6 : 4} { ${address} }`);

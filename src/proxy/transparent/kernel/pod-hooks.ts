@@ -1,12 +1,13 @@
 /**
  * The base chains in a pod. They select gossip by port, and pass it to the chains in interception-rules.ts.
  *
- * Many node images lack the FIB modules, so these rules cannot query the kernel for whether a destination is local.
- * They use a set of the pod's addresses instead. The set may be stale, so the input hook, which only local packets
- * reach, drops gossip for any other address and adds that address to the set.
+ * Many node images lack the FIB modules, so these rules cannot ask the kernel whether a destination is local. They use
+ * a set of the pod's addresses instead, and that set may be stale. Only packets for a local address reach the input
+ * hook. So if gossip arrives there for an address that is not in the set, the hook drops the packet and adds the
+ * address.
  *
- * Cilium and Calico verify the source address of packets that leave a pod, and netkit clears packet marks there. So the
- * rules must use peers' addresses only on the pod's loopback interface, and marks only inside the pod.
+ * Cilium and Calico verify the source address of packets that leave a pod, and netkit clears the marks of such packets.
+ * So the rules must use peers' addresses only on the pod's loopback interface, and marks only inside the pod.
  *
  * In a pod, the kernel evaluates 37 nftables rules for an inbound gossip packet, 50 for an outbound one, and 15 for a
  * packet to another port (`npm run test:system -- rule-cost`).
@@ -36,7 +37,7 @@ export function podHooks(options: PodHookOptions, hold: HoldRules): string {
   ].join('');
 }
 
-/** Returns the conditions that match the inbound packets that the rules must handle. */
+/** Returns the nft conditions that match inbound gossip. */
 function isInboundGossip(fences: readonly Ports[]): readonly string[] {
   return [
     `udp dport ${listeningPorts(fences)}`,
@@ -47,8 +48,8 @@ function isInboundGossip(fences: readonly Ports[]): readonly string[] {
 }
 
 /**
- * Returns rules that exempt UDP gossip from connection tracking, which only TCP needs. For UDP it would cost a tenth of
- * a datagram's processing time, and a table entry for each peer.
+ * Returns rules that exempt UDP gossip from connection tracking. Only TCP needs tracking. Tracking UDP would cost a
+ * tenth of each datagram's processing time, and a conntrack entry for each peer.
  */
 function untracked(sourcePorts: string, destinationPorts: string): readonly string[] {
   return [`udp dport ${destinationPorts} notrack accept`, `udp sport ${sourcePorts} notrack accept`];
@@ -58,8 +59,8 @@ function inboundHooks({ fences, marksSockets, isTrial }: PodHookOptions): readon
   const own = ownPorts(fences);
   const toFence = markText(POD_LAYOUT.marks.toFence);
   const trialLimit = isTrial ? ['iif != "lo" return'] : [];
-  // Only a gateway's rule test (proof.ts) dials the app from the proxy port. Drop a reply that the rules failed to
-  // mark, because otherwise the test would pass with broken rules.
+  // Only a gateway's rule test (proof.ts) dials the app from the proxy port. Working rules mark the app's reply for the
+  // fence. Drop an unmarked reply, because otherwise the test would pass with broken rules.
   const proxyPorts = portSet(fences.map(({ proxyPort }) => proxyPort));
   const unmarkedAnswers = marksSockets ? [`tcp sport ${own} tcp dport ${proxyPorts} drop`] : [];
   return [
@@ -107,13 +108,14 @@ function leavingHook(hold: HoldRules): string {
 }
 
 /**
- * Drops gossip that is about to reach the app unfiltered, because `from_network` did not recognise its destination
- * address. That includes broadcast and multicast. A packet for a new unicast address passes only at `observe`. At other
- * stages it is dropped, even while the fence is down with `whenDown: open`. If it is a SYN, the connection takes a
- * second longer.
+ * Returns the chains for gossip to an address that `from_network` did not recognise, including broadcast and multicast.
+ * Such gossip is about to reach the app unfiltered, so the chains drop it.
+ *
+ * The first packet for a new unicast address passes only at `observe`. At other stages the chains drop it, even while
+ * the fence is down with `whenDown: open`. If that packet is a SYN, the connection takes a second longer.
  *
  * The rules cannot distinguish a new address from an IPv6 anycast address, or from a subnet's broadcast address in a
- * unicast frame. After one such packet they treat that address as the pod's own, so the fence filters its traffic.
+ * unicast frame. After one such packet they treat that address as the pod's own, so the fence filters traffic to it.
  */
 function unknownAddressGuard(fences: readonly Ports[], hold: HoldRules): readonly string[] {
   const dropUnlessObserving = fences.flatMap((fence) => {
@@ -134,8 +136,8 @@ function unknownAddressGuard(fences: readonly Ports[], hold: HoldRules): readonl
       ...isInboundGossip(fences).map((isGossip) => `${isGossip} goto check_address`),
     ]),
     chain('check_address', [
-      // Another CPU may have added the address since `from_network` ran, and another program may have cleared the mark.
-      // So both are checked.
+      // Check both the packet mark and the address set, because either can mislead. Another program may have cleared
+      // the mark, and another CPU may have added the address since `from_network` ran.
       `meta mark ${markText(UNKNOWN_ADDRESS_MARK)} goto unknown_address`,
       ...FAMILIES.map(({ ip, v }) => `${ip} daddr @own${v} return`),
       'goto unknown_address',

@@ -1,16 +1,19 @@
 /**
- * The kernel rules that detect when another program, such as a mesh's proxy, intercepts the gossip port. They examine
- * new connections after NAT, so it does not matter which tool installed the other rules, or when. A connection cannot
- * pass through both that program and the fence, so in a pod the fence's rules then stop intercepting TCP, even while no
- * fence is running. Open connections may break at that moment. port-watch.ts sends the probes and the queries.
+ * The kernel rules that detect when another program, such as a service mesh proxy, intercepts the gossip port. They
+ * examine new connections after NAT, so it does not matter how or when the other program installed its rules.
+ *
+ * A connection cannot pass through both that program and the fence. So when these rules detect such a program in a pod,
+ * Ringfence's rules stop intercepting TCP, even if no fence is running. Open connections may break at that moment.
+ *
+ * port-watch.ts sends probe SYNs through the rules, and queries them for the result.
  */
 import { chain, expiring, FACT, field, hookChain, IS_SYN, set } from '../hold/rule-parts.ts';
 import { IS_FOR_POD } from './own-addresses.ts';
 import { gossipPorts, ownPorts, type Ports } from './ports.ts';
 
 /**
- * The sequence numbers that identify probe SYNs. The rules drop `nat` right after NAT, and `exit` just before it would
- * leave the namespace.
+ * The TCP sequence numbers that identify the two kinds of probe SYN. The rules drop a `nat` probe right after NAT, and
+ * an `exit` probe just before it would leave the namespace.
  */
 export const PROBE = { nat: 0x7266_6e61, exit: 0x7266_6578 } as const;
 export const PROBE_SOURCE_PORT = 1;
@@ -21,9 +24,9 @@ export const QUESTION = { isTaken: 'rf:taken', isFree: 'rf:free?', hasExited: 'r
 /** The interval between probes. */
 export const PROBE_EVERY_MS = 5_000;
 /**
- * How long the port counts as intercepted after another program has intercepted real gossip. Probes miss a rule that
- * matches on the app's user or on an interface. Only real gossip reveals such a rule, so the result must last from one
- * push/pull to the next.
+ * How long the port counts as intercepted after another program has intercepted real gossip. That program's rule may
+ * match on the app's user or on an interface, and probes do not trigger such a rule. Only real gossip does, so the
+ * result must last from one push/pull to the next.
  */
 const GOSSIP_TIMEOUT = '5m';
 
@@ -47,8 +50,8 @@ export const PORT_WATCH_SETS = [
 ].join('');
 
 /**
- * Returns the chains that detect interception. On a host they examine only probes, not real gossip, because other
- * programs there may use the same port numbers.
+ * Returns the chains that detect interception. On a host, other programs may use the same port numbers as the app. So
+ * there the chains examine only probes, not real gossip.
  */
 export function portWatchChains(fences: readonly Ports[], isHost: boolean): string {
   const asks = (question: string) => `${field(0, 8)} 0x${Buffer.from(question).toString('hex')}`;
@@ -79,10 +82,12 @@ export function portWatchChains(fences: readonly Ports[], isHost: boolean): stri
       isLocal.map((condition) => `${condition} goto redirected`),
     ),
     chain('redirected', [`${IS_PROBE} goto probe_was_taken`, 'goto gossip_was_taken']),
-    // Probes will also detect when the port is free again, sooner than GOSSIP_TIMEOUT, so clear `gossip_taken`.
+    // A probe has detected the interception, so later probes will also detect its end, sooner than GOSSIP_TIMEOUT
+    // would. So clear `gossip_taken`.
     chain('probe_was_taken', [`update @probe_taken { ${FACT} }`, `delete @gossip_taken { ${FACT} }`, 'drop']),
     chain('gossip_was_taken', [
-      // The first SYN has already been redirected to the fence, so drop it. Its sender retransmits it after a second.
+      // This is the first SYN to reveal the interception, and the rules have already redirected it to the fence. Drop
+      // it, so that the sender retransmits it after a second.
       `${isFree} update @gossip_taken { ${FACT} } drop`,
       `${FACT} != @probe_taken update @gossip_taken { ${FACT} }`,
     ]),

@@ -30,7 +30,10 @@ export function neighbourOf(address: Uint8Array): Uint8Array {
   return address.map((byte, i) => (i === address.length - 1 ? byte ^ 1 : byte));
 }
 
-/** Returns a message with the problem and its fix, for a fence that does not know which mesh is involved. */
+/**
+ * Returns a message that reports the intercepted ports and the fix. The message is generic, for use when the fence does
+ * not know which service mesh is involved.
+ */
 export function takenText(ports: readonly number[]): string {
   return `another program, such as a service mesh proxy, intercepts connections on gossip port ${ports.join(' or ')}: exclude the port from the mesh in both directions (docs/install/networks.md#service-meshes)`;
 }
@@ -50,8 +53,8 @@ export class PortWatch {
   }
 
   /**
-   * Sends the probes, and queries the rules for the result. Returns undefined if the rules do not respond, because they
-   * are missing or from an earlier release.
+   * Sends the probes, and queries the rules for the result. Returns undefined if the rules do not respond, which means
+   * that they are missing or that an earlier Ringfence release installed them.
    */
   isTaken(): boolean | undefined {
     try {
@@ -93,8 +96,8 @@ export class PortWatch {
   }
 
   /**
-   * Whether Ringfence's rules are installed. Without them a probe would leave the namespace. They drop exactly one of
-   * these two queries, whereas another program's firewall drops both or neither.
+   * Whether Ringfence's rules are installed. Without the rules, a probe would leave the namespace. Ringfence's rules
+   * drop exactly one of these two queries, whereas another program's firewall drops both or neither.
    */
   #hasRules(): boolean {
     return this.#ask(QUESTION.isTaken) !== this.#ask(QUESTION.isFree);

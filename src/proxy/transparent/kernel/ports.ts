@@ -4,7 +4,7 @@ import { portSet } from '../hold/rule-parts.ts';
 export interface Ports {
   /** The gossip port. */
   readonly port: number;
-  /** Additional gossip ports of peers, which are intercepted outbound on TCP and UDP. */
+  /** Other ports that peers gossip on. The rules intercept outbound TCP and UDP to these ports. */
   readonly peerPorts: readonly number[];
   readonly proxyPort: number;
 }

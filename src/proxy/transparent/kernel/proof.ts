@@ -20,14 +20,14 @@ import { LOOPBACK, mtuOf, TEST_ADDRESSES } from './self-test.ts';
 import { IPPROTO_TCP, sendSynProbe } from './syn-probe.ts';
 
 /**
- * How many times the test polls for replies. They arrive immediately, unless the kernel defers its work. Counting polls
- * instead of time excludes periods in which the process gets no CPU.
+ * How many times the test polls for replies. Replies arrive immediately, unless the kernel defers its work. The limit
+ * is a count instead of a duration, so that time in which the process gets no CPU does not count.
  */
 const POLLS_MAX = 15;
 const POLL_MS = 20;
 /**
- * Traffic to and from other pods counts as blocked only if it is blocked for this many members, or for all. A firewall
- * rule for one address must not disable the fence.
+ * The test reports traffic with other pods as blocked only if it is blocked for this many members, or for all members
+ * of a smaller ring. A firewall rule for one address must not disable the fence.
  */
 const PEERS_MAX = 4;
 
@@ -39,7 +39,10 @@ export interface ProofOptions extends Pick<TransparentOptions, 'port' | 'proxyPo
   readonly calls: Syscalls;
   /** The families that the fence listens on. */
   readonly families: readonly Family[];
-  /** The families to test. A firewall often blocks a family that the app does not gossip in. */
+  /**
+   * The IP families to test. Other families are skipped, because a firewall often blocks a family that the app does not
+   * gossip in.
+   */
   readonly gossipFamilies: readonly Family[];
   /** The addresses of the ring's members. */
   readonly members: readonly string[];
@@ -82,7 +85,7 @@ export function hasSecondGateway({
   return (listenersOn(calls, proxyPort) ?? []).length > families.length;
 }
 
-/** Throws if a probe could be lost although the rules work. */
+/** Throws if the test would be inconclusive, because a probe could be lost even with working rules. */
 function refuseUnclearTest(options: ProofOptions): void {
   if (hasSecondGateway(options)) throw new Error('another gateway has the same ports open');
   const listeners = [options.port, options.proxyPort].flatMap((port) => listenersOn(options.calls, port) ?? []);
@@ -107,7 +110,7 @@ function routeProblem(calls: Syscalls, { family, bytes }: OwnAddress): string | 
   return undefined;
 }
 
-/** Sends all probes at once. Resolves to the problem of the first one that does not arrive. */
+/** Sends all probes at once. Resolves to the `problem` text of the first probe that does not arrive. */
 async function findLostProbe(options: ProofOptions, addresses: readonly OwnAddress[]): Promise<string | undefined> {
   const sockets: number[] = [];
   try {
@@ -163,8 +166,8 @@ function sendProbes(
     ["the fence's TCP connections are blocked", sendSyn(calls.marks.fence)],
   ];
   if (tcpSource !== 'pod') {
-    // The rules drop a reply to the proxy port unless they have marked it for the fence, as they must for a reply to a
-    // peer's address.
+    // The rules must mark the app's replies to a peer's address for the fence. They treat a reply to the proxy port the
+    // same way, and drop it if it is unmarked. So a probe from the proxy port tests that marking.
     probes.push(["the app's TCP replies do not reach the fence", sendSyn(calls.marks.asPeer, proxyPort)]);
   }
   const peers = members

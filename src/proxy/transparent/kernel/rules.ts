@@ -42,11 +42,13 @@ import { counterOf, gossipPorts, type Ports } from './ports.ts';
 
 /** The settings of one fence that the rules depend on. */
 export interface FencePorts extends Ports {
-  /** The fence's name. It is stored in the rules, to distinguish them from those of another installation. */
+  /**
+   * The fence's name. The rules include it, so that they can be distinguished from the rules of another installation.
+   */
   readonly fence: string;
   /**
-   * With `open`, all traffic passes while the fence is down, whatever flags it has set (hold/messages.ts). The other
-   * values take effect through those flags.
+   * With `open`, the rules pass all traffic while the fence is down, regardless of the flags that the fence has set in
+   * the kernel (hold/messages.ts). The other values take effect through those flags.
    */
   readonly whenDown?: HoldSettings['whenDown'];
   /**
@@ -54,13 +56,19 @@ export interface FencePorts extends Ports {
    * `observe`.
    */
   readonly isObserving?: boolean;
-  /** The TCP window that SYN-ACKs to members announce, which identifies the ring (protocol/ring-tag.ts). */
+  /**
+   * A number that identifies the ring (protocol/ring-tag.ts). The rules write it into the TCP window field of SYN-ACKs
+   * to members.
+   */
   readonly ringTag?: number | undefined;
   /** On a host, the user id of the app. Either all fences of a namespace have one, or none has. */
   readonly appUid?: number | undefined;
   /** On a host, the networks on the fence's allowlist. They identify the interfaces that carry the ring's gossip. */
   readonly cidrs?: readonly Cidr[];
-  /** Set above `observe`, where the member may depend on its fence. A conflict on a host is then only a warning. */
+  /**
+   * Whether the stage is above `observe`, where the member may depend on its fence. If so, a conflict with another
+   * program on a host is only a warning.
+   */
   readonly isAdvanced?: boolean;
 }
 
@@ -71,14 +79,14 @@ export interface InterceptOptions {
   /** The user id that the process runs under. */
   readonly uid: number;
   /**
-   * Whether the process marks all of its sockets, so that the rules can also recognise it by that mark. A gateway needs
-   * this in pods with `hostUsers: false`: the kernel maps every uid through the pod's user namespace, which has no
-   * mapping for the gateway's uid.
+   * Whether the process marks all of its sockets, so that the rules can recognise it by that mark as well as by its
+   * uid. A gateway needs this in pods with `hostUsers: false`. There the kernel maps every uid through the pod's user
+   * namespace, which has no mapping for the gateway's uid.
    */
   readonly marksSockets?: boolean;
   /**
-   * What to omit on a kernel that does not support all of the kernel fallback: `marks` omits the DSCP marks, and `hold`
-   * omits the whole fallback.
+   * What to omit if the kernel cannot run all of the kernel fallback (hold/rules.ts), which forwards gossip while the
+   * fence is down. `marks` omits the DSCP marks, and `hold` omits the whole fallback.
    */
   readonly without?: 'marks' | 'hold';
   /**
@@ -89,8 +97,8 @@ export interface InterceptOptions {
 }
 
 /**
- * A port setting that another fence in the namespace also uses. The rules could not determine which fence the traffic
- * belongs to.
+ * A conflict in which two fences of one namespace use the same port. The rules could not determine which fence the
+ * traffic on that port belongs to.
  */
 export interface Clash {
   readonly setting: 'port' | 'peerPorts' | 'proxyPort';
@@ -114,7 +122,7 @@ export function findClash(fence: Omit<FencePorts, 'fence'>, others: readonly Fen
 }
 
 export const TABLE = 'ringfence';
-/** Earlier releases created tables with this name for --fail-open. */
+/** Earlier Ringfence releases created nftables tables with this name for --fail-open. */
 export const OPEN_TABLE = 'ringfence_open';
 
 /** The preference of a pod's routing rule. On a host it depends on the other rules (host-clashes.ts). */
@@ -122,7 +130,7 @@ export const RULE_PREFERENCE = 100;
 
 /**
  * The metric of a pod's route. Istio's ambient mode adds the same route to the same table without a metric, and deletes
- * it when the pod leaves the mesh.
+ * its route when the pod leaves the mesh. The metric keeps the two routes distinct.
  */
 export const ROUTE_METRIC = 7946;
 
@@ -135,8 +143,8 @@ export const FAMILY_FLAGS = ['-4', '-6'] as const;
 export type FamilyFlag = (typeof FAMILY_FLAGS)[number];
 
 /**
- * Without a preference the kernel puts a rule before all others. `iif lo` keeps a host's rule from applying to
- * forwarded packets.
+ * Returns the `ip` arguments for the routing rule. If `preference` is undefined, the kernel puts the rule before all
+ * others. On a host, `iif lo` keeps the rule from applying to forwarded packets.
  */
 const ruleOf = (layout: Layout, preference: number | undefined) => [
   ...(preference === undefined ? [] : ['pref', `${preference}`]),
@@ -207,8 +215,8 @@ export function renderTables(options: InterceptOptions, podAddresses: readonly s
 }
 
 /**
- * Returns a no-op rule whose comment identifies exactly this rule set. The installer uses it to skip reinstalling
- * identical rules, because that would empty the kernel fallback's sets.
+ * Returns a no-op rule with a comment that identifies exactly this rule set. The installer uses it to recognise
+ * identical rules and leave them in place. Reinstalling them would empty the sets of the kernel fallback.
  */
 export function signatureOf(options: InterceptOptions): string {
   const settings = options.fences.map(({ whenDown }) => whenDown);
@@ -216,8 +224,8 @@ export function signatureOf(options: InterceptOptions): string {
 }
 
 /**
- * Returns an nftables file for rules that are already installed. It clears the `observing` flag of each fence that does
- * not start at `observe`, and may be empty.
+ * Returns an nftables file to apply if the rules are already installed. It clears the `observing` flag of each fence
+ * that does not start at `observe`. The file is empty if there is no such fence.
  */
 export function renderStages({ fences }: InterceptOptions): string {
   return fences.flatMap(({ port, isObserving }) => (isObserving ? [] : endObserving(`inet ${TABLE}`, port))).join('\n');
@@ -234,8 +242,8 @@ export function renderRemoval(): string {
 }
 
 /**
- * Returns an nftables file that reduces the installed rules to those that watch the gossip ports, and keeps their
- * current results. All gossip then passes.
+ * Returns an nftables file that stops intercepting gossip, so that all gossip passes. Only the rules that detect
+ * another program on the gossip ports remain, and they keep what they have detected so far.
  */
 export function renderWatchOnly(fences: readonly FencePorts[], podAddresses: readonly string[]): string {
   const table = `inet ${TABLE}`;

@@ -1,7 +1,7 @@
 /**
- * Tests whether the kernel rules are in place, since a fence lacks the capability to read them. It sends a datagram
- * with the mark of intercepted traffic over lo to a documentation address. The rules must deliver it to the proxy
- * socket with that destination. It never leaves lo.
+ * Tests whether the kernel rules are in place, since a fence lacks the capability to read them. The test sends a
+ * datagram over lo to a documentation address, with the packet mark of intercepted traffic. Working rules deliver the
+ * datagram to the proxy socket with its destination unchanged. The datagram never leaves lo.
  */
 import { randomFillSync } from 'node:crypto';
 import { parseAddress } from '../../../core/protocol/address.ts';
@@ -24,8 +24,9 @@ const MARK = new TextEncoder().encode('selftest');
 /** This many leading bytes of a nonce are the same in all tests of one fence. */
 const FENCE_BYTES = 16;
 /**
- * The limit on how many test datagrams of another process this process resends between two of its own tests. Without a
- * limit they would circulate forever if the other process has exited.
+ * During a gateway handover, this process may receive the other process's test datagrams, and resends them. If the
+ * other process has exited, they would circulate forever. So this process resends at most this many between two of its
+ * own tests.
  */
 export const RESENDS_MAX = 64;
 
@@ -71,12 +72,14 @@ export class SelfTests {
   }
 
   /**
-   * Handles a datagram of NONCE_BYTES to a test address. Returns false if it is not a test, so that it must be
-   * evaluated as gossip.
+   * Handles a datagram of NONCE_BYTES to a test address. Returns false if the datagram is not a test, in which case the
+   * caller must evaluate it as gossip.
    *
-   * On an overloaded machine a datagram may come back after the next test has begun. It is reported too, and its nonce
-   * identifies its test. While one gateway takes over from another, the datagram may belong to the other process. It is
-   * then resent from another port, so that the kernel chooses between the two processes again.
+   * On an overloaded machine, a datagram may come back after the next test has begun. This method still reports it, and
+   * the nonce shows which test it belongs to.
+   *
+   * While one gateway takes over from another, the datagram may belong to the other process. This method then resends
+   * it from another port, so that the kernel chooses between the two processes again.
    */
   take(family: 4 | 6, payload: Uint8Array): boolean {
     if (!sameBytes(payload.subarray(0, MARK.length), MARK)) return false;
@@ -121,8 +124,8 @@ export function sendSelfTest(calls: Syscalls, family: 4 | 6, port: number, nonce
 export function mtuOf(calls: Syscalls, family: 4 | 6, to: Uint8Array, mark: number): number | undefined {
   const fd = calls.socket(family, SOCK_DGRAM);
   try {
-    // On a local route the kernel also uses the destination as the source address. It is not a local address, so IPv4
-    // refuses that without IP_TRANSPARENT.
+    // On a local route, the kernel also uses the destination as the source address. This destination is not one of the
+    // namespace's own addresses, so IPv4 refuses it as a source without IP_TRANSPARENT.
     setTransparent(calls, fd, family);
     markSocket(calls, fd, mark);
     return calls.connect(fd, to) < 0 ? undefined : routeMtu(calls, fd, family);

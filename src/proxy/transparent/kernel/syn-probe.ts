@@ -21,7 +21,9 @@ const SYN = 0x02;
 const RST = 0x04;
 const ACK = 0x10;
 
-/** The limit on discarded segments. It is more than a socket's receive buffer holds. */
+/**
+ * The maximum number of segments to discard from a new raw socket. It is more than the socket's receive buffer holds.
+ */
 const DISCARDS_MAX = 4_096;
 const scratch = Buffer.alloc(64);
 
@@ -61,8 +63,8 @@ export function sendSynProbe(calls: Syscalls, fd: number, options: SynProbe): ()
 }
 
 /**
- * Injects a SYN on lo through the packet socket `fd`. It traverses no output chain, so the kernel treats it as a new
- * connection from outside.
+ * Injects a SYN on lo through the packet socket `fd`. The SYN traverses no output chain, so the kernel treats it as a
+ * new connection from outside.
  */
 export function arriveOnLoopback(calls: Syscalls, fd: number, syn: Syn): void {
   // sockaddr_ll: family u16, protocol u16 (network order), interface i32, and a link address, which is all zeros on lo.

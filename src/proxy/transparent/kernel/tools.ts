@@ -17,7 +17,10 @@ export type ToolResult =
 /** Runs a tool with a timeout. Never rejects. */
 export type RunTool = (command: string, args: readonly string[], input: string) => Promise<ToolResult>;
 
-/** Returns the environment for the tools. It sets the C locale, because their messages are matched in English. */
+/**
+ * Returns the environment for the tools. It sets the C locale, because Ringfence matches the tools' error messages
+ * against English text.
+ */
 export function toolEnv(): NodeJS.ProcessEnv {
   // Avoid an empty PATH entry, which would mean the current directory.
   const path = [process.env['PATH'], SYSTEM_PATH].filter(Boolean).join(':');

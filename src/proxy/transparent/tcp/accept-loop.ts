@@ -1,11 +1,11 @@
-/** Accepts connections in the engine's loop. */
+/** Accepts TCP connections in the event loop of the engine thread (thread/loop.ts). */
 import { formatAddress } from '../../../core/protocol/address.ts';
 import type { Endpoint } from '../../contract.ts';
 import { readSockaddr, SOCKADDR_MAX_BYTES } from '../sockaddr.ts';
 import { AF_INET, EPOLLIN, SystemError } from '../syscalls.ts';
 import { type RawIo, RawSocket } from './raw-socket.ts';
 
-/** How many connections the kernel queues until they are accepted. */
+/** The maximum number of connections that the kernel queues for `accept`. */
 export const BACKLOG = 1_024;
 /** How many connections are accepted before other sockets are served. */
 const ACCEPTS_MAX = 32;

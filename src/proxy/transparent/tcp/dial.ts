@@ -1,4 +1,4 @@
-/** Dials peers and the app in the engine's loop. */
+/** Dials peers and the app from the event loop of the engine thread (thread/loop.ts). */
 import type { Endpoint } from '../../contract.ts';
 import type { Resettable } from '../../tcp/socket.ts';
 import { cachedSockaddr } from '../sockaddr.ts';
@@ -34,8 +34,8 @@ export function rawDiallers(io: RawIo, calls: Syscalls, bindPeer: PeerBinder): D
     const fd = calls.socket(family, SOCK_STREAM);
     if (from === undefined) return fd;
     try {
-      // Let connect choose the source port. It knows the destination, so the whole port range is available for each
-      // destination.
+      // Let `connect` choose the source port, instead of `bind`. Only `connect` knows the destination, so it can use
+      // the whole port range for each destination.
       calls.setInt(fd, SOL_IP, IP_BIND_ADDRESS_NO_PORT, 1);
       calls.bind(fd, numeric(from, 0, 'bind'));
       return fd;
@@ -50,7 +50,10 @@ export function rawDiallers(io: RawIo, calls: Syscalls, bindPeer: PeerBinder): D
   };
 }
 
-/** Returns the sockaddr of an address. If it is not an IP address, throws the error that `call` would fail with. */
+/**
+ * Returns the sockaddr for `address` and `port`. If `address` is not an IP address, throws the error that the system
+ * call named `call` would fail with.
+ */
 function numeric(address: string, port: number, call: string): Uint8Array {
   const bytes = cachedSockaddr(address, port);
   if (bytes === undefined) throw new SystemError(call, 'EADDRNOTAVAIL');

@@ -1,5 +1,5 @@
 /**
- * Intercepted connections that the main thread handles, because they need Node.js sockets: TLS that the fence
+ * Handles intercepted connections in the main thread, for the two cases that need Node.js sockets: TLS that the fence
  * terminates, and Alertmanager's connections.
  */
 import net from 'node:net';

@@ -80,8 +80,9 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   #error: Error | undefined;
 
   /**
-   * Takes ownership of `fd`, a non-blocking TCP socket. It is either newly accepted, and then starts paused, or it is
-   * connecting. If `failed` is given, the socket could not be opened (`fd` is -1), and reports that error.
+   * Takes ownership of `fd`, a non-blocking TCP socket that is either newly accepted or still connecting. An accepted
+   * socket starts paused. If the socket could not be opened, pass -1 as `fd` and the error as `failed`. The new object
+   * then reports that error.
    */
   constructor(io: RawIo, fd: number, connecting: boolean, failed?: Error) {
     this.#io = io;
@@ -208,8 +209,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   }
 
   /**
-   * A connection within one machine is established when connect returns, although connect does not report that. So try
-   * to write immediately.
+   * If both ends are on one machine, the connection is already established when `connect` returns, although `connect`
+   * does not report that. So try to write immediately.
    */
   #firstWrite(): void {
     this.#firstWrites = false;
@@ -217,8 +218,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     if (this.#unsent.length === 0) this.#watch(EPOLLOUT);
     else this.#flush();
     if (this.connecting) return;
-    // Most peers respond or close before the next loop iteration ends. Read then, and register with epoll only if
-    // nothing has arrived.
+    // Most peers respond or close before the next loop iteration ends. So read at the end of that iteration, and
+    // register with epoll only if nothing has arrived.
     this.#readable = true;
     this.#readLater(true);
   }
@@ -290,7 +291,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
       const length = calls.splice(this.fd, pipe.writeFd, READ_BYTES);
       if (length <= 0) {
         const code = length < 0 ? this.#io.failure() : undefined;
-        // The kernel reports a broken connection only once, so a following recv would see an orderly end.
+        // The kernel reports a broken connection only once, so handle the error here. A later recv would see an orderly
+        // end of the stream.
         const isBroken = code !== undefined && !SPLICE_REFUSALS.has(code);
         if (isBroken) this.#endRead(length, code);
         return isBroken;
@@ -299,8 +301,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
       const moved = calls.splice(pipe.readFd, to.fd, length);
       if (moved > 0) onMoved(moved);
       if (moved === length) continue;
-      // Read the rest out of the pipe, because all sockets share it. Writing that rest normally then hits the same
-      // error or full buffer as the splice did.
+      // The splice left some bytes in the pipe. All sockets share the pipe, so read those bytes out and pass them to
+      // the owner. Its write will normally hit the same error or full buffer as the splice did.
       const rest = Buffer.allocUnsafeSlow(length - Math.max(0, moved));
       calls.read(pipe.readFd, rest);
       this.owner?.onData(this, rest);
@@ -329,8 +331,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   }
 
   /**
-   * Handles a read that returned no data. `length` is the result of recv: 0 at the end of the stream, or -1 on the
-   * error `code` or if there is nothing to read yet.
+   * Handles a read that returned no data. `length` is the result of recv: 0 means the end of the stream, and -1 means a
+   * failure. For a failure, `code` is the error, or undefined if there is merely nothing to read yet.
    */
   #endRead(length: number, code: string | undefined): void {
     this.#readable = false;
@@ -392,7 +394,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     }
   }
 
-  /** Sends the FIN, once the kernel has all bytes. */
+  /** Sends the FIN. Call it only after the kernel has accepted all written bytes. */
   #finish(): void {
     this.writableFinished = true;
     // Closing sends the FIN as well.
@@ -456,7 +458,7 @@ const READ_BYTES = 64 * 1024;
  * read.
  */
 const MOVES_MAX = 4;
-/** The errors of splice if a sandbox forbids it or memory is short. The connection is still intact after them. */
+/** The errors that splice returns if a sandbox forbids it or memory is short. They leave the connection intact. */
 const SPLICE_REFUSALS: ReadonlySet<string> = new Set(['EINVAL', 'ENOSYS', 'EPERM', 'EACCES', 'ENOMEM']);
 
 /** The offset of tcpi_snd_wnd in struct tcp_info, since Linux 5.4. */
@@ -479,8 +481,8 @@ export class RawIo {
   }
 
   /**
-   * Returns the pipe through which all sockets splice bytes. It is opened on first use, and is undefined while that
-   * fails.
+   * Returns the pipe through which all sockets splice bytes, and opens it on first use. Returns undefined if the pipe
+   * cannot be opened.
    */
   pipe(): Pipe | undefined {
     this.#pipe ??= this.calls.pipe();

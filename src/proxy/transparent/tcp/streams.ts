@@ -81,9 +81,9 @@ export function createConnectionHandler<S extends Resettable>(
 ): ConnectionHandler<S> {
   const { proxyPort, tcpSource, local, diallers, streams } = options;
   /**
-   * The number of open streams from each `address port` of a peer. The fence dials the app from the peer's address, so
-   * it must avoid the ports that the peer is using. The count can be two, if the peer reuses a port before the app's
-   * side of the previous stream has closed.
+   * The number of open streams from each peer endpoint, keyed by `address port`. The fence dials the app from the
+   * peer's address, so the fence must avoid the ports that the peer is using. A count reaches two if the peer reuses a
+   * port before the app's side of the previous stream has closed.
    */
   const portsInUse = new Map<string, number>();
   /** Marks a port as in use, and returns a function that releases it. */
@@ -118,8 +118,8 @@ export function createConnectionHandler<S extends Resettable>(
       return;
     }
     const family = destination.address.includes(':') ? 'IPv6' : 'IPv4';
-    // With several local addresses, the kernel might choose a different one than the app dialled from, and peers know
-    // the app by that address.
+    // Peers know the app by the address that it dialled from. If there are several local addresses, the kernel might
+    // choose another one for the fence's connection, so specify the app's address.
     const from = local.several(family) ? source.address : undefined;
     const dial = (to: Endpoint = destination) => diallers.plain(to, from);
     streams.accept(socket, { direction: 'outbound', peer: destination, from: source.address, dial });

@@ -42,8 +42,8 @@ export function createLinuxEngine(): LinuxEngine {
   const copyPods = (pods: PodDirectory, to: EngineThread): void => {
     copying?.stop();
     to.post({ type: 'pods', changes: { changed: [...pods.all()], forgotten: [] } });
-    // Defer the message with a microtask. The fences also watch the pods, and their quarantine exemptions for a new pod
-    // must reach the thread before the pod does.
+    // The fences watch the pods too, and may send the thread a quarantine exemption for a new pod. That exemption must
+    // arrive before the pod does, so defer this message with a microtask.
     copying = { to, stop: pods.watch((changes) => queueMicrotask(() => to.post({ type: 'pods', changes }))) };
   };
 
@@ -93,9 +93,9 @@ export interface EngineFenceEvents
   extends Pick<FenceContext, 'onRejection' | 'onLabelOverMtu' | 'onFailedDial' | 'onFault'> {
   onAbsence?(absence: Absence): void;
   onUnmarked?(addresses: readonly string[]): void;
-  /** The members were seen to encrypt with this gossip key. */
+  /** Reports the gossip key that the ring's members were seen to encrypt with. */
   onRingKey(key: Uint8Array): void;
-  /** Queued frames should be inspected soon. */
+  /** Signals that frames are queued for inspection, and that the main thread should read them soon. */
   onInspect(): void;
   /** A frame is waiting for a lookup of this peer. */
   onUnclearPeer(peer: UnclearPeer): void;
@@ -106,16 +106,19 @@ export interface EngineFenceEvents
 interface FenceHome {
   readonly thread: Pick<EngineThread, 'up' | 'running'>;
   post(message: ToFence): void;
-  /** Signals that the fence is closed. If it was the last one, resolves when the thread has exited. */
+  /**
+   * Signals that the fence is closed. If this was the thread's last fence, the promise resolves when the thread has
+   * exited.
+   */
   closed(): Promise<void>;
 }
 
 /** How long a fence's sockets may take to open. */
 const OPEN_TIMEOUT_MS = 15_000;
 const CLOSE_TIMEOUT_MS = 1_000;
-/** After this time, the main thread queries the engine thread for the result of a self-test that has not finished. */
+/** If a self-test has not finished after this long, the main thread queries the engine thread for the result. */
 const SELF_TEST_OVERDUE_MS = 1_000;
-/** How long new rules may take to be applied. A healthy thread needs a few milliseconds. */
+/** How long the engine thread may take to apply new FenceRules. A healthy thread needs a few milliseconds. */
 const RULES_TIMEOUT_MS = 1_000;
 
 const NOTHING_CUT: Cut = { streams: 0, sessions: 0 };
@@ -134,7 +137,8 @@ export class EngineFence {
   #stopping = false;
   #dead = false;
   /**
-   * The sequence number of the last lookup request received. A result that is sent now does not cover later requests.
+   * The sequence number of the last peer lookup that the engine thread has requested. `answered` sends it along, so
+   * that a result does not count for later requests.
    */
   #asked = 0;
   #revision = 0;
@@ -148,8 +152,8 @@ export class EngineFence {
     this.#opened = new Promise((resolve, reject) => {
       this.#settle = (problem) => (problem === undefined ? resolve() : reject(problem));
     });
-    // `ready` passes the rejection on to its callers. Until it is called, an unhandled rejection must not crash the
-    // process.
+    // `ready` passes a rejection of `#opened` on to its callers. A rejection before `ready` is called would be
+    // unhandled, and must not crash the process.
     this.#opened.catch(() => undefined);
     home.post({ type: 'open', start });
     void home.thread.up.then((problem) => problem !== undefined && this.#settle(problem));
@@ -162,7 +166,10 @@ export class EngineFence {
     await this.#opened.finally(() => clearTimeout(timer));
   }
 
-  /** Notifies the thread that the lookups requested so far have finished: those of `address`, or all of them. */
+  /**
+   * Notifies the engine thread that the peer lookups it has requested so far have finished. If `address` is given, that
+   * applies only to the lookups of that address.
+   */
   answered(address?: string): void {
     this.#post({ type: 'answered', address, upTo: this.#asked });
   }
@@ -178,7 +185,7 @@ export class EngineFence {
       (message) => message.type === 'rules' && message.revision >= revision,
     );
     this.#post({ type: 'rules', revision, rules });
-    // A fence that is still opening its sockets applies the rules right afterwards.
+    // A fence that is still opening its sockets applies the rules once they are open, so its delay is not a fault.
     if ((await inForce) || this.#stopping || this.#dead || !this.#started) return;
     const message = `the engine thread did not apply the new settings within ${RULES_TIMEOUT_MS} ms`;
     this.#events.onFault({ code: 'worker_slow', message });
@@ -189,9 +196,11 @@ export class EngineFence {
   }
 
   /**
-   * Tests the kernel rules: a test datagram of each family must come back. Only the engine thread can determine that a
-   * datagram was lost. So this promise stays pending while that thread gets no CPU, and never resolves once the fence
-   * is closed. Concurrent calls share one test.
+   * Tests the kernel rules: for each IP family, a test datagram must come back to the fence. Concurrent calls share one
+   * test.
+   *
+   * Only the engine thread can determine that a datagram was lost. So the promise stays pending while that thread gets
+   * no CPU, and never resolves once the fence is closed.
    */
   selfTest(families: readonly Family[]): Promise<RuleProblems> {
     this.#testing ??= this.#test(families).finally(() => {
@@ -305,8 +314,8 @@ export class EngineFence {
       const listener = (message: FromFence) => {
         if (ends(message)) finish(true);
       };
-      // If this thread was itself delayed, the message may have arrived already. Node.js then delivers it after the
-      // timer, so wait for that.
+      // If the main thread was itself delayed, the message may already have arrived when the timer fires. Node.js
+      // delivers such a message after the timer, so wait for one more `setImmediate`.
       const timer = setTimeout(() => setImmediate(finish, false), waitMs);
       this.#listeners.add(listener);
     });
@@ -341,9 +350,9 @@ const START_TIMEOUT_MS = 15_000;
 const STOP_TIMEOUT_MS = 1_000;
 
 /**
- * The maximum size of the thread's young generation, which is three times a semi-space. It only grows to this size when
- * there are streams. Their sockets live for a whole exchange, and a young generation as small as the main thread's
- * would copy them repeatedly.
+ * The maximum size of the thread's young generation in V8, which is three times the size of a semi-space. It grows this
+ * large only when there are streams. A stream's sockets live for a whole exchange. With a young generation as small as
+ * the main thread's, the garbage collector would copy them repeatedly.
  */
 const YOUNG_MB = 12;
 
@@ -386,8 +395,8 @@ export function startThread(events: ThreadEvents): EngineThread {
     worker.once('exit', () => {
       const died = state === 'up';
       state = 'ending';
-      // The engine thread must not close this descriptor, because its number could be reused while `post` still writes
-      // to it.
+      // The main thread closes this descriptor. If the engine thread closed it, the number could be reused while `post`
+      // still writes to it.
       if (wakeFd !== undefined) closeSync(wakeFd);
       settle(failed(`failed to start: ${why}`));
       resolve();
@@ -397,8 +406,8 @@ export function startThread(events: ThreadEvents): EngineThread {
   const post = (message: ToWorker) => {
     if (state === 'ending') return;
     worker.postMessage(message);
-    // This never blocks. An asynchronous write would wait for the Node.js thread pool, which may be busy with slow DNS
-    // lookups.
+    // Write synchronously, because a write to an eventfd never blocks. An asynchronous write would wait for the Node.js
+    // thread pool, which may be busy with slow DNS lookups.
     if (wakeFd !== undefined) writeSync(wakeFd, ONE);
   };
   return {
@@ -421,8 +430,8 @@ function failed(what: string): StartError {
 }
 
 /**
- * Returns the thread's entry file. In the sources it is next to this file. In a build it is in dist/, and this file may
- * be in dist/chunks/.
+ * Returns the URL of the thread's entry file. In the source tree, the entry file is next to this module. In a build,
+ * the entry file is in dist/, and this module may be in dist/chunks/.
  */
 function workerFile(): URL {
   if (import.meta.url.endsWith('.ts')) return new URL('./worker.ts', import.meta.url);

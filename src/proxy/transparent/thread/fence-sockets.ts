@@ -23,8 +23,8 @@ export interface FenceSockets {
 /** Opens the sockets of a fence. On failure it closes everything and throws a StartError or a SystemError. */
 export function openSockets(fence: WorkerFence): FenceSockets {
   const { start, status } = fence;
-  // Open UDP before TCP. An app that joins over TCP then announces itself over UDP for half a second, and that gossip
-  // would otherwise be lost.
+  // Open UDP before TCP. After an app has joined over TCP, it announces itself over UDP for half a second. That gossip
+  // would be lost if UDP were not open yet.
   const packets = openPackets(fence);
   let streams: OpenStreams | undefined;
   let endHold = () => {};
@@ -55,7 +55,10 @@ export function openSockets(fence: WorkerFence): FenceSockets {
   };
 }
 
-/** Starts renewing the lease and the kernel path, and returns a function that stops both. Throws a SystemError. */
+/**
+ * Starts two periodic tasks. One renews the lease, which shows the kernel that the fence is running (hold/lease.ts).
+ * The other drives the kernel path (hold/kernel-path.ts). Returns a function that stops both. Throws a SystemError.
+ */
 function openHold({ thread, start, context, rules, post, status }: WorkerFence, settings: HoldSettings): () => void {
   const channel = openHoldChannel(thread.calls, start.port, start.families);
   const endLease = keepLease({

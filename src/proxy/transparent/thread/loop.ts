@@ -1,7 +1,7 @@
 /**
- * The event loop of the engine thread: one epoll for the sockets of all fences, plus timers. It blocks in the kernel,
- * so Node.js timers, promises and sockets do not run, and code in this thread must use this loop instead. A "turn" is
- * one iteration of the loop.
+ * The event loop of the engine thread: one epoll for the sockets of all fences, plus timers. The loop blocks in the
+ * kernel, so Node.js timers, promises and sockets do not run in this thread. Code in this thread must use this loop
+ * instead. A "turn" is one iteration of the loop.
  */
 import { createTimerQueue } from '../../timers.ts';
 import { EPOLL_DATA_AT, EPOLL_EVENT_BYTES, type Syscalls } from '../syscalls.ts';
@@ -29,7 +29,10 @@ export interface Deferred {
 
 interface Entry {
   readonly watched: Watched;
-  /** Distinguishes this descriptor from an earlier one with the same number, whose event may already have been read. */
+  /**
+   * Descriptor numbers are reused, and the loop may already have read an event for an earlier descriptor with this
+   * number. The generation distinguishes the two.
+   */
   readonly generation: number;
   events: number;
 }
@@ -92,8 +95,8 @@ export class Loop {
   }
 
   /**
-   * Calls `deferred.later()` at the end of the next turn, which does not block. A peer that was written to in this turn
-   * may have responded by then.
+   * Calls `deferred.later()` at the end of the next turn, and keeps that turn from blocking. If the caller has written
+   * to a peer in this turn, the peer may have responded by then.
    */
   deferToNext(deferred: Deferred): void {
     this.#toNext.push(deferred);

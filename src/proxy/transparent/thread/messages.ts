@@ -1,6 +1,6 @@
 /**
- * Communication between the main thread and the engine thread. They exchange messages, which must be plain values
- * because they are cloned, and share each fence's status in shared memory. Messages identify a fence by its number.
+ * Communication between the main thread and the engine thread. The threads exchange messages, and keep each fence's
+ * status in shared memory. Messages are cloned, so they must be plain values. They identify a fence by its number.
  */
 import type { PodChanges } from '../../../core/gossip/merge/pod-directory.ts';
 import { COUNTER_BYTES } from '../../../core/policy/counters.ts';
@@ -32,12 +32,12 @@ export interface FenceStart
   readonly namespace?: number | undefined;
   readonly rules: FenceRules;
   readonly payload: PayloadRules;
-  /** The settings for streams. Undefined if the main thread handles them. */
+  /** The settings for streams. Undefined if the main thread handles the streams. */
   readonly streams: StreamSettings | undefined;
   readonly families: readonly Family[];
   /**
-   * The offset from which the engine thread recreates the fence's clock: FenceContext.now() minus monotonicMs(). It is
-   * the same in every thread.
+   * FenceContext.now() minus monotonicMs(). This offset is the same in every thread, so the engine thread uses it to
+   * recreate the fence's clock.
    */
   readonly clockOffsetMs: number;
 }
@@ -48,7 +48,10 @@ export type ToFence =
   | { readonly type: 'open'; readonly start: FenceStart }
   /** The reply is `rules` with the same revision, once they have been applied. */
   | { readonly type: 'rules'; readonly revision: number; readonly rules: FenceRules }
-  /** The lookups of `address`, or of all addresses if it is undefined, have finished, up to request number `upTo`. */
+  /**
+   * The peer lookups up to request number `upTo` have finished. If `address` is set, that applies only to the lookups
+   * of that address.
+   */
   | { readonly type: 'answered'; readonly address: string | undefined; readonly upTo: number }
   | { readonly type: 'payload'; readonly payload: PayloadRules }
   | { readonly type: 'self_test'; readonly nonce: Uint8Array }
@@ -88,8 +91,8 @@ export type FromFence =
 export type FromWorker =
   | (FromFence & { readonly fence: number })
   /**
-   * The system calls are loaded. `wakeFd` is an eventfd that wakes the thread. The main thread writes to it after each
-   * message, and closes it after the thread has exited.
+   * The thread has loaded the system calls. `wakeFd` is an eventfd that wakes the thread. The main thread writes to the
+   * eventfd after each message, and closes it after the engine thread has exited.
    */
   | { readonly type: 'up'; readonly wakeFd: number }
   /** The engine is unavailable in this process, and the thread exits. */
@@ -132,7 +135,9 @@ export const STATUS = {
   appSeals: 4,
   /** 1 while the kernel drops foreign packets (guard.ts). */
   floodGuard: 5,
-  /** 1 while the installed rules include the kernel fallback. */
+  /**
+   * 1 while the installed nftables rules include the kernel fallback, which forwards gossip while the fence is down.
+   */
   hasHold: 6,
   /** 1 while another program prevents the fence from forwarding gossip (kernel/delivery.ts). */
   isBlocked: 7,

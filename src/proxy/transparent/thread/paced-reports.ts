@@ -1,6 +1,7 @@
 /**
- * Briefly delays a burst of rejection reports to the main thread. At the start of a flood, handling them would cost the
- * main thread as much CPU as the engine thread needs to clear its backlog, and both threads often share one core.
+ * Briefly delays a burst of rejection reports to the main thread. At the start of a flood, the engine thread needs CPU
+ * to clear its backlog. Handling the reports would cost the main thread just as much CPU, and the two threads often
+ * share one core.
  */
 import type { Timer, Timers } from '../../timers.ts';
 

@@ -52,7 +52,7 @@ export interface WorkerFence {
   readonly start: FenceStart;
   readonly context: FenceContext;
   readonly status: FenceStatus;
-  /** Filters the fence's UDP sockets. Stop it before they are closed. */
+  /** The flood guard, which filters the fence's UDP sockets. Stop the guard before closing the sockets. */
   readonly flood: FloodGuard;
   /** The rejections that are reported to the main thread. */
   readonly reports: PacedReports<Rejection>;
@@ -64,15 +64,15 @@ export interface WorkerFence {
   /** Whether queued frames should be inspected soon (WorkerPayload). */
   isUrgent(): boolean;
   /**
-   * Evaluates the frames whose wait has timed out at `nowMs` on the loop's clock. Returns the next deadline on that
-   * clock, or undefined if no frame is waiting.
+   * A frame may wait for a lookup of its peer. This method evaluates the frames that have waited too long by `nowMs`, a
+   * time on the loop's clock. Returns the next deadline on that clock, or undefined if no frame is waiting.
    */
   expire(nowMs: number): number | undefined;
 }
 
 /**
- * `onWaiting` is called when a frame starts to wait for a lookup. From then on `expire` must be called until no frame
- * waits.
+ * `onWaiting` is called when a frame starts to wait for a lookup of its peer. The caller must then keep calling
+ * `expire` until no frame is waiting.
  */
 export function createWorkerFence(
   thread: WorkerThread,
@@ -230,8 +230,8 @@ export function createWorkerPayload(
   let quarantine: QuarantineSet | undefined;
   let reseal = false;
   const change = (next: PayloadRules): void => {
-    // Keep the same keyring object while the keys are unchanged, because the key in use is recorded against that
-    // object.
+    // The fence records which key is in use against the keyring object. So keep the same object as long as the keys are
+    // unchanged.
     if (!sameKeys(keys, next.keys)) {
       keys = next.keys;
       keyring = keys.length > 0 ? createKeyring(keys) : undefined;

@@ -16,13 +16,13 @@ import type { FenceStart, FromFence, FromWorker, ToWorker } from './messages.ts'
 import { createWorkerFence, type WorkerFence, type WorkerThread } from './worker-fence.ts';
 
 /**
- * The minimum interval between updates of the fences' status, because there may be a hundred fences. The loop never
- * wakes just for this, but it wakes at the next lease renewal at the latest.
+ * The minimum interval between updates of the fences' shared status. Updates are limited because there may be a hundred
+ * fences. The loop never wakes just for an update, so an update may wait until the next lease renewal (hold/lease.ts).
  */
 const PUBLISH_MS = 100;
 /**
- * The longest time that the loop blocks. It limits how stale a status can get if no lease is being renewed, and how
- * late a message is read if a wake-up is lost.
+ * The longest time that the loop blocks. If no fence is renewing a lease, this limits how stale a status can get. If a
+ * wake-up is lost, it limits how late a message is read.
  */
 const WAIT_MAX_MS = RENEW_EVERY_MS + PUBLISH_MS;
 
@@ -123,7 +123,8 @@ class EngineWorker {
     switch (message.type) {
       case 'rules':
         fence.takeRules(message.rules);
-        // Publish the counts now, because a draining fence resends its rules in order to get current counts.
+        // A draining fence needs current counts, and the main thread requests them by resending the rules. So publish
+        // the counts now.
         sockets.publish();
         fence.post({ type: 'rules', revision: message.revision });
         break;

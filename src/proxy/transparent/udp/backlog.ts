@@ -14,7 +14,7 @@ export class QueuedDatagram implements ReceivedDatagram {
   payloadBytes = 0;
   sourceAt = 0;
   isIpv4 = true;
-  /** No interface has this index, so the filter does not mistake the datagram for the app's. */
+  /** No interface has index 0, so the flood filter does not mistake the datagram for one that the app sent. */
   readonly interfaceIndex = 0;
   readonly #received: ReceiveBatch;
 

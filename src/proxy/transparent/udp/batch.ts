@@ -19,8 +19,8 @@ import type { Syscalls } from '../syscalls.ts';
 export const BATCH_SIZE = 64;
 
 /**
- * The space before each received payload, where the fence writes the label header (up to 257 bytes), preceded by the IP
- * and UDP headers.
+ * The free space before each received payload. The fence writes the IP header, the UDP header and the label header (up
+ * to 257 bytes) there.
  */
 const HEADROOM_BYTES = 320;
 /** No UDP payload is longer, so none is truncated. */
@@ -57,8 +57,8 @@ const NAME_WORDS = NAME_BYTES / 4;
 const TWO_TO_32 = 4_294_967_296;
 
 /**
- * A block of `bytes` of memory that starts with initialised headers. It stays valid for the kernel as long as this
- * object is referenced.
+ * A block of memory, `bytes` long, that starts with initialised mmsghdr structures. The kernel may use the memory as
+ * long as this object is referenced.
  */
 class Batch {
   readonly memory: Buffer;
@@ -91,7 +91,7 @@ class Batch {
   }
 }
 
-/** The datagrams of the last receive, until the next one overwrites them. */
+/** Holds the datagrams from the last call of `receive`. The next call overwrites them. */
 export class ReceiveBatch extends Batch {
   constructor(calls: Syscalls) {
     super(calls, PAYLOADS_AT + BATCH_SIZE * PAYLOAD_STRIDE_BYTES);
@@ -149,8 +149,8 @@ export class SendBatch extends Batch {
   /** Datagrams added since the last flush. */
   count = 0;
   /**
-   * The two halves of the receive batch's address. Splitting it keeps the values that are passed between functions
-   * small integers, which V8 does not allocate.
+   * The memory address of the receive batch, split into two halves. With the split, functions pass each other only
+   * small integers, which V8 does not have to allocate.
    */
   readonly #baseLow: number;
   readonly #baseHigh: number;

@@ -41,8 +41,8 @@ export class Flows {
   }
 
   /**
-   * Whether datagrams to the sockaddr at word `at` are known to be inbound, from any sender. It creates no flow, and
-   * may return false for an inbound address.
+   * Whether a datagram to the sockaddr at word `at` is known to be inbound, whatever its sender. This method creates no
+   * flow, so false means only that the direction is not known to be inbound.
    */
   isInboundTo(words: Int32Array, at: number): boolean {
     const flow = this.#lastInbound;
@@ -96,7 +96,7 @@ export class Flow implements Listed<Flow> {
   readonly headers: FlowHeaders;
   /** The revision of the local addresses from which the direction was determined. */
   readonly revision: number;
-  /** The FlowTable that contains this flow owns the following fields. */
+  /** Only the FlowTable that contains this flow may change the following fields. */
   hash = 0;
   next: Flow | undefined;
   linked = false;
@@ -176,7 +176,7 @@ class FlowTable {
   #buckets: (Flow | undefined)[] = new Array(FIRST_BUCKETS).fill(undefined);
   readonly #keys = randomFillSync(new Int32Array(IN6_WORDS)).map((key) => key | 1);
 
-  /** The flow whose remote address is the sockaddr at word `at`. */
+  /** Returns the flow that has the sockaddr at word `at` as its remote address. */
   find(words: Int32Array, at: number): Flow | undefined {
     const hash = this.#hash(words, at);
     let flow = this.#buckets[hash & (this.#buckets.length - 1)];

@@ -59,13 +59,15 @@ const BARE_ID = 1;
 const KERNELS_ID = 0;
 
 /**
- * Precomputes the header fields of a flow. `source` and `destination` have 16 bytes each, and the same family. `stays`
- * means that the datagrams are delivered over this host's lo, and that the kernel verified them on arrival. Over IPv4
- * they then need no checksum (RFC 768), and no unique identification because they are never fragmented (RFC 6864).
+ * Precomputes the header fields of a flow. `source` and `destination` have 16 bytes each, and the same family.
  *
- * Datagrams above MTU_EVERYWHERE always get a checksum and an identification. The kernel may send them elsewhere after
- * all (DNAT, or an address that has just moved) and fragment them. Without a checksum, fragments of different datagrams
- * could be joined undetected.
+ * `stays` means that the fence delivers the datagrams over this host's lo, and that the kernel has already verified
+ * them on arrival. Over IPv4, such datagrams need no checksum (RFC 768). They are never fragmented, so they need no
+ * unique identification either (RFC 6864).
+ *
+ * Datagrams above MTU_EVERYWHERE always get a checksum and an identification. The kernel may still send them to another
+ * host and fragment them, because of DNAT or an address that has just moved. Without a checksum, the receiver could
+ * join fragments of different datagrams without noticing.
  */
 export function createFlowHeaders(
   source: Uint8Array,
@@ -121,9 +123,9 @@ export function writeHeaders(memory: DataView, at: number, bytes: number, flow: 
 }
 
 /**
- * Calls `send` with each fragment of the datagram whose payload is `bytes` at offset `at` of `memory`. There must be
- * UDP_HEADER_BYTES of space before the payload, and it must pass `fitsDatagram`. Stops when `send` returns false.
- * Returns whether every fragment was sent.
+ * Fragments a datagram, and calls `send` with each fragment. The payload is the `bytes` bytes at offset `at` of
+ * `memory`. It must pass `fitsDatagram`, and have UDP_HEADER_BYTES of free space before it. Stops when `send` returns
+ * false. Returns whether every fragment was sent.
  */
 export type SendFragments = (
   memory: DataView,
@@ -139,7 +141,10 @@ export type SendFragments = (
 const piece = Buffer.alloc(IPV6_HEADER_BYTES + FRAGMENT_HEADER_BYTES + LENGTH_MAX + 1);
 const view = new DataView(piece.buffer, piece.byteOffset, piece.length);
 
-/** Identifications count up from `firstId`. It should be random, so that they are not predictable after a restart. */
+/**
+ * The IP identification values count up from `firstId`. Pass a random number, so that they are not predictable after a
+ * restart.
+ */
 export function createFragmenter(firstId: number): SendFragments {
   let id = firstId >>> 0;
   return (memory, at, bytes, flow, mtu, send) => {

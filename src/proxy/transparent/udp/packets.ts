@@ -27,7 +27,10 @@ export interface OpenPackets {
    * arrives or cannot be sent.
    */
   selfTest(nonce: Uint8Array): void;
-  /** Reads the pending datagrams, then posts `self_test` for each family. Only the first result of a family counts. */
+  /**
+   * Reads the pending datagrams, then posts a `self_test` message for each IP family. If a result for a family was
+   * already posted, that earlier result counts.
+   */
   endSelfTest(nonce: Uint8Array): void;
   stop(): void;
 }
@@ -39,14 +42,14 @@ export interface OpenPackets {
 export function openPackets(fence: WorkerFence): OpenPackets {
   const { start, context } = fence;
   const { calls, loop, batches } = fence.thread;
-  // The thread may have started before the process raised the capability.
+  // Capabilities are per thread, and this thread may have started before the main thread raised CAP_NET_RAW.
   takeNetRaw(calls);
   const sockets: number[] = [];
   const senders: PacketSender[] = [];
   const readers = new Map<Family, () => void>();
   /**
-   * The families whose socket has had a backlog since the test began. The test datagram may be queued behind it or
-   * lost, but the backlog proves that the rules deliver traffic.
+   * The IP families that have had a backlog on their socket since the self-test began. The test datagram may be queued
+   * behind the backlog, or lost. But a backlog itself proves that the kernel rules deliver traffic.
    */
   const backlogged = new Set<Family>();
   const stop = () => {
@@ -110,8 +113,8 @@ const FAULT_BURST = 5;
 const FAULTS_PER_SECOND = 0.1;
 
 /**
- * The minimum interval between reports for a peer whose datagrams would exceed the MTU with the label. A larger
- * datagram is reported immediately.
+ * The fence reports datagrams that the cluster label would push over the MTU. This is the minimum interval between two
+ * reports for one peer. A datagram that is larger than the last reported one is reported immediately.
  */
 const OVER_MTU_REPEAT_MS = 1_000;
 /** How many peers' last MTU reports are remembered. */
@@ -164,9 +167,9 @@ export class PacketPath implements SenderEvents {
   }
 
   /**
-   * Returns the gate for a flow. Inbound datagrams that are not addressed to the app's port use the `beside` gate. They
-   * are replies to the fence's own pings, on which members piggyback broadcasts. The app never receives those
-   * broadcasts, so inspection must not treat them as known to the app.
+   * Returns the gate that evaluates a flow's datagrams. Inbound datagrams that are not addressed to the app's port are
+   * replies to the fence's own pings, and use the `beside` gate. Members piggyback broadcasts on those replies. The app
+   * never receives these broadcasts, so inspection must not treat them as known to the app.
    */
   #gateOf({ inbound, to }: Flow): PacketGate {
     if (!inbound) return this.#gates.outbound;
@@ -174,8 +177,9 @@ export class PacketPath implements SenderEvents {
   }
 
   /**
-   * Reads a limited number of batches from the socket `fd`. Evaluates each datagram and forwards it, or queues a copy
-   * in context.pendingFrames. Returns whether there was a backlog, which means at least one full batch.
+   * Reads a limited number of batches from the socket `fd`, and evaluates each datagram. An allowed datagram is
+   * forwarded. If a datagram must wait for a lookup, a copy is queued in context.pendingFrames. Returns whether there
+   * was a backlog, which means at least one full batch.
    */
   receive(fd: number, sender: Sender): boolean {
     const { received, flood } = this.#options;
@@ -340,7 +344,8 @@ export class PacketPath implements SenderEvents {
   };
 
   /**
-   * Evaluates a datagram that waited, and sends it from the receive batch's memory, which is unused between batches.
+   * Evaluates a datagram that has waited for a peer lookup. It is sent from the receive batch's memory, which is unused
+   * between batches.
    */
   #again(flow: Flow, bytes: Buffer, sender: Sender, arrivedMs: number): void {
     const { received } = this.#options;
@@ -359,8 +364,8 @@ const CMSG_HEADER_BYTES = 16;
 const NOWHERE = -1;
 
 /**
- * Returns the offset of the sockaddr with datagram `i`'s original destination, or NOWHERE if there is none. It is in a
- * control message (cmsghdr: len u64, level i32, type i32).
+ * Returns the offset of the sockaddr that holds datagram `i`'s original destination, or NOWHERE if there is none. The
+ * sockaddr is in a control message (cmsghdr: len u64, level i32, type i32).
  */
 function destinationOf(received: ReceiveBatch, i: number): number {
   const { words } = received;

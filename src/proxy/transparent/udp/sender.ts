@@ -1,9 +1,10 @@
 /**
  * Sends datagrams from any address and port through a raw socket, in batches. A raw socket refuses datagrams above the
- * route's MTU, so those are fragmented here. Needs CAP_NET_RAW.
+ * route's MTU, so this file fragments them. Needs CAP_NET_RAW.
  *
- * A UDP socket bound to the peer's address and port would be slightly cheaper. But while it is open, no local program
- * can bind that port on the wildcard address. The app uses the same port, so it could not restart.
+ * A UDP socket bound to the peer's address and port would be slightly cheaper. But while such a socket is open, no
+ * local program can bind that port on the wildcard address. The app uses the same port as its peers, so the app could
+ * not restart.
  */
 import { randomBytes } from 'node:crypto';
 import type { DropReason } from '../../../core/policy/counters.ts';
@@ -68,8 +69,8 @@ export class PacketSender implements SendFailures {
   }
 
   /**
-   * Sends the payload of `bytes` at offset `at` of the receive batch's memory. The headers are written in front of it,
-   * and it must not change until the flush.
+   * Sends a payload: the `bytes` bytes at offset `at` of the receive batch's memory. This method writes the headers in
+   * front of the payload. The caller must not change the payload until the flush.
    */
   send(flow: Flow, at: number, bytes: number, nowMs: number): void {
     if (!fitsDatagram(this.#family, bytes)) {
@@ -177,7 +178,7 @@ const DISCARD_PORT = 9;
 /** A sockaddr of family AF_UNSPEC (0). Connecting to it disconnects the socket. */
 const UNSPECIFIED = Buffer.alloc(SOCKADDR_MAX_BYTES);
 
-/** Caches the route MTU of each destination. A connected UDP socket reports it without sending anything. */
+/** Caches the route MTU of each destination. It reads an MTU by connecting a UDP socket, which sends nothing. */
 class RouteMtus {
   readonly #calls: Syscalls;
   readonly #family: Family;

@@ -21,20 +21,24 @@ const HEALTHY_KINDS: readonly string[] = ['own', 'no_merge_seen'];
 const NO_KNOCKS: ForeignTraffic = { kind: 'none', head: '', text: '', short: '' };
 
 /**
- * Returns the verdict across all nodes. This node's own verdict wins if it is worse, because it is a few seconds newer.
+ * Returns the ring's verdict across all nodes, as the leader reports it. This node's own verdict is a few seconds
+ * newer, so it takes precedence if it is worse.
  */
 export function verdictOverCluster(own: Verdict, id: string, gateway: GatewayState | undefined): Verdict {
   const ring = clusterRings(gateway).find((one) => one.id === id);
   if (ring === undefined) return own;
-  // A healthy verdict describes the protection at the ring's stage, so a stage change makes it stale. A problem may
-  // still apply.
+  // The leader's verdict predates a stage change on this node. A healthy verdict describes the protection at the old
+  // stage, so discard it. Keep a verdict that reports a problem, which may still apply.
   if (ring.isOutdated && HEALTHY_KINDS.includes(ring.verdict.kind)) return own;
-  // Idle fences know nothing about their ring.
+  // An idle fence, whose app does not gossip, knows nothing about its ring. So its verdict never takes precedence.
   return own.code !== 'idle' && worstFirst(own, ring.verdict) < 0 ? own : verdictOf(ring);
 }
 
 export interface StepOverCluster extends RingStep {
-  /** The objections from other nodes, if they rate the step worse than this node does. The texts are escaped. */
+  /**
+   * The objections to the next stage from other nodes. Empty unless those nodes rate the step worse than this node
+   * does. The texts are escaped.
+   */
   readonly elsewhere: readonly { readonly key: string; readonly cuts: boolean; readonly text: string }[];
 }
 
@@ -92,7 +96,7 @@ export function clusterOverview(local: readonly RingOverview[], cluster: Cluster
   return { leader: cluster.leader, note: null, rings: bounded(rows, ROWS_MAX, (row) => row) };
 }
 
-/** `here` is the same ring on this node. */
+/** `ring` is the leader's view of a ring. `here` is this node's view of the same ring, if it has one. */
 function rowOfRing(ring: ClusterRing, here: RingOverview | undefined): ClusterRow {
   const { id, app, members, fenced, foreign, stage = null, goal = null, progress = null } = ring;
   const row = { id, app, members, fenced, foreign, stage, goal, verdict: here?.verdict ?? verdictOf(ring), progress };

@@ -21,8 +21,8 @@ export const STALLED_MS = 30_000;
 export const PAUSE_MS = { min: 1_000, max: 30_000 } as const;
 
 /**
- * The pause is this many times the build time, so that the web UI uses only a small share of the main thread, however
- * many clients there are.
+ * The pause lasts this many times as long as the last build took. The web UI therefore uses only a small share of the
+ * main thread, however many clients there are.
  */
 export const PAUSE_PER_WORK = 30;
 
@@ -66,8 +66,8 @@ export class OverviewFeed {
   }
 
   /**
-   * Makes the next `json` call build a new overview. Call it after a change that the client expects to see. Listeners
-   * get the change after the pause.
+   * Makes the next `json` call build a new overview. Call this method after a change that a client expects to see
+   * immediately. Listeners still get the change only after the pause between builds.
    */
   expire(): void {
     this.#isExpired = true;

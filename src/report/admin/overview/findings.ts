@@ -5,7 +5,10 @@ import { type Finding, rowOf, withFenceNames } from '../../findings/finding.ts';
 import { withFullStop } from '../../findings/words.ts';
 import type { RingOverview, ShownFinding, Verdict } from './model.ts';
 
-/** The maximum number of findings shown per code. Each of a gateway's hundred fences may have its own. */
+/**
+ * The maximum number of findings shown per code. A gateway may have a hundred fences, and each may report a finding
+ * with the same code.
+ */
 const ALIKE_MAX = 10;
 
 export function showFinding(finding: Finding, isListed: boolean): ShownFinding {

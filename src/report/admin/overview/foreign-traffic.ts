@@ -1,6 +1,6 @@
 /**
- * Summarises the senders whose traffic was rejected in the last hour, or would have been at `accept`. The API calls
- * such a frame a knock.
+ * Summarises the senders of frames that were rejected in the last hour, or that would have been rejected at `accept`.
+ * The API calls such a frame a "knock".
  */
 
 import type { Clock } from '../../../base/process/clock.ts';
@@ -73,8 +73,8 @@ function showTotal({ label, rejected, letIn, lastMs }: RejectedSender | Cluster,
 }
 
 /**
- * Merges the fences' rows into one per address and label. Unlabelled frames are attributed to the cluster that their
- * address is known to belong to.
+ * Merges the fences' rows into one row per address and cluster label. If an address is known to belong to a cluster,
+ * its unlabelled frames count towards that cluster.
  */
 function joinKnockers({ fences, otherRingAt }: RingReading, inside: ReadonlyMap<string, string>): RejectedSender[] {
   const all = fences.flatMap(({ foreignTraffic }) => foreignTraffic.senders);
@@ -102,8 +102,8 @@ function clustersOf(knockers: readonly RejectedSender[]): Cluster[] {
 }
 
 /**
- * `members` are alive members of the ring whose unlabelled frames were rejected. They may be ours, so the text does not
- * call them foreign.
+ * `members` are alive members of the ring that had unlabelled frames rejected. These members may be ours, so the text
+ * does not call them foreign.
  */
 function answerOf(ring: RingReading, outside: readonly Cluster[], members: readonly RejectedSender[]): ForeignTraffic {
   const { rejected, letIn } = totalOf([...outside, ...members]);
@@ -148,8 +148,8 @@ function nobody(ring: RingReading): ForeignTraffic {
         row.wouldRejectAt === undefined &&
         ring.nowMs - row.lastMs <= FOREIGN_TRAFFIC_WINDOW_MS,
     );
-  // If a fenced member dials a reused address, its own fence blocks the attempt. No inbound rejection records it, so it
-  // is reported here.
+  // A member may dial an address that another ring has since reused. The member's own fence blocks that attempt, so no
+  // fence records an inbound rejection. Report such attempts here instead.
   const dialled = others
     .filter(({ reason }) => reason === 'peer_not_admitted' || reason === 'peer_foreign')
     .map(({ peer: { address } }) => ring.otherRingAt(address) ?? address);

@@ -100,8 +100,8 @@ function showArrival(alarms: readonly [MergeAlarm, ...MergeAlarm[]], clock: Cloc
 }
 
 /**
- * Returns the step that patches the GossipRing, or undefined unless the leader manages the ring's stage. Quarantine is
- * needed for foreign members that are not known pods.
+ * Returns the step that patches the GossipRing. Returns undefined if the leader does not manage the ring's stage. With
+ * `needsQuarantine`, the patch also turns on quarantine, which is needed if a foreign member is not a known pod.
  */
 function specSteps(
   id: string | undefined,
@@ -163,8 +163,8 @@ function advanceStep(next: NextStep | null): RemedyStep[] {
 }
 
 /**
- * Returns the steps for the other ring, which otherwise keeps our instances and continues to write to them. Only a
- * gateway knows the other ring's name, so only a gateway can show its command.
+ * Returns the steps to take in the other ring. Without them, that ring keeps our hash ring instances and continues to
+ * write to them. Only a gateway knows the other ring's name, so only a gateway can show a command for that ring.
  */
 function otherRingSteps(ring: RingReading, next: NextStep | null, all: readonly ClusterRing[]): RemedyStep[] {
   const others = groups(foreignMembersIn(ring), (one) => ring.otherRingAt(one.member.address) ?? clustersOf([one]));
@@ -182,8 +182,8 @@ function otherRingSteps(ring: RingReading, next: NextStep | null, all: readonly 
 }
 
 /**
- * Returns the step that fixes the cause of the merge. If our own app or one of our members introduced the foreign
- * members, the rings first met at another member.
+ * Returns the step that fixes the cause of the merge. If our own app or one of our members passed on the foreign
+ * members, the rings first met elsewhere. So the step names only peers that are not confirmed as ours.
  */
 function causeStep({ members }: RingReading, alarms: readonly MergeAlarm[]): RemedyStep {
   const ours = new Set(members.filter(({ belongs }) => belongs === 'own').map(({ member }) => member.address));

@@ -32,20 +32,20 @@ export interface Overview {
   readonly gateway: GatewayOverview | null;
   /** The recent downtime of this process's fences. Null if there was none. */
   readonly away: DowntimeOverview | null;
-  /** Whether admin.writeToken is set. Without it every token is refused. */
+  /** Whether admin.writeToken is set. If it is not set, the server refuses every token. */
   readonly takesToken: boolean;
   /** The demo's progress. Set only by the demo, which passes `story` to startAdmin. */
   readonly story?: Story;
 }
 
 /**
- * The periods in the last hour during which fences were down, frozen or starved of CPU, and the kernel fallback handled
- * their gossip.
+ * The periods in the last hour during which fences were down, frozen or starved of CPU. During those periods the kernel
+ * fallback (nftables rules that stand in for a fence) handled their gossip.
  */
 export interface DowntimeOverview {
   /** Whether the downtime was long enough to need attention. Shorter downtime is shown for only a few minutes. */
   readonly isLong: boolean;
-  /** A heading without a full stop, which gives the length of the downtime. */
+  /** A heading that gives the length of the downtime. It has no full stop. */
   readonly head: string;
   /** What the kernel fallback did in the meantime, and how to find the cause. */
   readonly text: string;
@@ -61,7 +61,7 @@ export interface ServerTime {
 /** ISO 8601, in UTC. */
 export type Time = string;
 
-/** The last time of a frequent event. `lately` means within two minutes, and null means never. */
+/** When a frequent event last happened. `lately` means within the last two minutes, and null means never. */
 export type LastTime = Time | 'lately' | null;
 
 /** The first rows of a list, and how long the list is. */
@@ -94,7 +94,10 @@ export interface Answer<Kind extends string> {
  * - `cut_off`: Ringfence is blocking a member from the ring. The ring may also be merged or split.
  */
 export type Verdict = Answer<'own' | 'no_merge_seen' | 'unsure' | 'split' | 'merged' | 'cut_off'> & {
-  /** The code of the ring's worst finding. Absent in earlier releases, and for several rings together. */
+  /**
+   * The code of the ring's worst finding. Absent from the combined verdict of several rings, and from responses of
+   * earlier Ringfence releases.
+   */
   readonly code?: string | undefined;
 };
 
@@ -105,13 +108,17 @@ export interface ShownFinding {
   readonly level: 'problem' | 'warning' | 'note';
   readonly text: string;
   /**
-   * Identifies the finding among those with the same code. Set if `text` cannot do that, because its figures change.
+   * Distinguishes the finding from others with the same code. Normally `text` does that, so this is set only if `text`
+   * contains figures that change.
    */
   readonly subject?: string | undefined;
   readonly remedy: string | null;
   /** Set if a gateway's finding concerns only one ring. */
   readonly ring?: string;
-  /** The fences of this process that have the problem. Empty for all other findings. */
+  /**
+   * If the finding is a problem of individual fences, the names of the affected fences in this process. Otherwise
+   * empty.
+   */
   readonly fences: readonly string[];
   /** False if the response also shows the finding elsewhere, such as in the headline. */
   readonly isListed: boolean;
@@ -140,8 +147,8 @@ export interface RingOverview {
   readonly knocks: ForeignTraffic;
   readonly ladder: Ladder;
   /**
-   * The merge and how to fix it. Null unless members or hash ring instances of another cluster are in the ring, or may
-   * be.
+   * The merge and how to fix it. Set only if the ring contains, or may contain, members or hash ring instances of
+   * another cluster.
    */
   readonly merge: Merge | null;
   /** The number of alive or suspect members, including those that do not fit in `members`. */
@@ -157,9 +164,12 @@ export interface RingOverview {
   readonly outsideClusters: Bounded<OutsideCluster>;
   /** The recent rejections, newest first. */
   readonly rejections: Bounded<RejectionRow>;
-  /** Addresses that the fence remembers: those with a foreign label first, then by address. */
+  /** The addresses that the fence remembers. Those with a foreign label come first, and ties are sorted by address. */
   readonly peers: Bounded<PeerRow>;
-  /** The findings, worst first. At a gateway, they include those of other nodes. Absent in earlier releases. */
+  /**
+   * The findings, worst first. At a gateway, they include the findings of other nodes. Earlier Ringfence releases omit
+   * this field.
+   */
   readonly findings?: readonly ShownFinding[];
   /** The texts of the listed findings. `problems` has those at level `problem`, and `notes` has the rest. */
   readonly problems: readonly string[];
@@ -191,11 +201,11 @@ export interface MemberRow {
   /** The label of a foreign member's cluster. */
   readonly cluster: string | null;
   /**
-   * Whether the member may be foreign: it has a merge warning, another cluster's gossip lists it, or another cluster's
-   * fence responds at its address. False if it is confirmed as foreign.
+   * Whether the member is suspected of being foreign. Any of these is enough: it has a merge warning, another cluster's
+   * gossip lists it, or another cluster's fence responds at its address. False once the member is confirmed as foreign.
    */
   readonly doubtful: boolean;
-  /** Present if it is running, but TCP connections to its gossip port fail. */
+  /** Present if the member is running, but TCP connections to its gossip port fail. */
   readonly unreachable?: true;
   /**
    * Set if the member blocks the next stage: `cut` if advancing would cut it off, and `unknown` if that is not known. A
@@ -203,11 +213,11 @@ export interface MemberRow {
    */
   readonly inTheWay: 'cut' | 'unknown' | null;
   /**
-   * The stage of the member's fence. `none` means that no fence responds there, and `foreign` that it belongs to
-   * another cluster. `unknown` includes a stale response.
+   * The stage of the member's fence. `none` means that no fence responds at the member's address. `foreign` means that
+   * the responding fence belongs to another cluster. `unknown` also covers the case that the last response is stale.
    */
   readonly fence: StageName | 'none' | 'foreign' | 'unknown';
-  /** When `fence` was last checked. Earlier releases leave it out. */
+  /** When the member's fence was last checked. Earlier Ringfence releases omit this field. */
   readonly fenceHeard?: LastTime;
   readonly heard: LastTime;
 }
@@ -261,8 +271,8 @@ export interface PeerRow {
   /** The name of the member at the address. Null if no member, or more than one, is known there. */
   readonly name: string | null;
   /**
-   * The label that the address sent. `mixed` means that several members share the address, so its label proves nothing.
-   * Null if it sent nothing.
+   * The cluster label that the address sent, or null if it sent nothing. `mixed` means that several members share the
+   * address, so the label proves nothing about any one of them.
    */
   readonly labelState: ShownLabel | 'mixed' | null;
   /** Whether the address is on the allowlist. Always true if no allowlist is configured. */
@@ -304,20 +314,21 @@ export interface NextStep {
   /** The command that takes the step, for a POSIX shell on the fence's host or in its pod. */
   readonly command: string;
   /**
-   * The equivalent body for `POST /api/v1/stage`. Send it with `content-type: application/json` and `authorization:
-   * Bearer TOKEN`. A refusal has a status of 400 or more and the body `{ error }`. With `label`, each fence decides
-   * separately, so the response is 200 with `{ fences: [{ fence, stage, error? }] }`.
+   * The body of a `POST /api/v1/stage` request that does the same as `command`. Send it with `content-type:
+   * application/json` and `authorization: Bearer TOKEN`. A refusal has a status of 400 or more and the body `{ error
+   * }`. If the request has a `label` field, each fence decides separately, so the response is 200 with `{ fences: [{
+   * fence, stage, error? }] }`.
    */
   readonly request: { readonly stage: StageName; readonly fence?: string; readonly label?: string };
 }
 
 export interface Obstacle {
-  /** An ID that stays the same while the obstacle lasts. Absent in earlier releases. */
+  /** An ID that stays the same while the obstacle lasts. Earlier Ringfence releases omit this field. */
   readonly key?: string;
   /** The name and address are null if the obstacle concerns the whole ring, or was reported by another node. */
   readonly name: string | null;
   readonly address: string | null;
-  /** True if the step would cut the member off, and false if evidence is missing. */
+  /** True if the step would cut the member off. False if the obstacle is only a lack of evidence. */
   readonly cuts: boolean;
   /**
    * The text that follows the name, as in `ringfence stage`: "drops labelled pings". It may contain a duration that
@@ -358,17 +369,17 @@ export interface RemedyStep {
 
 export interface GatewayOverview {
   readonly node: string;
-  /** The selected pods of the node, by state. */
+  /** The number of pods in each state, among the pods on this node that the gateway selects. */
   readonly counts: Readonly<Record<PodRow['state'], number>>;
   /** Pods without a fence or with a problem come first. Ties are sorted by name. */
   readonly pods: Bounded<PodRow>;
   /**
-   * The findings about the gateway as a whole. `problems` has the texts of those at level `problem`. Earlier releases
-   * have only `problems`.
+   * The findings about the gateway as a whole. `problems` has the texts of those at level `problem`. Earlier Ringfence
+   * releases send only `problems`.
    */
   readonly findings?: readonly ShownFinding[];
   readonly problems: readonly string[];
-  /** The rings of all nodes. Absent in earlier releases. */
+  /** The rings of all nodes. Earlier Ringfence releases omit this field. */
   readonly cluster?: ClusterOverview;
 }
 
@@ -411,7 +422,9 @@ export interface PodRow {
   /** Why the pod has no fence, as a phrase that follows its name. */
   readonly why: string | null;
   readonly problems: readonly string[];
-  /** Set if the pod has a fence but does not gossip. The text lists the unused ports. */
+  /**
+   * Set if the pod has a fence but its app does not gossip. The text lists the gossip ports that nothing listens on.
+   */
   readonly idle?: string;
 }
 

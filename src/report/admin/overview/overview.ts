@@ -20,8 +20,8 @@ import { tablesOf } from './tables.ts';
 import { overallVerdict, ringVerdict, worstRing } from './verdict.ts';
 
 /**
- * The maximum number of member rows, and of peer rows: per ring, and in total. The total is divided equally among the
- * rings.
+ * The limits on member rows, which also apply separately to peer rows. `ring` is the limit per ring. `all` is the limit
+ * for the whole overview, and is divided equally among the rings.
  */
 export const ROWS_MAX = { ring: 2_000, all: 10_000 } as const;
 

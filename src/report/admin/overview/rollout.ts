@@ -90,8 +90,8 @@ function stepAdvice(stage: Stage, { to, readiness: kind, against, againstTotal, 
   }
   const cut = against.map(({ objection }) => objection).filter(({ cuts }) => cuts);
   const names = nameList(cut.map(({ name, address }) => escapeText(name ?? address ?? 'the app behind the fence')));
-  // The list of objections may be truncated. Those that cut a member off come first, so there may be more only if they
-  // fill the list.
+  // The list of objections may be truncated. Objections that cut a member off come first, so more of that kind can
+  // exist only if they fill the whole list.
   const atLeast = cut.length === against.length && againstTotal > cut.length ? 'at least ' : '';
   const text =
     cut.length === 0
@@ -168,7 +168,7 @@ function leadOf({ auto, readiness }: RingStep, isGateway: boolean, isFleet: bool
   return readiness === 'safe' ? `Run ${how}` : `Once nothing blocks the next stage, run ${how}`;
 }
 
-/** A peer that is not in gossip is described by its pod, if the gateway knows one. */
+/** If gossip has no name for the peer, the obstacle names the peer's pod, provided that the gateway knows the pod. */
 function showObstacle(objection: Objection, { peerText }: RingReading): Obstacle {
   const { name, address, cuts, text } = objection;
   const pod = name === undefined && address !== undefined ? peerText({ peer: { address } }) : undefined;

@@ -156,7 +156,8 @@ function rejectionsOf(ring: RingReading, nameAt: NameAt): Bounded<RejectionRow> 
     const { peer, label, labelState, direction, kind, reason } = latest;
     return {
       id: idOf(latest),
-      // A foreign member may have reused the address of a member of ours that died.
+      // A foreign member may have reused the address of one of our dead members, and must not be shown under that
+      // member's name.
       name: labelState === 'foreign' ? ring.foreignName(peer.address, label) : nameAt(peer.address),
       address: peer.address,
       label: label || null,

@@ -19,8 +19,8 @@ const OPEN = {
 } as const;
 
 /**
- * Returns the first headline among ranked findings. The text of further headlines at level `note` is appended, because
- * it is shown nowhere else.
+ * Takes findings in ranked order, and returns the first headline among them. Later headlines at level `note` are shown
+ * nowhere else, so their texts are appended.
  */
 export function headlineOf(findings: readonly Finding[]): Verdict {
   const [first, ...others] = findings.flatMap(({ code, level, headline }) =>

@@ -29,7 +29,8 @@ async function copy(element: HTMLElement): Promise<boolean> {
     await navigator.clipboard.writeText(element.textContent);
     return true;
   } catch {
-    // Over plain HTTP, browsers offer the clipboard API on localhost only.
+    // Over plain HTTP, browsers offer the clipboard API only on localhost. So fall back to selecting the text and
+    // copying it.
     getSelection()?.selectAllChildren(element);
     return document.execCommand('copy');
   }

@@ -1,4 +1,4 @@
-/** The page's icons. Each kind of problem has its own shape, so that it does not depend on colour. */
+/** The web UI's icons. Each kind of problem has its own shape, so that users need not rely on colour. */
 import type { VNode } from 'preact';
 import type { Advice, ForeignTraffic, StageName, Verdict } from '../../admin/overview/model.ts';
 

@@ -21,7 +21,7 @@ export interface Column<Row> {
   readonly isName?: boolean;
   /** Whether the column holds sentences, which get their own line on a phone. */
   readonly isProse?: boolean;
-  /** Excludes the column from the search, because its text is not what the cell shows. */
+  /** Excludes the column from the search. Set it if the column's `text` differs from what the cell shows. */
   readonly isUnsearched?: boolean;
 }
 

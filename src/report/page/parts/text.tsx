@@ -27,7 +27,7 @@ interface SectionProps {
   readonly children: ComponentChildren;
 }
 
-/** A section whose heading is the summary `answer`, such as the verdict. */
+/** A section that uses `answer` as its heading. An answer is a summary from the server, such as the verdict. */
 export function Section({ id, icon, answer, children }: SectionProps): VNode {
   return (
     <section id={id} aria-labelledby={`${id}-head`} tabIndex={-1}>

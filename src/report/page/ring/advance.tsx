@@ -1,4 +1,4 @@
-/** The two ways to advance a ring: a command to copy, and a form whose token is kept in memory only. */
+/** The two ways to advance a ring: a command to copy, and a form. The form keeps the write token only in memory. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { NextStep } from '../../admin/overview/model.ts';
@@ -12,7 +12,8 @@ interface AdvanceProps {
   readonly isNextAction: boolean;
   readonly takesToken: boolean;
   /**
-   * The form needs a live connection, because the next stage in a stale overview may now be below the current stage.
+   * Whether the connection to the server is live. The form needs that: a stale overview's "next" stage may by now be
+   * below the ring's current stage.
    */
   readonly isLive: boolean;
 }

@@ -1,4 +1,4 @@
-/** The drawing with its legend, and what is known of the member under the pointer. */
+/** Shows the drawing of a ring, its legend, and the details of the member under the mouse pointer. */
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import type { MemberRow, RingOverview } from '../../admin/overview/model.ts';
@@ -49,7 +49,7 @@ function inSeatOrder(rows: readonly MemberRow[]): MemberRow[] {
     .map(({ member }) => member);
 }
 
-/** Explains the marks that are in the drawing. */
+/** The legend for the symbols that appear in the drawing. */
 function Legend({ ring, members }: { readonly ring: RingOverview; readonly members: readonly MemberRow[] }): VNode {
   const total = (fits: (member: MemberRow) => boolean) => members.filter(fits).length;
   const clusters = ring.outsideClusters.total;

@@ -50,7 +50,8 @@ export function ForeignTrafficSection({
 }
 
 /**
- * Active rows come first. They are sorted by their first frame, so that they do not swap places with each new frame.
+ * Puts active rows first, sorted by the time of their first frame. Sorting by the last frame would make them swap
+ * places with each new frame.
  */
 function inSteadyOrder(rows: readonly RejectionRow[]): RejectionRow[] {
   const newestMs = Math.max(...rows.map(({ last }) => Date.parse(last)));

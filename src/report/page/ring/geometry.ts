@@ -17,7 +17,10 @@ export interface Point {
 
 export interface Seating {
   readonly dotRadius: number;
-  /** The dot positions, sorted clockwise across all rows, so that neighbours in a list fill one slice of the ring. */
+  /**
+   * The positions of the members' dots, sorted clockwise across all rows. Members that are adjacent in the list
+   * therefore fill one slice of the drawing.
+   */
   readonly seats: readonly Point[];
 }
 
@@ -26,7 +29,10 @@ export function pointAt(radius: number, angle: number): Point {
   return { x: round(radius * Math.sin(angle)), y: round(-radius * Math.cos(angle)) };
 }
 
-/** Computes a position for each member. Rows are filled from the fence inwards, with the largest dots that fit. */
+/**
+ * Computes a position for each member's dot. The dots fill concentric rows, from the outer circle (the fence) inwards,
+ * and are as large as will fit.
+ */
 export function seatingOf(members: number): Seating {
   let dotRadius = members <= 12 ? 9 : members <= ONE_ROW_MAX ? 6 : 4.5;
   while (roomOf(rowsOf(members, dotRadius)) < members) dotRadius *= 0.95;
@@ -60,7 +66,10 @@ function roomOf(rows: readonly Row[]): number {
   return rows.reduce((sum, { room }) => sum + room, 0);
 }
 
-/** Returns the SVG path of the fence. It has a gap next to the foreign members, which take the last positions. */
+/**
+ * Returns the SVG path of the circle that represents the fence. The circle has a gap next to the foreign members, which
+ * take the last positions.
+ */
 export function fencePath(members: number, foreigners: number): string {
   const seat = TURN / Math.max(1, members);
   const span = TURN - foreigners * seat;

@@ -1,4 +1,4 @@
-/** How a member is marked, in the drawing, its legend and the table alike. */
+/** The symbol for each kind of member. The drawing, its legend and the table of members all use the same symbols. */
 import type { MemberRow } from '../../admin/overview/model.ts';
 import type { IconProps, OUTLINES } from '../parts/icon.tsx';
 

@@ -21,7 +21,7 @@ interface RingProps {
   readonly takesToken: boolean;
   readonly isLive: boolean;
   readonly isTrafficInBanner: boolean;
-  /** Whether the demo is showing a command, which is then the next action. */
+  /** Whether the demo is showing a command. If so, that command is the next action. */
   readonly hasDemoCommand: boolean;
 }
 

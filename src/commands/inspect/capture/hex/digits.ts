@@ -14,7 +14,10 @@ export function digitsOf(text: string): string | undefined {
   return fieldOf(text) ?? (/^[0-9a-f]+$/i.test(bare) ? bare : undefined);
 }
 
-/** Whether a line that `digitsOf` rejects was probably meant to be hex, because at least 90% of it is hex digits. */
+/**
+ * For a line that `digitsOf` rejects: whether the line is probably hex with a typo. That is assumed if at least 90% of
+ * its characters are hex digits.
+ */
 export function isMistyped(text: string): boolean {
   // A name before the digits, as in tshark's `Data: f40a`, is not a typo.
   if (/^\s*[a-z]{3,}:? /i.test(text) && !/^\s*[a-f]+ /i.test(text)) return false;
@@ -49,15 +52,15 @@ function fieldOf(text: string): string | undefined {
 }
 
 /**
- * The usual range of digits per line in wrapped hex. Lines are never wrapped below the minimum, and no tool wraps above
- * the maximum.
+ * The usual range of digits per line when a packet's hex is wrapped over several lines. A line shorter than the minimum
+ * never continues on the next line. No tool wraps to a width above the maximum.
  */
 const WRAP_MIN_DIGITS = 16;
 const USUAL_WRAP_MAX_DIGITS = 80;
 
 /**
- * Up to this length, a packet is decoded after each line to check whether it is complete. Longer packets end at the
- * first shorter line.
+ * While a packet has at most this many digits, the reader decodes it after each line to check whether it is complete. A
+ * longer packet ends at the first line that is shorter than the previous lines.
  */
 const PROBED_MAX_DIGITS = 4_096;
 

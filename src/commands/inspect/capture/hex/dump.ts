@@ -31,7 +31,8 @@ export function parseRow(text: string, isInDump: boolean): Row | undefined {
   if (marked !== undefined) return { offset: marked, hasColon: true, rest: after };
   const [, offset, gap, rest = '', group = ''] = ROW.exec(text) ?? [];
   if (offset === undefined) return undefined;
-  // `f40b 7472` and `f40b 74` are digits without an offset.
+  // Lines such as `f40b 7472` and `f40b 74` are plain digits, not dump rows. Their first group is data rather than an
+  // offset.
   const isPlain = offset.length === group.length || (gap === ' ' && rest === group && !isInDump);
   return isPlain ? undefined : { offset, hasColon: false, rest };
 }
@@ -51,7 +52,10 @@ export class Dump {
   #radixes: readonly number[];
   #isRepeating = false;
 
-  /** `first` only determines the format. The caller must still pass it to `add`. */
+  /**
+   * The constructor uses the row `first` only to determine the dump's format. The caller must still pass that row to
+   * `add`.
+   */
   constructor(first: Row) {
     this.#first = first;
     this.#radixes = first.offset.length === OD_OFFSET_DIGITS ? [16, 8, 10] : [16, 10];
@@ -74,7 +78,10 @@ export class Dump {
     this.#isRepeating = true;
   }
 
-  /** Ends the dump if `text` is its closing length, and returns whether it is. */
+  /**
+   * Some dumps end with a line that holds only the total length. If `text` is that line, ends the dump and returns
+   * true.
+   */
   close(text: string): boolean {
     return (
       text.length === this.#first.offset.length && /^[0-9a-f]+$/i.test(text) && this.#seek(text, GROUP_MAX_BYTES - 1)
@@ -133,14 +140,15 @@ function groupsOf(rest: string, hasText: boolean): readonly string[] | undefined
   const firstOther = words.findIndex((word) => word.length % 2 !== 0 || /[^0-9a-f]/i.test(word));
   const count = firstOther < 0 ? words.length : firstOther;
   if (!hasText) return firstOther < 0 ? words : undefined;
-  // The text column may look like digits (`61 62  ab`), and pasting may have collapsed the gap before it. It can
-  // still be recognised, because its letters match the bytes.
+  // The text column may look like hex digits (`61 62  ab`), and pasting may have collapsed the wide gap before the
+  // column. Recognise the column by its letters, which match the row's bytes.
   for (let end = count; end > Math.max(0, count - TEXT_WORDS_MAX); end--) {
     const groups = words.slice(0, end);
     if (hasSameLetters(Buffer.from(groups.join(''), 'hex').toString('latin1'), words.slice(end).join('')))
       return groups;
   }
-  // The digits or the text were edited, so rely on the wide gap.
+  // The text column does not match the bytes, so someone has edited the row. Find the column by the wide gap before it
+  // instead.
   const gap = rest.match(/\s+/g)?.[count - 1];
   return count > 0 && gap !== ' ' ? words.slice(0, count) : undefined;
 }

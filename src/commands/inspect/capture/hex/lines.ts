@@ -85,11 +85,12 @@ export class Lines {
   #decode(bytes: Uint8Array, position: Position): Line | CaptureFailure {
     const file = decodeTextFile(bytes);
     if (file !== null) return { text: tidy(file.text), position };
-    // A UTF-16 line with little ASCII cannot be decoded on its own, but it contains no hex anyway.
+    // Decoding fails for a single UTF-16 line that has few ASCII characters. Such a line contains no hex anyway, so
+    // treat it as empty.
     if (this.#unitBytes > 1) return { text: '', position };
     if (isPcap(bytes)) return { reason: 'log_in_pcap', at: position.at };
     const text = Buffer.from(bytes).toString('latin1');
-    // A tar archive starts with a file's name, which is text.
+    // A tar archive starts with a file name, so the archive may have been mistaken for text.
     if (text.includes('\0ustar')) return { reason: 'tar', at: position.at };
     // A log that was truncated while it was being written contains NULs.
     const rest = text.replaceAll('\0', '');

@@ -1,7 +1,7 @@
 /**
- * Reads captures from hex text: dumps with offsets (dump.ts) and bare digits (digits.ts), which may be mixed with each
- * other and with other text. Bytes become a frame only if they are recognised as a packet (recognise.ts). Reading stops
- * at damaged hex, because a typo must not hide or invent a frame.
+ * Reads captures from hex text. The text may mix dumps with offsets (dump.ts), bare digits (digits.ts) and unrelated
+ * lines. Bytes become a frame only if they are recognised as a packet (recognise.ts). The reader stops at damaged hex,
+ * because a typo could otherwise hide a frame or produce a false one.
  */
 
 import type { TextEncoding } from '../../../../core/protocol/codec/text-file.ts';
@@ -25,7 +25,10 @@ const OD_CHARACTERS = /^ {6}(?: +\S{1,3})+$/;
 /** The column header of PowerShell's Format-Hex. */
 const COLUMN_HEADS = /^\s+00 01 02 03 04 05 06 07 08 09 0A 0B 0C 0D 0E 0F$/;
 
-/** Recognises other kinds of text by a single line, to explain why a file has no hex. */
+/**
+ * Patterns that identify other kinds of text from a single line. If a file has no hex, the error message uses them to
+ * say what it has instead.
+ */
 const OTHER_TEXT: readonly (readonly [RegExp, CaptureReason])[] = [
   [/\S > \S+: |\s\u2192\s|^Frame \d+: |^"?No\.\W+Time/, 'summaries_only'],
   [/^[A-Za-z0-9+/]{40,}={0,2}$/, 'base64'],
@@ -46,7 +49,10 @@ export class HexReader implements FormatReader {
   #pending: Pending | undefined;
   #frames = 0;
   #withoutHex: CaptureReason = 'no_hex';
-  /** The next packet's timestamp and whether it is derived data, taken from the text since the last packet. */
+  /**
+   * What the text since the last packet says about the next packet: its timestamp, and whether it is data that tshark
+   * reassembled or decompressed.
+   */
   #atMs: number | undefined;
   #isDerived = false;
 
@@ -83,7 +89,8 @@ export class HexReader implements FormatReader {
     const hex = this.#pending?.hex;
     const trimmed = text.trimStart();
     if (trimmed.startsWith('#')) return this.#readText('');
-    // In this format, each layer and each field would be counted as a separate packet.
+    // tshark's JSON with raw fields has separate hex for each layer and each field. Reject it, because each of those
+    // would be counted as a separate packet.
     if (trimmed.startsWith('"frame_raw":')) return 'hex_of_fields';
     const row = parseRow(text, hex instanceof Dump);
     if (row !== undefined) return this.#readRow(row, position);
@@ -98,7 +105,7 @@ export class HexReader implements FormatReader {
     if (/^0+$/.test(row.offset)) this.#startPacket(new Dump(row), position);
     const hex = this.#pending?.hex;
     if (hex instanceof Dump) return hex.add(row);
-    // The tail of a log can start in the middle of a packet.
+    // If the text is the tail of a log, it can start in the middle of a packet. Skip the rows of that packet.
     this.#skip('hex_offset', position);
     return undefined;
   }
@@ -114,8 +121,8 @@ export class HexReader implements FormatReader {
   }
 
   /**
-   * Handles a line that is not hex, which may appear in the middle of a packet. A dump continues at its next offset,
-   * and bare digits continue if they are recognisably incomplete.
+   * Handles a line that is not hex. Such a line may appear in the middle of a packet. A dump can continue after the
+   * line, at its next offset. A packet of bare digits continues only if it is recognisably incomplete.
    */
   #readText(text: string): CaptureReason | undefined {
     if (isMistyped(text)) return 'hex_line';

@@ -1,6 +1,6 @@
 /**
- * Infers from the bytes of hex text whether they start with a link header, an IP header, gossip, or something else. The
- * text itself does not indicate this.
+ * Hex text does not say at which protocol layer its bytes start. This module infers whether the bytes start with a link
+ * header, an IP header, gossip, or something else.
  */
 
 import { looksEncrypted } from '../../../../core/protocol/encryption.ts';
@@ -32,8 +32,8 @@ export function isWhole(found: Packet | NoPacket): boolean {
 }
 
 /**
- * Whether `next` may continue `start`, even though it looks like the start of a packet. It may be the payload of a
- * frame, or a part of an incomplete compound packet.
+ * `next` looks like the start of a new packet. Returns whether it could be a continuation of `start` instead: the
+ * payload of a frame, or a part of an incomplete compound packet.
  */
 export function mayBePartOf(start: Buffer, next: Buffer): boolean {
   if (recogniseFrame(start) !== undefined) return recogniseFrame(next) === undefined;
@@ -46,8 +46,8 @@ export function mayBePartOf(start: Buffer, next: Buffer): boolean {
 const LINKS = [LINK.ethernet, LINK.cooked2, LINK.cooked, LINK.null, LINK.raw];
 
 /**
- * Matches the hex of ARP after any link header, and the multicast address of bridge protocols (STP, LLDP). Both could
- * be mistaken for encrypted gossip.
+ * Matches the hex of two kinds of non-IP frames: ARP after any link header, and frames sent to the multicast address of
+ * the bridge protocols (STP, LLDP). Both could be mistaken for encrypted gossip.
  */
 const NOT_IP = /^(?:..){0,20}000108000604|^0180c20000/;
 
@@ -91,7 +91,10 @@ function recogniseGossip(bytes: Buffer): Packet | NoPacket {
   return { ...open, isWhole: failures.length === 0 && body[0] !== MESSAGE_TYPE.user };
 }
 
-/** dskit starts a connection with 1 and the sender's address for a packet, and with 2 for a stream. */
+/**
+ * The first byte of a dskit connection gives its type. 1 means a packet, and is followed by the sender's address. 2
+ * means a stream.
+ */
 function isDskit(bytes: Buffer): boolean {
   if (bytes[0] === 2) return startsLikeGossip(bytes.subarray(1));
   return bytes[0] === 1 && /^[\w.:[\]-]+:\d+$/.test(bytes.toString('latin1', 2, 2 + (u16be(bytes, 0) & 0xff)));
