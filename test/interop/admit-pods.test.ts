@@ -62,7 +62,7 @@ t.test('members without labels, and an outsider at the address of a finished pod
   t.equal(await fence.metric('admission_pods_addresses'), 2);
 
   await server.kill('SIGKILL');
-  await check('without it', /cannot be watched .*keeps the 2 addresses from /);
+  await check('without it', /cannot be watched .*keeps the 2 addresses last seen at /);
 
   await eventually('the fence knows the member', 60_000, async () => {
     const known = JSON.stringify(await fence.get('/api/v1/adoption'));

@@ -270,6 +270,6 @@ t.test("a workload that is left out is warned of if it runs the members' image, 
   ]);
   matches(t, missed, [
     /^Deployment reader GETS NO FENCE, but runs the same image as its release's members/,
-    /^Deployment pager GETS NO FENCE, but is a separate ring .* ringfence\.dev\/cluster: "\{app/,
+    /^Deployment pager GETS NO FENCE, but forms a second ring .* ringfence\.dev\/cluster: "\{app/,
   ]);
 });

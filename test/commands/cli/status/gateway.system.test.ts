@@ -63,12 +63,12 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
     '',
     "it's: observe (rejects nothing yet); 1 of 1 pod fenced",
     '  next      accept is NOT SAFE: 10.0.0.3 is default/z of the ring z: is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that the member belongs to this ring',
-    '  allowed   10.0.0.9 is default/z of the ring z: 1 packet or connection from it, peer_not_admitted; accept will reject it',
+    '  allowed   10.0.0.9 is default/z of the ring z: 1 packet or connection from it, peer_not_admitted; stage accept will reject it',
     ...notes,
     '',
     'one: observe (rejects nothing yet); 2 of 2 pods fenced',
     '  next      accept is safe: ringfence stage accept --ring one --admin URL',
-    '  allowed   10.0.0.9 is default/z of the ring z: 2 packets or connections from it, peer_not_admitted; accept will reject it',
+    '  allowed   10.0.0.9 is default/z of the ring z: 2 packets or connections from it, peer_not_admitted; stage accept will reject it',
     ...notes,
     '',
   ]);
@@ -97,7 +97,7 @@ t.test('every member of each ring once', async (t) => {
   const names = async (...args: string[]) => {
     const { stdout } = await call('status', '--verbose', '--fleet', ...args);
     return stdout
-      .replace(/^3 fences in 2 rings on 1 node\nOther nodes were not queried: run this in a gateway's pod.*/, '')
+      .replace(/^3 fences in 2 rings on 1 node\nOther nodes were not queried: run this command in a gateway's pod.*/, '')
       .split('\n')
       .map((line) => /^\S.*|^ {2}\S+(?= +10\.)/.exec(line)?.[0].trim())
       .filter(Boolean);
@@ -180,5 +180,5 @@ t.test('frames that passed at an earlier stage are told in the past tense', asyn
   const rejected = { shown: [{ address: '10.0.0.9', wouldRejectAt: 'accept' }] };
   const textAt = (stages: Fields): string => String(formatGateway({ rings: [{ name: 'one', stages, rejected }] }, 0));
   matches(t, textAt({ enforce: 1 }), /allowed .*; allowed before the ring reached accept/);
-  matches(t, textAt({ observe: 1, accept: 1 }), /allowed .*; accept will reject it/);
+  matches(t, textAt({ observe: 1, accept: 1 }), /allowed .*; stage accept will reject it/);
 });

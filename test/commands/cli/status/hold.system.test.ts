@@ -49,7 +49,7 @@ t.test('a gateway says each thing once for its 60 fences, and blames no pod', as
   matches(t, linesWith(text, /away|downtime|is down/i), [
     /^FENCE DOWNTIME: 60 fences were down.* for 125 s; .* forwarded 7770 .* dropped 1020\. This ended 40 s ago\.$/,
     /^ +No DSCP marks arrive from prod-1 .* and 2 more\. At stage label/,
-    /^ {2}note +NO DSCP MARKS from prod-1 .* and 2 more: gossip with those members would stop while a fence here is down\./,
+    /^ {2}note +NO DSCP MARKS from prod-1 .* and 2 more: gossip with those members would stop while a local fence is down\./,
   ]);
   matches(t, text, /label is safe: .*\n +No DSCP marks/);
   lacks(t, text, 'with a problem');
