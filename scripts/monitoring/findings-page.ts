@@ -1,7 +1,7 @@
 /** docs/oncall/findings.md, from the table of findings. */
 import { groups } from '../../src/base/process/group-by.ts';
 import { FINDING_CODES, FINDINGS, type FindingCode } from '../../src/report/findings/table.ts';
-import { capitalised, sentences } from '../../src/report/findings/words.ts';
+import { sentences } from '../../src/report/findings/words.ts';
 import { codesOfAlert, FINDING_ALERTS } from './alerts.ts';
 
 const INTRODUCTION = `<!-- \`npm run docs\` writes this page from src/report/findings/table.ts. -->
@@ -66,13 +66,13 @@ function linkTo(code: FindingCode): string {
 function alertOf(code: FindingCode): string {
   const { alert } = FINDINGS[code];
   if (alert === undefined) return '';
-  const text = `\`${alert.name}\` (${alert.severity}, ${alert.for})`;
+  const text = `Alert: \`${alert.name}\` (${alert.severity}, ${alert.for})`;
   const [first, ...others] = codesOfAlert(alert.name);
   if (first !== code) return `${text}.`;
   const anchor = FINDING_ALERTS.some(({ name }) => name === alert.name)
     ? `<a name="${alert.name.toLowerCase()}"></a>`
     : '';
-  const also = others.length === 0 ? '' : `, which also covers ${others.map(linkTo).join(', ')}`;
+  const also = others.length === 0 ? '' : `. The alert also covers ${others.map(linkTo).join(', ')}`;
   return `${anchor}${text}${also}.`;
 }
 
@@ -81,7 +81,7 @@ function entryOf(code: FindingCode): string {
   const [guide] = Object.entries(GUIDES).find(([, codes]) => codes.includes(code)) ?? [];
   return [
     `### ${code}`,
-    sentences(`${capitalised(level)}.`, alertOf(code)),
+    sentences(`Level: ${level}.`, alertOf(code)),
     sentences(summary, remedy, MORE_ADVICE[code] ?? '', guide !== undefined && `[Details](${guide}).`),
   ].join('\n\n');
 }

@@ -190,7 +190,8 @@ function noteAdmission({ admit, stage: written }: FenceFile, stage: string, note
       'admit',
     );
   } else if (!byAddress) {
-    const message = 'admit.names alone allows every address that has no known member yet: add cidrs, dns or pods';
+    const message =
+      'admit.names filters only known members, so unknown addresses are still allowed: add cidrs, dns or pods';
     note('warn', message, 'admit', 'names');
   }
   if (cidrs.length > 0 && dns.length > 0) {

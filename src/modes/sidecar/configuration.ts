@@ -223,7 +223,7 @@ function findMisconfiguration({ values }: InjectionTarget, rings: readonly Fence
     return `has \${ in its ring's name or allowlist, which the fence would treat as a variable: replace the variable with its value`;
   }
   if (appPorts !== undefined && (appPorts.length !== ports.length || appPorts.some((port) => ports.includes(port)))) {
-    return `needs port ${ports.join(', ')} for its fence in listen mode: give the app a separate port for each gossip port, and list the app's ports in ${ANNOTATION_PREFIX}app-port`;
+    return `needs port ${ports.join(', ')} for its fence in listen mode: move the app to an unused port (one per ring), and list the new ports in ${ANNOTATION_PREFIX}app-port`;
   }
   if (transport?.endsWith('-tls') && secret === undefined) {
     return `needs certificates for ${transport}: set ${ANNOTATION_PREFIX}secret to a Secret with tls.crt, tls.key and ca.crt`;

@@ -156,9 +156,7 @@ t.test('what deserves a warning', async (t) => {
   matches(t, warnings('stage: enforce'), [/outbound gossip to any address is allowed/]);
   t.strictSame(warnings('stage: observe'), [], 'observe lets everyone pass anyway');
   t.strictSame(warnings('admit: { cidrs: [fd00::/8], names: [a-*], grace: 10s }'), []);
-  matches(t, warnings('admit: { names: ["a-*"] }'), [
-    /admit\.names: admit\.names alone allows every address that has no known member yet/,
-  ]);
+  matches(t, warnings('admit: { names: ["a-*"] }'), [/admit\.names: admit\.names filters only known members/]);
   matches(t, warnings(`${rules}, limits: { inspectBytesPerSecond: 0 }`), [
     /limits\.inspectBytesPerSecond: inspection is off/,
   ]);

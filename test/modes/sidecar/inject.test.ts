@@ -208,7 +208,7 @@ t.test('a member that cannot have a sidecar is told why, and the way out', async
     [member(), /dataplane-mode: none/, { namespaceLabels: { 'istio.io/dataplane-mode': 'ambient' } }],
     [member(), /baseline.*ReplicaSet.*listen mode.*cannot advance beyond accept/, level('baseline')],
     [member({ 'app-port': '7947', stage: 'enforce' }), /cut off above accept/],
-    [member({ 'app-port': '7946' }), /give the app a separate port/],
+    [member({ 'app-port': '7946' }), /move the app to an unused port/],
     [member({}, withPorts({ web: 9746 })), /9746 for its container app.*admin-port/],
     [member({ fence: 'on' }), /requests a gateway's fence/],
     [member({}, { containers: [APP, { name: 'ringfence' }] }), /was not injected/],
