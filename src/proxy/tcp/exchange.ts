@@ -45,8 +45,8 @@ const PROMPT_CONNECT_MS = 20;
 const ONE_WAY_MAX_BYTES = 4_096;
 
 /**
- * The fence redirects a stream from a ClusterIP to a pod, and may have to try several pods in turn. This is the maximum
- * number of pods to try. Each pod may take two seconds, and memberlist's timeout for a join is ten seconds.
+ * The fence redirects a stream from a ClusterIP to a pod, and may have to try several pods in turn. The stream waits
+ * for at most this many pods. Each pod may take two seconds, and memberlist's timeout for a join is ten seconds.
  */
 const PODS_ASKED_MAX = 3;
 
@@ -188,7 +188,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   /**
    * Pauses the socket until the peer has been looked up or the initial stage is known, and then calls `again`. An
    * exchange normally waits at most once. If it is redirected from a ClusterIP, it may wait once for each pod that it
-   * tries. Returns whether the exchange is now waiting.
+   * tries, up to PODS_ASKED_MAX pods. Returns whether the exchange is now waiting.
    */
   #wait(again: () => void, mayHaveLeft = false, isUrgent = false): boolean {
     if (this.#waited) return false;

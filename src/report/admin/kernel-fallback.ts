@@ -1,7 +1,7 @@
 /**
  * The status sections about the kernel fallback (the nftables rules that handle gossip while a fence is down). They
  * show when the fences were down. They also show from which members DSCP marks arrive, which the fallback uses to
- * recognise members. The JSON keys are part of the API.
+ * detect reassigned addresses. The JSON keys are part of the API.
  */
 import type { Marks } from '../../control/adoption/readiness/marks.ts';
 import { whoText } from '../../control/adoption/readiness/texts.ts';

@@ -14,8 +14,8 @@ export function downtimeFinding(fences: readonly FenceState[]): Finding | undefi
 }
 
 /**
- * The kernel fallback recognises members by the DSCP marks on their packets. This reports the members from which no
- * marks arrive, if that weakens the fallback.
+ * The kernel fallback uses DSCP marks to detect reassigned addresses, and to signal that a fence is down. This reports
+ * the members from which no marks arrive, if that weakens the fallback.
  */
 export function marksFinding(marks: Marks | undefined, fences: number): Finding | undefined {
   if (marks === undefined || marks.losses.length === 0) return undefined;

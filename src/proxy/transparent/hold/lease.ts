@@ -101,8 +101,8 @@ export function keepLease(options: LeaseOptions): () => void {
     const nowMs = now();
     if (nowMs - tickMs > LEASE_MS) lateMs = nowMs;
     tickMs = nowMs;
-    // A starting fence learns its stage from frames, and receives frames only while it has the lease. Until the fence
-    // has a stage, the kernel keeps the flags and members that the previous process set.
+    // A starting fence needs the lease, because it learns its stage from frames that could otherwise bypass it. Until
+    // it has a stage, the kernel keeps the flags and members that the previous process set.
     const isSteady = (nowMs - lateMs >= STEADY_MS || rules().starting) && !options.isBlocked();
     hasLapsed ||= !isSteady || lateMs === nowMs;
     const aheadMs = wallAheadMs(options);
@@ -134,7 +134,7 @@ function secondsOf(ms: number): number {
 
 /**
  * Returns the absence (the period without a lease) that has just ended. Returns undefined if no fence has run before,
- * or if this process has taken over from another without a gap.
+ * or if this process has just taken over from another and the kernel fallback handled no frames in between.
  */
 function readAbsence(
   channel: HoldChannel,

@@ -302,7 +302,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
       if (moved > 0) onMoved(moved);
       if (moved === length) continue;
       // The splice left some bytes in the pipe. All sockets share the pipe, so read those bytes out and pass them to
-      // the owner. Its write will normally hit the same error or full buffer as the splice did.
+      // the owner. The owner's ordinary write then hits the same error or full buffer as the splice did.
       const rest = Buffer.allocUnsafeSlow(length - Math.max(0, moved));
       calls.read(pipe.readFd, rest);
       this.owner?.onData(this, rest);
