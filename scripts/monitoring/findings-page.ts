@@ -1,7 +1,7 @@
 /** docs/oncall/findings.md, from the table of findings. */
 import { groups } from '../../src/base/process/group-by.ts';
 import { FINDING_CODES, FINDINGS, type FindingCode } from '../../src/report/findings/table.ts';
-import { sentences } from '../../src/report/findings/words.ts';
+import { capitalised, sentences } from '../../src/report/findings/words.ts';
 import { codesOfAlert, FINDING_ALERTS } from './alerts.ts';
 
 const INTRODUCTION = `<!-- \`npm run docs\` writes this page from src/report/findings/table.ts. -->
@@ -81,7 +81,7 @@ function entryOf(code: FindingCode): string {
   const [guide] = Object.entries(GUIDES).find(([, codes]) => codes.includes(code)) ?? [];
   return [
     `### ${code}`,
-    sentences(`Level: ${level}.`, alertOf(code)),
+    sentences(`${capitalised(level)}.`, alertOf(code)),
     sentences(summary, remedy, MORE_ADVICE[code] ?? '', guide !== undefined && `[Details](${guide}).`),
   ].join('\n\n');
 }
