@@ -48,7 +48,10 @@ const REFRESH_MS = 1_000;
  */
 const REFRESH_SETTLED_MS = 15_000;
 const SETTLED_AFTER_MS = 30_000;
-/** The refresh interval when a frame's direction cannot be determined from the cached addresses. */
+/**
+ * The much shorter refresh interval for when the cache looks stale, because it shows a frame's source and destination
+ * as both local or both remote.
+ */
 const REFRESH_UNCLEAR_MS = 10;
 
 /** The addresses of this network namespace. */
@@ -113,8 +116,9 @@ export function createLocalAddresses(
       return revision;
     },
     several(family) {
-      // Use the short refresh interval, because no frame reveals that the host has gained an address. If the fence
-      // missed a new address and dialled from it, peers would not recognise the app.
+      // Always use the short refresh interval here, because no frame reveals that the host has gained an address. If
+      // the fence missed a second address, the kernel might pick it as the source of a dial, and peers would not
+      // recognise that source as the app.
       refresh(REFRESH_MS);
       return counts[family] > 1;
     },

@@ -109,8 +109,9 @@ export function appSeals(context: FenceContext): boolean | undefined {
 export function notePacketOfApp(context: FenceContext, bytes: Uint8Array, at = 0, end = bytes.length): void {
   if (at >= end) return;
   const type = bytes[at] as number;
-  // An encrypted packet begins with its version, 0 or 1. A ping also begins with 0, followed by a msgpack map. One in
-  // sixteen encrypted packets has a second byte that looks like a map header, so that case needs decoding.
+  // The first byte is ambiguous: an encrypted packet begins with its version, 0 or 1, and a plaintext ping with its
+  // type, 0. A ping's second byte is a msgpack map header, but one in sixteen encrypted packets has such a byte by
+  // chance. In that case, only decoding tells them apart.
   if (type > 1) note(context, false);
   else if (((bytes[at + 1] as number) & 0xf0) !== 0x80) {
     if (end - at >= SEALED_MIN_BYTES) note(context, true);
@@ -155,7 +156,10 @@ export function mayBeSealed(context: FenceContext, packet: Uint8Array): boolean 
   return flagOf(context).get() !== false && looksEncrypted(packet);
 }
 
-/** Records the key that decrypted a frame from a member: either the app, or a member that replied to a ping. */
+/**
+ * Records which key the ring currently encrypts with, given the key that decrypted a member's frame. That member is
+ * either the app, or a peer that replied to a ping.
+ */
 export function noteSealOfMember(opened: Pick<OpenedSeal, 'keyring' | 'key'> | undefined): void {
   if (opened === undefined || keys.get(opened.keyring) === opened.key) return;
   keys.set(opened.keyring, opened.key);
@@ -171,9 +175,9 @@ export function watchKeyOfRing(keyring: Keyring, onChange: (key: number) => void
 }
 
 /**
- * Returns the index of the key to encrypt with, for cases in which no received frame indicates a key. During a key
- * rotation, the members and this fence's key files change at different times. So the result is the key that this thread
- * last saw the members use. If the thread has not seen a key in use yet, the result is the primary key.
+ * Returns the index of the key to encrypt with, when there is no received frame whose key could be reused. This is the
+ * key that this thread last saw the members use, or the primary key if it has seen none. The primary key is not always
+ * right, because during a key rotation the members and this fence's key files change at different times.
  */
 export function keyOfRing(keyring: Keyring): number {
   return keys.get(keyring) ?? PRIMARY_KEY;

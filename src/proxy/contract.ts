@@ -124,15 +124,15 @@ export interface UnclearPeer {
    * sending to the address or did so recently. Any other address may be the spoofed source of a single datagram.
    */
   readonly reached: boolean;
-  /** Whether this is a presence check: the member at this address is known, but may no longer have the address. */
+  /** Whether this lookup is a presence check, which asks whether a known member is still at this address. */
   readonly mayHaveLeft?: boolean;
-  /** Whether a cached result must be ignored. */
+  /** Whether the peer must be looked up again, even if an earlier result is cached. */
   readonly needsNewAnswer?: boolean;
   /** Whether the waiting frame contains a probe or a probe response. Such a frame may wait only briefly. */
   readonly isUrgent?: boolean;
   /**
-   * Set if the app sent a frame with an unexpected cluster label. `label` is the label of that frame. In this case the
-   * lookup asks the app which label it uses, and does not identify the peer.
+   * Set if the lookup is about the app instead of a peer. The app sent a frame with an unexpected cluster label,
+   * `label`, so the lookup asks the app which label it uses.
    */
   readonly appFrame?: { readonly label: Uint8Array; readonly transport: 'native' | 'dskit' | 'alertmanager' };
 }
@@ -150,8 +150,9 @@ export interface PendingFrames {
   /** Starts a lookup of `peer` without queueing a frame. Used at `observe`, where frames never wait. */
   ask(peer: UnclearPeer): void;
   /**
-   * Signals that the lookup of `address` has finished. If `address` is omitted, all lookups have finished. The frames
-   * that were waiting for the result are now evaluated against the current rules.
+   * Signals that the lookup of `address` has finished. If `address` is omitted, all lookups have finished. Lookups are
+   * numbered in order, and those after `upTo` stay open. The frames that were waiting for the result are now evaluated
+   * against the current rules.
    */
   answered(address?: string, upTo?: number): void;
   /**
@@ -184,11 +185,14 @@ export interface FenceContext {
   now(): number;
   onRejection(rejection: Rejection): void;
   /**
-   * Only the transparent data path calls this, because no other data path knows the MTUs. That data path suppresses
-   * most repeated reports.
+   * Reports a datagram that the cluster label would push over the MTU. Only the transparent data path knows the MTUs,
+   * so only it calls this. It suppresses most repeated reports.
    */
   onLabelOverMtu?(datagram: LabelOverMtu): void;
-  /** The engine thread reports only a sample when many dials fail at once. The counters include all of them. */
+  /**
+   * Reports a connection from the app to a peer that could not be established. When many dials fail at once, the engine
+   * thread reports only a sample, but the counters include all of them.
+   */
   onFailedDial?(dial: FailedDial): void;
   /**
    * Reports a period in which the fence was down. Only the transparent data path calls this. It does so when the fence
@@ -223,11 +227,14 @@ export interface PathLimits {
   readonly rejectDrainMs: number;
   readonly rejectDrainBytes: number;
   /**
-   * A rule may need to see part of a stream before the fence forwards the stream. This is how long the sender may take
-   * to send that part.
+   * The fence buffers the start of a stream if it must check that part before forwarding it. This is how long the
+   * sender may take to send that part.
    */
   readonly holdTimeoutMs: number;
-  /** The maximum number of bytes buffered for the rules: per stream, and for all streams in one direction. */
+  /**
+   * The maximum number of bytes buffered while the fence checks streams before forwarding them: per stream, and for all
+   * streams in one direction.
+   */
   readonly holdBytes: number;
   readonly holdBytesTotal: number;
   /** The maximum number of members that a push/pull to the app may announce. */
@@ -239,8 +246,8 @@ export interface PathLimits {
   readonly userStateBytes: number;
   readonly decompressedBytes: number;
   /**
-   * memberlist allocates memory according to the sizes that a message announces. This is the most bytes that all open
-   * streams of one direction together may make the app allocate.
+   * memberlist allocates memory for the sizes that a message announces, before the data arrives. This limits the sum of
+   * those sizes over all open streams of one direction, and so the memory that they can make the app allocate.
    */
   readonly announcedBytes: number;
 }
@@ -260,9 +267,9 @@ export interface StreamSettings {
    */
   readonly ringTag?: number;
   /**
-   * A second tag for the kernel path, which lets connections between members bypass the fence. While their connections
-   * use the kernel path, members announce this TCP window size instead of `ringTag`. This value also identifies a
-   * member. Set only if the kernel path is enabled.
+   * The TCP window size that members announce instead of `ringTag` while they use the kernel path, on which connections
+   * between members bypass the fence. Like `ringTag`, it identifies the peer as a member. Set only if the kernel path
+   * is enabled.
    */
   readonly kernelPathTag?: number;
   readonly limits: PathLimits;
@@ -359,9 +366,9 @@ export interface DataPath {
    */
   absences?(): Absences | undefined;
   /**
-   * A fence's nftables rules can put a DSCP mark on packets to members. The mark signals that the sending fence knows
-   * the receiver as a member. Returns the addresses of the members that the kernel fallback lists, but from which no
-   * marked packet has arrived. Undefined until the first check is complete.
+   * Returns the addresses of the members that the kernel fallback lists, but from which no DSCP-marked packet has
+   * arrived. A peer's fence sets that mark on a packet to signal that it knows the receiver as a member. Undefined
+   * until the first check is complete.
    */
   unmarked?(): readonly string[] | undefined;
   /**
@@ -441,7 +448,10 @@ export interface InspectionQueues {
   readonly rejectedStreams: SharedArrayBuffer;
 }
 
-/** The inputs from which the engine thread builds its own view of a fence. */
+/**
+ * What the engine thread needs to handle one fence's traffic. It cannot share the main thread's FenceContext, so it
+ * builds its own from these options.
+ */
 export interface WorkerOptions {
   readonly label: Uint8Array;
   readonly peersBuffer: SharedArrayBuffer;
@@ -457,7 +467,7 @@ export interface WorkerOptions {
   /** The rate of rejected packets at which the kernel starts to drop them. 0 disables the flood guard. */
   readonly floodPacketsPerSecond: number;
   payload(): PayloadRules;
-  /** The pods that the quarantine rules refer to. All fences of a process share one directory. */
+  /** The table of pods that the quarantine rules refer to. All fences of a process share one PodDirectory. */
   readonly pods?: PodDirectory | undefined;
   /** The queues into which the thread copies frames for inspection; undefined while inspection is off. */
   readonly queues: InspectionQueues | undefined;

@@ -50,10 +50,9 @@ export interface SeenFrame {
    */
   isProbe?(): boolean;
   /**
-   * Another process (a "new owner") may have taken over a member's address. This function is called only for a frame to
-   * such an address, and returns whether the fence may still send the frame. The frame may be sent if it contains only
-   * messages that memberlist's failure detection needs, possibly after the other messages were stripped. Without this
-   * function, only pings on streams may be sent.
+   * Called only for a frame to a member's address that another process (a "new owner") has taken over. Returns whether
+   * the fence may still send the frame. It may if the frame contains only messages that memberlist's failure detection
+   * needs, possibly after the others were stripped. If this function is omitted, only pings on streams may be sent.
    */
   readonly mayReachNewOwner?: (() => boolean) | undefined;
   /** The cache of decisions to use. Set for datagrams only. */
@@ -80,7 +79,10 @@ export function labelStateAt(context: FenceContext, direction: Direction, label:
   return stateOfLabel(label, ownLabelOf(context, direction), second);
 }
 
-/** Returns the label that counts as `own` for frames in this direction. */
+/**
+ * Returns the label that counts as `own` for frames in this direction. That is the ring's label, except for frames from
+ * an app that uses a different label, which the fence replaces.
+ */
 export function ownLabelOf(context: FenceContext, direction: Direction): Uint8Array {
   return (direction === 'outbound' && context.snapshot().app?.label) || context.label;
 }
@@ -110,7 +112,8 @@ export function resealsForWire(context: FenceContext): boolean {
 }
 
 /**
- * Returns the header that the `add` rewrite puts on frames in this direction. `ringHeader` encodes the ring's label.
+ * Returns the label header to put on a frame whose decision is to `add` one. That is `ringHeader`, which encodes the
+ * ring's label, except for frames to an app that uses a different label.
  */
 export function headerToAdd(context: FenceContext, direction: Direction, ringHeader: Uint8Array): Uint8Array {
   return (direction === 'inbound' && context.snapshot().app?.header) || ringHeader;
@@ -214,10 +217,10 @@ export function recordRuling(
 }
 
 /**
- * Records in the peer table which cluster label a frame carries, whatever the verdict was. Two kinds of frame are
- * trusted. The first is inbound TCP. The second is a datagram that has the ring's label and comes from an address that
- * the app recently sent to. A foreign label on UDP is ignored, because otherwise one spoofed datagram could cut a
- * member off.
+ * Updates the peer table with the cluster label of an inbound frame, whatever the verdict was. A datagram's source can
+ * be spoofed, so the label is trusted only if it arrives over TCP, or if it is the ring's label and the app recently
+ * sent to that address. A foreign label on UDP is ignored, because otherwise one spoofed datagram could cut a member
+ * off.
  */
 function learn(context: FenceContext, frame: SeenFrame, peer: CachedPeer, view: number, nowMs: number): void {
   const { state, handshake } = frame;
@@ -230,8 +233,9 @@ function learn(context: FenceContext, frame: SeenFrame, peer: CachedPeer, view: 
   }
   if (handshake) known.learn(state, nowMs);
   if (state === 'foreign' || (view & VIEW.admitted) === 0 || (view & VIEW.foreign) !== 0) return;
-  // Without an allowlist every sender is allowed, including spoofed ones. In that case, count a peer only if it has
-  // sent the ring's label, or if the app has sent to it.
+  // Record that an allowed peer sends without a label. If there is no allowlist, every sender is allowed, including
+  // spoofed ones. A datagram then counts only if the peer has sent the ring's label before, or if the app has sent to
+  // it.
   const isKnown = (view & VIEW.proven) !== 0 || context.admission().hasRules;
   if (handshake || isKnown || known.expectsAnswer(nowMs)) known.unlabelled(nowMs);
 }
@@ -277,9 +281,9 @@ export function preview(context: FenceContext, frame: SeenFrame, peer: CachedPee
 export type LateReason = ShieldReason | 'hold_limit';
 
 /**
- * At `observe`, frames do not wait for the exploit scan. So the scan can find an exploit after the fence has applied
- * the decision `first`. This function records such an exploit. It counts and reports each later stage that would reject
- * the frame for the exploit. It skips any stage that would already reject the frame for its label.
+ * Records an exploit that was found after its frame was forwarded. That happens at `observe`, where frames do not wait
+ * for the exploit scan. Counts and reports the later stages that would reject the frame for the exploit. A stage is
+ * skipped if the frame's original decision, `first`, already counted it as rejecting.
  */
 export function judgeLate(context: FenceContext, frame: SeenFrame, first: Decision, reason: LateReason): void {
   // `hold_limit` is not an exploit, but it applies at the same stages, so evaluate it as one.
@@ -375,9 +379,7 @@ export class CachedPeer implements Endpoint {
   #admitted = false;
   #shared = false;
   #changed = false;
-  /**
-   * Gossip lists a member at this address. This is when the fence last checked that the member still has the address.
-   */
+  /** When the fence last checked that the member that gossip lists at this address is still there. */
   #askedMs = 0;
   /** The label state and time of the peer's last frame that was submitted for inspection. */
   #toldState: FrameState | undefined;
@@ -420,7 +422,7 @@ export class CachedPeer implements Endpoint {
     this.#askedMs = nowMs;
   }
 
-  /** Returns what the current rules and the peer memory know about the peer, as a bit set of VIEW flags (decide.ts). */
+  /** Returns what the allowlist and the peer table say about the peer, as a bit set of VIEW flags (decide.ts). */
   view(context: FenceContext, nowMs: number): number {
     const admission = context.admission();
     if (admission.revision !== this.#revision) {

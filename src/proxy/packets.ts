@@ -76,7 +76,7 @@ export interface PacketGate {
 
 /**
  * Creates a PacketGate. `transport` is `native` for UDP. Any other transport carries the packets on a connection. If
- * `isGossip` is false, the gate submits a packet for inspection only if it reports the packet as a rejection.
+ * `isGossip` is false, only packets that are reported as rejections are submitted for inspection.
  */
 export function createPacketGate(
   context: FenceContext,
@@ -118,8 +118,8 @@ class Gate implements PacketGate, SeenFrame {
   #packetAt = 0;
   #bodyAt = 0;
   /**
-   * Set while the gate processes a packet again after the packet has waited. `isRest` means that only the packet's
-   * broadcasts remain to be sent.
+   * Set while the gate processes a packet again after it has waited for a lookup of its peer. `isRest` means that the
+   * packet was split: its urgent messages have been sent already, and only its broadcasts remain.
    */
   #resumed: { readonly again: () => void; readonly isRest: boolean } | undefined;
 
@@ -219,10 +219,11 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Whether to send a packet that carries broadcasts and cannot wait any longer. The member may not have confirmed yet
-   * that it still has the address (the presence check). In that case the fence sends only the packet's VITAL messages.
-   * If the packet is a datagram, its broadcasts follow after the confirmation. They are worth sending late, because one
-   * of them may refute a suspicion, and memberlist repeats each broadcast only a few times.
+   * Handles a packet with broadcasts that needs a presence check (is the member still at this address?), but cannot
+   * wait any longer. Returns whether to send anything now. The whole packet is sent, unless the member has yet to
+   * answer the last check. In that case an urgent packet is cut down to its VITAL messages, and any other packet is
+   * dropped. The broadcasts that are cut from a datagram are sent once the member answers. They are worth sending late,
+   * because one of them may refute a suspicion, and memberlist repeats each broadcast only a few times.
    */
   #leavesWithoutWaiting(nowMs: number, keep?: Keep): boolean {
     const { pendingFrames, counters } = this.#context;
@@ -262,9 +263,9 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Whether to submit the current packet for inspection. The gate always submits the packets that it reports, which
-   * include all rejected packets. Inspection does not parse some message types. A packet of such a type reveals only
-   * its sender's label state, so the gate submits those packets only occasionally.
+   * Whether to submit the current packet for inspection. Reported packets, which include all rejected ones, are always
+   * submitted. A packet of a type that inspection does not parse shows only which label its sender uses. It is skipped
+   * if inspection has recently seen the same label state from that sender.
    */
   #isWorthInspecting({ isReported }: Ruling, nowMs: number): boolean {
     if (!this.#isGossip) return isReported;
@@ -400,8 +401,9 @@ export class PacketPayload {
     if (this.#opened !== undefined) return exploitInPacket(this.#opened.plain, this.#mayReach, datagram);
     const exploit = exploitInPacket(this.#memory, this.#mayReach, datagram, this.#at, this.#end);
     if (exploit === undefined || !this.#isCiphertext()) return exploit;
-    // Random ciphertext can happen to decode as a list that contains an address. Ciphertext never contains a field name
-    // such as Target, so report the exploit only if the payload has field names.
+    // The payload is probably ciphertext, which can by chance decode as a list with an address in it, and so look like
+    // a reflection exploit. Ciphertext never contains a field name such as Target, so report that exploit only if the
+    // payload has field names.
     return exploit === 'shield_reflection' && namesFields(this.body()) ? exploit : undefined;
   }
 
@@ -429,8 +431,8 @@ export class PacketPayload {
   }
 
   /**
-   * Whether the packet has messages that should be sent ahead of its broadcasts. Splitting a packet that travels over
-   * TCP loses the broadcasts. So for such a packet, only probes count as urgent.
+   * Whether the packet should be split, so that its failure detection messages need not wait for a presence check along
+   * with its broadcasts. Over TCP the broadcasts of a split packet are lost, so there only probes justify a split.
    */
   isUrgent(): boolean {
     const { messages, failures } = this.#walk();
@@ -440,9 +442,9 @@ export class PacketPayload {
   }
 
   /**
-   * Strips the broadcasts from the outgoing packet. The remaining messages can be sent in either case: they do no harm
-   * if the address was reassigned, and the member needs them if it is merely slow to answer. Returns false if nothing
-   * would be left, or if the packet has messages that cannot be decoded or classified.
+   * Strips the broadcasts from an outgoing packet whose destination may no longer be the member. The remaining messages
+   * (VITAL) are safe to send: they do no harm if the address was reassigned, and the member needs them if it is still
+   * there. Returns false if nothing would be left, or if the packet has messages that cannot be decoded or classified.
    */
   stripBroadcasts(): boolean {
     const { messages, failures } = this.#walk();
@@ -453,8 +455,8 @@ export class PacketPayload {
   }
 
   /**
-   * Strips everything except the broadcasts. The broadcasts may already have been stripped, because the address no
-   * longer belongs to the member. In that case, returns false.
+   * Strips everything except the broadcasts, for the second part of a packet that was split. Returns false if the
+   * broadcasts have already been stripped, because the address no longer belongs to the member.
    */
   keepOnlyBroadcasts(): boolean {
     if (this.#part === 'vital') return false;
@@ -534,9 +536,9 @@ export class PacketPayload {
 
   /**
    * Whether an inbound packet may make the app send a response or a probe to this address. The address must be the
-   * packet's source, or a peer that the fence allows the app to send to. A probe may also go to a member that the app
-   * recently sent to. The reason is that when a member dies, the other members request indirect probes of it, and DNS
-   * may no longer list the dead member by that time.
+   * packet's source, or a peer that is allowlisted or has sent the ring's label. A probe may also go to an address that
+   * the app recently sent to. This covers a member that has just died: the other members request indirect probes of it,
+   * when DNS may no longer list it.
    */
   readonly #mayReach: MayReach = (address, port) => {
     const from = this.#peer.bytes;

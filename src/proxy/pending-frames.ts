@@ -109,8 +109,8 @@ interface Asked {
  * The kinds of lookup, which are tracked separately for each address:
  * - `presence` checks whether the member still has the address.
  * - `app` queries the app for its label.
- * - `reached` and `unreached` identify the peer. The lookup of a `reached` peer is more thorough, so a spoofed datagram
- *   must not put it into cooldown.
+ * - `reached` identifies a peer whose address is known to be real, and `unreached` one whose address may be spoofed.
+ *   The `reached` lookup is more thorough. It has its own cooldown, so that a spoofed datagram cannot suppress it.
  * - `observed` identifies the peer at `observe`. It is the least thorough, so its result is not reused at the next
  *   stage.
  */

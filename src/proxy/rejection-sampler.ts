@@ -17,10 +17,10 @@ const REPEAT_MS = 5_000;
 const REPORTED_MAX = 4_096;
 
 /**
- * Returns a function that decides whether to report a rejection. A common budget limits the rate of reports. Unknown
- * peers can exhaust that budget, but the readiness check must still see rejections of members' frames. So a peer that
- * was not reported recently may use a reserve budget. Allowlisted peers and TCP connections have reserves of their own,
- * so spoofed datagrams from other addresses cannot drain those reserves.
+ * Returns a function that decides whether to report a rejection. Reports are rate-limited by a common budget. A flood
+ * can exhaust it, but the readiness check must still learn of rejected members. So a peer that was not reported
+ * recently may then use a reserve budget. There are separate reserves for allowlisted peers and for TCP connections,
+ * which spoofed datagrams from other addresses cannot drain.
  */
 export function createRejectionSampler(admits: (address: string) => boolean): (rejection: Rejection) => boolean {
   const budget = () => createTokenBucket(BURST, PER_SECOND);

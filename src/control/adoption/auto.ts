@@ -1,6 +1,7 @@
 /**
  * Changes the stage of one fence automatically ("auto"). With `stage: auto`, the fence advances towards `enforce`.
- * While the gateways have no leader, the fence also moves towards its ring's target stage.
+ * Otherwise it moves towards the stage that is configured for its ring, if there is one. While the gateways have a
+ * leader, the leader changes the stage for the whole ring, and this code only reports what the fence is waiting for.
  */
 
 import { type Clock, every } from '../../base/process/clock.ts';
@@ -31,8 +32,8 @@ interface AutoOptions {
   readonly clock: Clock;
   readonly on: boolean;
   /**
-   * A user can lower the stage with `ringfence stage`. While that command is in effect, auto does not advance the
-   * fence, and this returns the stage that the fence had before the command.
+   * Returns the stage that the fence had before a user lowered it with `ringfence stage`, or undefined if no such
+   * command is in effect. Auto does not advance a fence that a user has lowered.
    */
   loweredFrom(): Stage | undefined;
   settleMs(): number;

@@ -48,8 +48,8 @@ export interface PodStart {
   /** Whether the gateway saw the ring before any of its pods ran. */
   readonly isRingNew: boolean;
   /**
-   * The stage in the pod's annotation. The ring's running fences may have refused to change to this stage, so the
-   * gateway requests it again later.
+   * The stage in the pod's annotation. A new fence uses it as a default, and as an upper limit on the stage that it
+   * inherits from the fence it replaces.
    */
   readonly annotatedStage: Stage | undefined;
 }
@@ -59,8 +59,8 @@ export interface FenceStart {
   readonly predecessor?: Predecessor | undefined;
   readonly pod?: PodStart;
   /**
-   * The failed joins that the predecessor had not retried yet. They may have failed because of the predecessor's
-   * cluster label.
+   * The app's failed joins that the replaced fence had not retried yet. They may have failed because of that fence's
+   * cluster label, so the new fence takes them over.
    */
   readonly openJoins?: readonly Contact[] | undefined;
 }
@@ -78,7 +78,10 @@ export interface StartFacts extends FenceStart {
 
 export interface FirstStage {
   readonly stage: Stage;
-  /** The stage given by the source in `origin`. It differs from `stage` if the fence cannot run at the wanted stage. */
+  /**
+   * The stage that the source in `origin` asked for. If the fence cannot run at that stage, `stage` is the nearest one
+   * at which it can.
+   */
   readonly wanted: Stage;
   readonly origin: StageOrigin;
   /** Whether `stage` is only a placeholder until the first peers' fences have responded. */
@@ -115,7 +118,8 @@ export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {
     return { stage, wanted, origin, starting, manualStep, isStoredStateCurrent: stored !== undefined };
   };
 
-  // Replacing a fence is not a restart, so an unchanged `stage` setting must not undo a manual stage change.
+  // The `stage` setting applies again after a restart, but not when a fence is replaced within the process and the
+  // setting is unchanged. Otherwise the replacement would undo a manual stage change.
   const isNewlyConfigured = replaced === undefined || predecessor?.configured !== config.stage;
   if (config.stage !== undefined && isNewlyConfigured && peerStages === undefined)
     return startAt(config.stage, 'config');
@@ -132,7 +136,8 @@ export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {
 }
 
 function replacedState({ predecessor, pod }: StartFacts): Resumed | undefined {
-  // While the pod ran without nftables rules, its ring may have advanced.
+  // The replaced fence's stage may no longer be the ring's: for example, the ring may have advanced while the pod ran
+  // without nftables rules. A doubtful stage is inherited only if a user lowered the fence to it.
   const isDoubtful = predecessor?.isProvisional || pod?.ranWithoutRules;
   return isDoubtful && predecessor?.manualStep?.kind !== 'down' ? undefined : predecessor;
 }
@@ -170,8 +175,9 @@ export function areFarApart(stages: readonly Stage[]): boolean {
 
 function defaultStage({ birthStage, floor }: FenceConfig, { pod, reached, peerStages }: StartFacts): Stage {
   const annotated = pod?.annotatedStage;
-  // If another program has used the gossip port, the gateway must test the pod's nftables rules again. That test runs
-  // only at the lowest stage.
+  // If another program has used the gossip port, the gateway must test the pod's nftables rules again, and that test
+  // runs only at the lowest stage. So the stage that the GossipRing has reached is ignored until the peers' fences have
+  // been queried.
   if (pod?.wasPortTaken) return (peerStages && reached) ?? annotated ?? floor;
   return reached ?? annotated ?? (pod?.isRingNew ? birthStage : undefined) ?? floor;
 }

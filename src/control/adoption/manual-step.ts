@@ -23,10 +23,9 @@ export interface StepOrder {
   /** The command's position in the sequence of the ring's `--fleet` commands. */
   readonly sequence: number;
   /**
-   * When the command was issued, in milliseconds since the epoch. The value is never earlier than the time of any
-   * command that the issuer knew of. Earlier Ringfence releases order commands by this field. This release orders them
-   * by `sequence`. It uses the time only to detect that a command with a higher sequence number was issued without
-   * knowledge of this one.
+   * When the command was issued, in milliseconds since the epoch. It is never earlier than the time of any command that
+   * the issuer knew of. So if a command has a higher `sequence` than another but an earlier time, its issuer did not
+   * know of the other command. Earlier Ringfence releases have no `sequence`, and order commands by this field alone.
    */
   readonly atMs: number;
 }
@@ -111,9 +110,10 @@ export interface Command extends StageTransition {
 }
 
 /**
- * Returns a fence's new record after the fence has applied a command. A command for the stage that the fence already
- * has is recorded only if it is forced. Such a command renews an existing step down, or pins the fence if the fence is
- * at its lowest stage.
+ * Returns a fence's new record of its last manual stage change, after the fence has applied a `ringfence stage`
+ * command. `own` is the previous record. A command for the stage that the fence already has is recorded only if it is
+ * forced. It then renews an existing step down. At the lowest stage it is recorded as a new step down, which keeps the
+ * fence from advancing.
  */
 export function afterCommand(own: ManualStep | undefined, command: Command): ManualStep | undefined {
   const { from, to, isLowest, isFleet, order, goal } = command;
@@ -142,12 +142,11 @@ export function afterOtherChange(own: ManualStep | undefined, { from, to }: Stag
 }
 
 /**
- * Returns a fence's new record after the fence learns of the `--fleet` command `step`. The fence is at `stage`, and
- * does not need to change stage for that command.
- *
- * The fence never replays a step up. A step up only cancels an earlier `--fleet` step down. The fence's own record may
- * come from a command without `--fleet`, which may be more recent than `step`. `step` replaces such a record only if
- * `step` is a step down to the same or a lower stage.
+ * Returns a fence's new record of its last manual stage change, after the fence learns of the `--fleet` command `step`.
+ * `own` is the previous record. The fence is at `stage`, and does not need to change stage for that command. A step up
+ * is never replayed: it only cancels an earlier `--fleet` step down. If `own` comes from a command without `--fleet`,
+ * it may be more recent than `step`. It is therefore kept, unless `step` is a step down. If both are steps down, the
+ * one with the lower stage wins.
  */
 export function afterFleetStep(own: ManualStep | undefined, step: FleetStep, stage: Stage): ManualStep {
   const isLocalCommand = own !== undefined && !own.isFleet && own.kind !== 'ended';

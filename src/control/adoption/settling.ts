@@ -12,15 +12,15 @@ export interface Settling {
   /** How long the step has been observed to be safe. */
   readonly safeMs: number;
   readonly checkedMs: number;
-  /** A longer gap between two checks resets `safeMs`. */
+  /** If the next check comes more than this long after the last one, `safeMs` restarts at 0. */
   readonly gapMaxMs: number;
 }
 
 /**
  * Records a check that found the step safe. `before` is the result of the previous check, if that check also found a
- * step safe. A long gap between checks resets the safe time. But on a busy machine every gap may be long, and the safe
- * time would never grow. So after a long gap, a later gap resets the safe time only if it is more than twice as long.
- * A single gap adds at most CHECK_GAP_MAX_MS to the safe time.
+ * step safe. A long gap between checks resets the safe time, because the step may have been unsafe in between. But on a
+ * busy machine every gap may be long, and the safe time would never grow. So each reset raises the tolerated gap to
+ * twice the gap that caused it. A single gap adds at most CHECK_GAP_MAX_MS to the safe time.
  */
 export function recordSafeCheck(before: Settling | undefined, to: Stage, nowMs: number): Settling {
   if (before?.to !== to) return { to, safeMs: 0, checkedMs: nowMs, gapMaxMs: CHECK_GAP_MAX_MS };

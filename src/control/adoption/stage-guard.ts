@@ -103,8 +103,8 @@ interface StageRefusal {
 }
 
 /**
- * Do not reword: earlier Ringfence releases compare this exact text, because they neither send nor read the code
- * `starting`.
+ * The refusal that a fence gives while it does not know its stage yet. Do not reword it: earlier Ringfence releases do
+ * not know the code `starting`, and recognise this refusal by its exact text.
  */
 export const STARTING_WHY =
   'the stage is not known yet: once the app gossips, the fences of the first peers are asked; force sets it now';
@@ -152,7 +152,8 @@ export function refusalOf(
   if (force || origin === 'ring') return undefined;
   const steps = STAGE_INDEX[to] - STAGE_INDEX[from];
   if (Math.abs(steps) > 1) {
-    // A configuration cannot force a step, and auto only advances.
+    // The hint depends on the requester. A configuration cannot force a step, so it is advised to use `stage: auto`
+    // instead. That helps only for a step up, because auto only advances.
     const otherWay = origin !== 'config' ? ', or force it' : steps > 0 ? ', or set stage: auto' : '';
     const why = `${to} is ${Math.abs(steps)} stages from ${from}, and fences must stay within one stage of each other: change one stage at a time${otherWay}${asLine('; ', step)}`;
     return { why, final: false };
@@ -167,12 +168,11 @@ export function verdictText({ readiness, waitMs }: Step): string {
 }
 
 /**
- * In a merged ring, a fence must not be the first to enter `to` automatically. Returns that explanation and what the
- * user can do. `command` is the command that changes the stage of the whole ring at once.
- *
- * Once a fence blocks the foreign members, they report its member as failed. Any fence that is still at a lower stage
- * would let those reports into our ring. But if another fence is already at `to`, waiting would only prolong the
- * problem.
+ * Returns why auto must not take the safe step to `to`, and what the user can do instead. Returns undefined if auto may
+ * take it. `command` is the command that changes the stage of the whole ring at once. In a merged ring, no fence may be
+ * the first to advance by itself. Once a fence blocks the foreign members, they report its app as failed, and the
+ * fences that are still at a lower stage let those reports into our ring. If another fence is already at `to`, that has
+ * already begun, and waiting would only prolong it.
  */
 export function whyManualStepNeeded(
   to: Stage,

@@ -89,7 +89,8 @@ export interface StageMachineOptions {
   /** Called after a change has taken effect. */
   onChange(change: StageChange): void;
   /**
-   * Stage commands for a ring are ordered. Returns the position of the last such command that this process knows of.
+   * Returns the position, in the ring's sequence of `ringfence stage` commands, of the last command that this process
+   * knows of.
    */
   lastOrder?(): StepOrder;
   /**
@@ -105,13 +106,14 @@ export interface StageMachineOptions {
 
 export interface OwnedStageMachine extends StageMachine {
   /**
-   * Sets the first stage and ends the startup phase. If peers respond late, the caller may call this again. A repeated
-   * call has an effect only if the stage is still the default, or if `advancedAsSingleMember` is true.
+   * Sets the first stage and ends the startup phase. If the peers' fences respond late, the caller may call this again
+   * with their stage. That call has an effect only if the current stage was chosen without them: it is still the
+   * default, or auto reached it while the app seemed to have no peers (`advancedAsSingleMember`).
    */
   begin(stage: Stage, origin: 'peers' | 'default', by: string): Promise<void>;
   /**
-   * A fence with an unused gossip port follows its ring. This moves such a fence to the ring's stage. If the ring has
-   * advanced, an earlier manual step down no longer applies.
+   * Moves the fence to its ring's stage without any safety check. It is for a fence whose app does not use the gossip
+   * port. If the ring has advanced, this also cancels an earlier manual step down.
    */
   follow(stage: Stage, by: string): Promise<void>;
   /**
@@ -228,7 +230,9 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     }
     if (refused !== undefined) return refused;
     if (wanted.origin === 'api') recordCommand(wanted);
-    // A higher configured stage also cancels a `--fleet` step down that has not reached this fence yet.
+    // Raising the stage by configuration cancels a manual step down. This fence has none, but a `--fleet` step down may
+    // not have reached it yet. Record the cancellation now, so that such a command does not lower the fence when it
+    // arrives.
     else if (wanted.origin === 'config' && isBelow(from, to) && limit() === undefined)
       manualStep = endedLocally(to, lastOrder());
     await enter({ from, to, origin: wanted.origin, force: wanted.force, by: wanted.by, step });

@@ -24,9 +24,9 @@ export const QUERIED_FROM_DNS_MAX = 6;
 const DECIDE_AT_FRACTION = 0.9;
 
 /**
- * If no peer's fence responds in time, our fence falls back to its lowest stage. In a ring at `enforce` its app is then
- * cut off, and the fence never sees gossip that would let it advance. So the fence queries the same peers again at this
- * interval, for 10 minutes.
+ * If no peer's fence responds in time, the local fence starts at its default stage. If the ring is at `enforce`, the
+ * app may then be cut off, and the fence would never see the gossip that it needs in order to advance. So the fence
+ * queries the peers again at this interval, for 10 minutes.
  */
 export const RETRY_INTERVAL_MS = 5_000;
 export const RETRIES_MAX = 120;
@@ -60,12 +60,15 @@ interface StarterOptions {
 
 export interface Starter {
   /**
-   * Records that the fence is buffering a frame for the peer at `address`. `reached` means that a single forged
-   * datagram cannot account for the frame. The timeout for deciding the stage starts with the first frame that has
-   * `reached` set or belongs to an allowed address.
+   * Records that the fence is buffering a frame for the peer at `address`. `reached` is true if the contact with that
+   * peer is certainly real, and false if a single forged datagram could have caused it. The timeout for deciding the
+   * stage starts with the first frame that has `reached` set or belongs to an allowed address.
    */
   noteWaitingFrame(peer: { readonly address: string; readonly reached: boolean }): void;
-  /** Called when the sources may list more addresses. */
+  /**
+   * Queries the fences at any addresses that DNS or the API server has newly listed. Does nothing before the first
+   * frame is buffered, or once the stage is decided.
+   */
   querySources(): void;
   /**
    * Resolves once the stage is in effect or the starter has stopped. Resolves immediately while no frame is waiting.
@@ -136,8 +139,9 @@ export function createStarter(options: StarterOptions): Starter {
   };
   return {
     noteWaitingFrame({ address, reached }) {
-      // This datagram could be forged, and the app may not be running yet. If the datagram started the timeout for
-      // deciding the stage, no time would be left to query the real peers.
+      // Ignore a datagram from an address that is not allowed. It could be forged, and could arrive before the app is
+      // running. If it started the timeout for deciding the stage, that timeout could expire before the app dials its
+      // real peers.
       if (over || (!reached && !options.mayQuery(address))) return;
       cancel ??= clock.after(options.waitMs * DECIDE_AT_FRACTION, decide);
       if (!reached && unverifiedSenders.size < QUERIED_MAX) unverifiedSenders.add(address);

@@ -25,8 +25,8 @@ import type { RememberedAddress } from './readiness/remembered.ts';
 export const RETRY_MS = 30_000;
 
 /**
- * How long a stage change waits for the disk. A network file system may hang, and the caller times out after a few
- * seconds.
+ * How long a stage change waits for the state file to be written. A network file system may hang, and whoever requested
+ * the change times out after a few seconds.
  */
 export const WRITE_WAIT_MS = 1_000;
 
@@ -167,8 +167,9 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
 }
 
 /**
- * Returns the ring data with all times shifted by `byMs`, except 0, which means never. If the wall clock has been set
- * back, a stored time can be in the future and would count as recent for too long. So times are capped at `latestMs`.
+ * Returns the ring data with all times shifted by `byMs`, to convert between the fence's clock and the wall clock. A
+ * time of 0 means never and stays 0. If the wall clock has been set back, a stored time can be in the future and would
+ * count as recent for too long. So times are capped at `latestMs`.
  */
 function shifted({ addresses, ...ring }: RingMemory, byMs: number, latestMs = Number.POSITIVE_INFINITY): RingMemory {
   const shift = (ms: number) => (ms === 0 ? 0 : Math.max(0, Math.round(Math.min(ms + byMs, latestMs))));
@@ -386,7 +387,10 @@ function formatApp(app: LearnedLabel | undefined, stage: Stage): object {
   return { app: { ...app, label: hexOf(app.label), stage }, ...(app.label.length > 0 && { stage: 'observe' }) };
 }
 
-/** Returns undefined if the value is missing or corrupt. */
+/**
+ * Parses an entry's `app` field: the label that the fence learned from its app, and the fence's real stage. Returns
+ * undefined if the field is missing or corrupt.
+ */
 function readApp(value: unknown): { readonly app: LearnedLabel; readonly stage: Stage } | undefined {
   if (!isRecord(value) || typeof value['label'] !== 'string' || !/^(?:[0-9a-f]{2}){0,255}$/.test(value['label']))
     return undefined;
@@ -430,8 +434,9 @@ function readEntry(value: unknown): (Omit<Entry, 'ring' | 'manualStep'> & { read
 }
 
 /**
- * Reads `manualStep`. If that field is missing or incomplete, falls back to the older field `heldFrom`. `heldFrom`
- * counts as a step down at this fence alone, with an unknown position among the ring's commands.
+ * Reads an entry's `manualStep`. If that field is missing or incomplete, falls back to `heldFrom`, in which earlier
+ * releases store the stage before a manual step down. `heldFrom` has no sequence number, so it is read as a command
+ * without `--fleet` that precedes all others.
  */
 function readManualStep(entry: Record<string, unknown>, entryStage: Stage): ManualStep | undefined {
   const stageIn = (value: unknown) => STAGES.find((name) => name === value);

@@ -45,7 +45,10 @@ export interface FenceAdoption {
   readonly own: OwnAddresses;
   readonly loneApp: IsolationWatch;
   readonly unusedPort: UnusedPort;
-  /** Identifies an unknown peer while its frames are buffered. Calls the data path's `answered` when done. */
+  /**
+   * Identifies an unknown peer while the data path buffers its frames. When done, calls `answered` on the data path,
+   * which releases those frames.
+   */
   lookUpPeer(peer: UnclearPeer): void;
   /**
    * Called every few seconds. Logs peers that stopped sending the label, pings missing members, and checks possibly
@@ -83,7 +86,7 @@ export function firstStageOf(
   return firstStage(config, { ...start, stateFile: env.stateFile, reached: ring.leader.lastKnownStage(), peerStages });
 }
 
-/** `before` is the ring data from the state file. */
+/** Creates the rollout logic of one fence. `before` is the ring data from the state file. */
 export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdoption {
   const { context, env } = fence;
   const { clock, stateFile } = env;
@@ -213,8 +216,9 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
       void ready.poll(mayAdvanceAlone || loneApp.isQuiet());
       loneApp.tick();
       if (machine.advancedAsSingleMember()) {
-        // The app may only have been slow to join, and its ring may be at another stage. So the fence still queries the
-        // fences of the app's first peers.
+        // Auto advanced this fence because the app seemed to have no peers. But the app may only have been slow to
+        // join, and its ring may be at another stage. So once the app dials any peers, query their fences for the
+        // ring's stage.
         const dialled = context.peers
           .records(clock.now())
           .filter(({ lastSentMs, address }) => lastSentMs > 0 && !own.has(address));
@@ -246,8 +250,8 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
 }
 
 /**
- * Excludes members at the app's own address. They are reached over loopback, where neither DSCP marks nor the kernel
- * fallback apply.
+ * Returns the addresses from which no DSCP marks arrive, or undefined if that is unknown. The app's own addresses are
+ * left out: members there are reached over loopback, where neither DSCP marks nor the kernel fallback apply.
  */
 function marksReport(
   mode: FenceConfig['mode'],
@@ -262,8 +266,9 @@ function admissionOf({ config, ring, env: { clock }, inspection: { gossip }, con
   return new FenceAdmission({
     config,
     refreshMs: config.adoption.dnsRefreshMs,
-    // The fence pings a member by name before it forwards the app's frames to it. Only a transparent fence sees those
-    // frames, and only inspection provides the names.
+    // Whether the fence can confirm that a member is still at its address, by pinging it by name before forwarding the
+    // app's frames to it. Only a transparent fence sees the app's outbound frames, and only inspection provides the
+    // names.
     asksMembers: config.mode.kind === 'transparent' && gossip !== undefined,
     gossip,
     discovery: ring.discovery,
@@ -378,8 +383,9 @@ function startFromPeers(
 }
 
 /**
- * Returns a function that logs two kinds of peers: stale destinations, and peers that stopped sending our label. A peer
- * of the second kind stays in its list until it sends the label again, so polling misses none of them.
+ * Returns a function, to be called periodically, that logs two kinds of peers: addresses that have left DNS but that
+ * the app still sends to, and addresses that have stopped sending our label. An address of the second kind is reported
+ * until it sends the label again, so it is not missed between two calls.
  */
 function createPeerChangeLogger(fence: FenceParts, evidence: FenceEvidence): () => void {
   const { name } = fence.config;
@@ -390,7 +396,8 @@ function createPeerChangeLogger(fence: FenceParts, evidence: FenceEvidence): () 
     () => LABEL_LOST_WORDS,
     (fields, message) => fence.log('warn', message, fields),
   );
-  // This is logged as info, not as a warning, because every pod restart looks like this for a while.
+  // The app sending to an address that has left DNS is logged as info, not as a warning, because it happens for a while
+  // after every pod restart.
   const left = createPeerLog(name, words, (fields, message) => fence.log('info', message, fields));
   return () => {
     fallen.logChanges(evidence.labelRegressions(), clock.now());

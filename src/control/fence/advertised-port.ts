@@ -1,10 +1,9 @@
 /**
  * Detects an app that advertises the wrong port (gossip/advertised-port.ts). In listen mode, the app must advertise the
- * fence's address and port, or gossip bypasses the fence. An app without peers looks the same, because no member table
- * passes through the fence in either case.
- *
- * So after a minute without gossip, the fence requests the app's member table. This check does not work if the app
- * advertises a NAT address, if inspection is off, or if gossip is encrypted and the fence has no keys.
+ * fence's address and port, or gossip bypasses the fence. But a fence that sees no gossip cannot tell whether it is
+ * being bypassed or the app has no peers. So after a minute without gossip, the fence requests the app's member table,
+ * which shows what the app advertises. This check does not work if the app advertises a NAT address, if inspection is
+ * off, or if gossip is encrypted and the fence has no keys.
  */
 
 import type { AdvertisedPort } from '../../core/gossip/advertised-port.ts';
@@ -53,8 +52,9 @@ export class AdvertisedPortCheck {
   }
 
   /**
-   * The response is not fed into the gossip view, because a table that did not pass through the fence must not make a
-   * step look safe.
+   * Requests the app's member table and passes it to the port check. Returns whether a table arrived. The table is not
+   * added to the fence's view of the members: gossip may be bypassing the fence, and a table obtained this way must not
+   * make a stage change look safe.
    */
   async #requestTable(advertised: AdvertisedPort, { app }: ListenMode): Promise<boolean> {
     const fence = this.#fence;

@@ -1,11 +1,11 @@
 /**
- * Keeps a fence's label modes in sync with its app. It decides when to probe the app for its label, and applies the
- * result. Learning a label never changes the stage, and the state file stores the result.
- *
- * A fence in listen mode does not learn its app's label, although it could ping the app. The app's outbound connections
- * bypass such a fence, so the fence neither sees the join that reveals a new label nor labels what the app sends. A
- * learned `sends: own` would let the ring advance beyond `accept`, and the first pod that then dropped the label would
- * be cut off at `enforce`. Only a configured `app.sends` lifts that limit.
+ * Keeps a fence's label modes (whether its app sends and accepts a cluster label) in sync with the app. It decides when
+ * to probe the app for its label, and applies the result. Learning a label never changes the stage, and the state file
+ * stores the result. A fence in listen mode does not learn its app's label, although it could ping the app. The app's
+ * outbound connections bypass such a fence, so it would not notice a change of label, and cannot add a missing one. If
+ * it learned that the app sends the label, the ring could advance beyond `accept`, and a pod that later stopped sending
+ * the label would be cut off at `enforce`. So in listen mode, only a configured `app.sends` lets the ring advance that
+ * far.
  */
 
 import type { FrameSource } from '../../core/gossip/gossip.ts';
@@ -50,7 +50,8 @@ export class AppLabelWatch implements LearnedModes {
     const { config, env } = fence;
     this.#fence = fence;
     this.#onChange = onChange;
-    // A new pod may have a different label than the previous pod of the same name.
+    // Use the stored label only if the state file's entry still applies. A new pod may have a different label than the
+    // previous pod of the same name.
     if (fence.firstStage.isStoredStateCurrent) this.#learned = env.stateFile?.ringOf(config.name, config.label).app;
     this.#learned = config.learned ?? this.#learned;
     this.#tryLabels = createLabelTrial({
@@ -90,10 +91,10 @@ export class AppLabelWatch implements LearnedModes {
   }
 
   /**
-   * Called when the app does not respond to a peer's join. An app that joins no peer sends nothing, so the fence has to
-   * guess the app's label. There are four candidates: the ring's label, no label, the label of the peer's app, and any
-   * label with which this app failed to join that peer. Only a gateway has a list of the peers' labels, so without a
-   * gateway the fence can find only the first two.
+   * Called when the app does not respond to a peer's join, which suggests that the fence assumes the wrong label for
+   * it. An app that joins no peer sends no frame that would reveal its label, so the fence has to try candidates: the
+   * ring's label, no label, the label of the peer's app, and any label with which this app failed to join that peer.
+   * The last two come from the gateway, so a fence without a gateway can find only the first two.
    */
   noteUnansweredJoin(contact: Contact): void {
     const { config, ring } = this.#fence;
@@ -120,8 +121,9 @@ export class AppLabelWatch implements LearnedModes {
 
   async #learn(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void> {
     if (!this.#isUnexpected(label)) return;
-    // Only a dskit app can set a label without verifying it. Such an app responds to a ping with any label. So if
-    // another process in the app's network namespace sends a label, the fence mistakes that label for the app's.
+    // Test with a wrong label whether the app verifies labels. Only a dskit app can set a label without verifying it.
+    // Such an app responds to a ping with any label, so its response does not prove that `label` is its own: the fence
+    // could mistake a label from another process in the same network namespace for the app's.
     const takesAny =
       label.length > 0 && contact.transport === 'dskit' && (await this.#respondsToLabel(WRONG_LABEL, contact));
     const learned = learnedAt(this.#fence.context.snapshot().settings.stage, label, this.#learned);

@@ -63,13 +63,15 @@ export class FenceApp implements App {
 
   async refreshView(): Promise<boolean> {
     const { config, env, inspection, tls } = this.#fence;
-    // In listen mode gossip may bypass the fence, so the app's table must not make a step look safe.
+    // Only a transparent fence reads its app's table. In listen mode gossip may be bypassing the fence, and a table
+    // read directly from the app would make a stage change look safe nevertheless.
     const contact = config.mode.kind === 'transparent' ? this.#contact() : undefined;
     if (contact === undefined) return false;
     return this.#dedupe('', async () => {
       const answer = await this.table(contact).catch(() => undefined);
-      // Ignore a table that has more rows than the exploit filter allows. The fence must see such a table in real
-      // gossip instead, because only then does it record an objection to `accept`.
+      // Ignore a table that has more rows than the exploit filter allows. At `accept` the filter would reject such a
+      // table, but the fence records that objection only when it sees the table in real gossip. Using this copy could
+      // make the step look safe before then.
       if (answer?.outcome !== 'table' || answer.rows.length > tls.streams.limits.pushPullNodes) return false;
       inspection.gossip?.appTable({ ...contact, atMs: env.clock.now() }, answer.rows);
       return true;
@@ -77,10 +79,10 @@ export class FenceApp implements App {
   }
 
   /**
-   * Refreshes the fence's view of the members if the view may be stale. That is the case if it shows an alive member
-   * that is not on the allowlist, and gossip has stopped mentioning that member. Gossip does not report the death of an
-   * app's last peer, or of a foreign member that the fence has removed. Without this check, such a member would look
-   * like a merge for an hour.
+   * Reads the app's member table again if the fence's view of it may be stale: the view has an alive member that is not
+   * on the allowlist, and gossip has stopped mentioning that member. The member may have died unnoticed, because gossip
+   * does not report the death of an app's last peer, or of a foreign member that the fence has removed. It would then
+   * look like a merge for an hour.
    */
   recheck(): void {
     const nowMs = this.#fence.env.clock.now();

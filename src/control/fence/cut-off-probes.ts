@@ -61,8 +61,9 @@ export async function examine(
     return result.because === 'absent' ? 'absent' : 'rebuffs';
   };
   const reply = await replyTo(wireConnection(fence, adoption, transport));
-  // Unlabelled gossip from a pod that has one of our fences must have bypassed that fence, as happens when a service
-  // mesh takes the port.
+  // If the address has one of our fences, further probes are normally unnecessary. The exception is a pod that sends
+  // unlabelled gossip and drops our ping: its gossip must be bypassing its fence, as happens when a service mesh takes
+  // the port.
   const isKnown = isOurs && !(reply === 'rebuffs' && refusal?.reason === 'label_missing');
   if (isKnown || reply === 'absent' || reply === 'hangs' || (reply === 'answers' && !isAccused))
     return { ...ofFence, reply };
@@ -72,8 +73,9 @@ export async function examine(
     const labelled = labelMode === 'own' ? reply : await replyTo(peerConnection(fence, transport, 'own'));
     return { ...ofFence, reply, takesLabel: labelled === 'answers' && !fence.config.isLabelShared };
   }
-  // Reuse the cached table only while the member still drops our pings. Once it responds, the join will be retried, and
-  // that needs a fresh check of who has the address.
+  // `lastRead` is the table that an earlier probe read from this member. Reuse it only while the member still drops our
+  // pings. Once the member responds, the app's join to it will be retried, and that needs a fresh check of who has the
+  // address.
   if (lastRead !== undefined && reply === 'rebuffs') return { ...ofFence, reply, unfencedTable: lastRead };
   const table = await pushPull(bare, member, []);
   if (table.outcome !== 'table') return { ...ofFence, reply };
@@ -93,9 +95,10 @@ export async function examine(
 }
 
 /**
- * Whether one of our fences appears to be behind the address, which may belong to a load balancer. When an app is cut
- * off, its fence pings the addresses that the app dials, with and without the label. If the pings come through a load
- * balancer, they are the only sign of that fence.
+ * Whether one of our ring's fences appears to be behind the address, which may belong to a load balancer. When an app
+ * is cut off, its fence keeps pinging the addresses that the app dials, with and without the label. So if an address
+ * that is not allowed keeps sending us both labelled pings and rejected frames, they probably come from such a fence. A
+ * load balancer hides every other sign of it.
  */
 function hidesOurFence({ inspection: { gossip }, config, context }: FenceParts, suspicion: AddressFacts): boolean {
   const { address, isAdmitted, hasAliveMember, refusal } = suspicion;
@@ -111,7 +114,8 @@ async function queryFence(fence: FenceParts, adoption: FenceAdoption, address: s
   const answer = fromLeader ?? (fence.env.adminPort === 0 ? undefined : await adoption.probes.queryAdmin(address));
   if (answer?.outcome !== 'fences') return { fence: answer?.outcome ?? 'unknown' };
   const ours = answer.fences.find((one) => isOfRing(one, fence.config));
-  // A ring with the same name in another Kubernetes cluster is reported by a separate finding.
+  // A fence that reports our ring's name may belong to a ring of the same name in another Kubernetes cluster. It counts
+  // as foreign here, and a separate finding reports it.
   const isNamesake =
     fromLeader === undefined &&
     lacksListing(fence.context.admission(), address) &&

@@ -30,8 +30,9 @@ export function composeCutOffWatch(
   vetoed: () => readonly VetoedJoin[],
 ): CutOffWatch {
   /**
-   * Maps an address to a member's name, if one of the ring's fences was seen running for that member at that address.
-   * An entry stays for as long as gossip lists the member at the address.
+   * The members that are known to have had a fence of this ring, as a map from address to member name. An entry
+   * outlives the fence: it stays until the member leaves the ring, or until neither gossip nor DNS lists it at that
+   * address.
    */
   let guarded = new Map<string, string>();
   return new CutOffWatch({
@@ -76,10 +77,10 @@ export function reportedCutOffs(fence: FenceParts, adoption: FenceAdoption, watc
 }
 
 /**
- * A member without a fence can join a ring at `label`, but it discards our labelled frames. So that member and our app
- * soon declare each other dead, and neither joins again. The member's fence may start before anything reports the
- * member as cut off. This function therefore records the lost member as a failed join, so that the join is retried once
- * the member has a fence.
+ * Records members that the app has lost because they have no fence, as failed joins, so that the join is retried once
+ * the member has a fence. A member without a fence can join a ring at `label`, but it discards our labelled frames.
+ * That member and our app then soon declare each other dead, and neither joins again. The cut-off detection alone does
+ * not cover this, because the member's fence may start before the member is reported as cut off.
  */
 function rememberUnfencedLosses(fence: FenceParts, adoption: FenceAdoption, evidence: readonly Evidence[]): void {
   if (adoption.identity.labelMode() !== 'own') return;
@@ -107,7 +108,8 @@ function snapshotOf(
   const isAdmitted = (address: string) => context.admission().admits(address);
   const isUnreadable = lazy(() => !inspects || whyUnreadable(situation) !== undefined);
   const traffic = lazy(() => context.peers.records(nowMs).filter(({ address }) => !own.has(address)));
-  // A fence in listen mode does not see what its app sends.
+  // Chooses the timestamp that shows when gossip last passed the fence. A fence in listen mode does not see what its
+  // app sends, so it uses the last labelled frame that it received.
   const passed = fence.config.mode.kind === 'listen' ? 'lastOwnMs' : 'lastSentMs';
   const passedMs = lazy(() => traffic().reduce((ms, one) => Math.max(ms, one[passed]), 0));
   const foreignPeers = lazy(() => fence.rejections.foreignPeers(nowMs));
@@ -124,9 +126,9 @@ function snapshotOf(
   const rejections = fence.rejections.rejections(REJECTION_ROWS_MAX);
   const recentlyDialled = (): readonly { readonly address: string }[] => {
     const sentTo = traffic().filter(({ lastSentMs }) => isRecent(lastSentMs));
-    // A remembered member's fence may be down, and its kernel fallback (the nftables rules that take over from the
-    // fence) may drop our pings. The member's address then appears to have been reassigned. So our fence rejects the
-    // app's joins to that address as `peer_changed`, and never sends them.
+    // Addresses that the app tried to dial count too, even if the local fence rejected the join as `peer_changed`. That
+    // can happen to a real member whose own fence is down: its kernel fallback (the nftables rules that take over from
+    // a fence) may drop our pings, so its address appears to have been reassigned.
     const withheld = rejections.filter(({ reason, lastMs }) => reason === 'peer_changed' && isRecent(lastMs));
     return [...sentTo, ...withheld.map(({ peer }) => peer)];
   };
@@ -145,8 +147,8 @@ function snapshotOf(
       const isOtherPod = pod?.rings.includes(ringIdOf(fence.config)) === false;
       const hasNoMember = adoption.evidence.isSpare(address) || adoption.evidence.isIdle(address);
       if (own.has(address) || hasOtherLabel || isOtherPod || hasNoMember) return undefined;
-      // An idle app takes no part in the ring. So its fence can cut a member off in only one way: by rejecting the
-      // app's own join.
+      // An app that does not listen on its gossip port takes no part in the ring, so rejecting traffic to it cuts
+      // nobody off. Only a rejection of the app's own outbound join matters.
       if (refusal?.direction !== 'outbound' && adoption.unusedPort.hasNoListener()) return undefined;
       // If gossip cannot be read, the only sign of life is that frames are being forwarded and the rejections have
       // stopped.

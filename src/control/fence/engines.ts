@@ -31,8 +31,8 @@ export interface Engines {
    */
   prepare(file: string): Promise<void>;
   /**
-   * Chooses the engine by the fence's mode. `network` is the app's namespace. The engine thread reads `monotonicNow`
-   * and shares timestamps with the fence, so a transparent fence needs SYSTEM_CLOCK.
+   * Chooses the engine by the fence's mode. `network` is the app's network namespace. A transparent fence must use
+   * SYSTEM_CLOCK, because it shares timestamps with the engine thread, which always reads `monotonicNow`.
    */
   choose(fence: FenceConfig, network: Network): Promise<EngineChoice>;
   /**
@@ -110,7 +110,9 @@ async function chooseTransparent(
   const { createTransparentPath, hostOptions } = await import('../../proxy/transparent/transparent.ts');
   const { kind: _kind, kernelPath: _kernelPath, whenDown, dscpMarks, host, ...settings } = mode;
   const ports = { ...settings, ...(host && (await hostOptions(host.user))) };
-  // A gateway fences a pod without the pod opting in. So at `observe`, a gateway's fence must never cut the pod off.
+  // At `observe`, the kernel fallback lets all gossip through while the fence is down, unless `whenDown` is `closed`. A
+  // gateway's fence (one in another network namespace) does so even then, because its pod never opted in to being
+  // fenced.
   const hold = { whenDown, dscpMarks, opensAtObserve: whenDown !== 'closed' || network !== OWN_NETWORK };
   const why = 'transparent mode always uses the Linux engine';
   return {

@@ -56,7 +56,10 @@ import type { AdoptionEvidence } from './state.ts';
 /** How long the evidence is cached. Collecting it scans every table, which takes about 20 ms for 10,000 members. */
 const FRESH_MS = 1_000;
 
-/** The maximum number of unresponsive sources that are listed. If there are more, they have a common cause. */
+/**
+ * The maximum number of DNS names or pod lists that are reported as never having responded. If more than this fail,
+ * they have a common cause.
+ */
 const DNS_UNKNOWN_MAX = 8;
 
 export interface EvidenceParts {
@@ -127,8 +130,8 @@ export interface FenceEvidence extends AdoptionEvidence {
   targets(): readonly Evidence[];
   /**
    * Returns the members to ping with the label. At `observe` there are none, because the next step does not depend on
-   * pings. At higher stages, they are the allowed members that have neither died nor left. Two kinds are left out: a
-   * member is skipped until its fence has been queried, and if its app is known to drop the ping.
+   * pings. At higher stages, they are the allowed members that have neither died nor left. A member is skipped until
+   * its fence has been queried, and also if that fence's stage shows that the member's app would drop the ping.
    */
   pingTargets(): readonly ProbeTarget[];
   /**
@@ -137,8 +140,9 @@ export interface FenceEvidence extends AdoptionEvidence {
    */
   firstBlocker(): string | undefined;
   /**
-   * A member that is no longer listed stays allowed for a grace period. Returns the addresses of such members that must
-   * send the label again before that period ends.
+   * A member that DNS or the pod list no longer includes stays allowed for a grace period, and after that only while it
+   * has recently sent our label. Returns the addresses of such members whose last label is about to become too old, so
+   * that they can be pinged.
    */
   leaversNeedingLabelProof(): ReadonlySet<string>;
   /**
@@ -151,7 +155,7 @@ export interface FenceEvidence extends AdoptionEvidence {
    * one.
    */
   isSpare(address: string): boolean;
-  /** Whether a listed address belongs to an idle pod. */
+  /** Whether a listed address belongs to an idle pod: one that does not use its gossip port. */
   isIdle(address: string): boolean;
   /** Whether the address belonged to an idle pod within memory.window. */
   wasIdle(address: string): boolean;
@@ -265,8 +269,8 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       // The fence needs pings only to check its own steps. If its gossip port is unused, it follows the ring and checks
       // no steps.
       if (situation.followedStages !== undefined) return [];
-      // An app gossips at only one address of a dual-stack pod. A ping to the other would be refused, and the pod's
-      // fence would report its app as down.
+      // Skip the addresses of dual-stack pods at which gossip lists no member. An app gossips at only one of its pod's
+      // addresses. A ping to the other would be refused, and that pod's fence would then report its app as down.
       const dualStack = new Set(parts.dns.hosts().flat());
       const blocker = firstBlocker();
       const paddings = paddedPingBytes(situation.rejected);
@@ -315,8 +319,8 @@ function targetOf({ name, address, port }: Evidence): Target {
 }
 
 /**
- * Stores rejections. Some rows are protected from eviction: those for the addresses of the members in the last
- * snapshot, including any second address of a member.
+ * Stores recent rejections in a table of limited size. Rejections that concern a member are protected from eviction. An
+ * address counts as a member's if the last evidence snapshot lists it, or if a member is known to send from it.
  */
 class MemberRejections {
   readonly #parts: EvidenceParts;
@@ -442,9 +446,9 @@ function takeSnapshot(
     oversizeState: parts.oversizeState?.(),
     marks: parts.marks?.(),
     listing: listingOf(dns.sources()),
-    // A ring counts as fully fenced (fully-fenced.ts) only if all its pods and Services use the app's port. Traffic to
-    // another port may bypass the sender's fence, and a join through a Service is too rare to be noticed in a short
-    // period.
+    // A fully fenced ring needs only a short observation period before `enforce` (fully-fenced.ts). That is safe only
+    // if all the ring's pods and Services use the app's gossip port. Traffic to another port may bypass the sender's
+    // fence, and a join through a Service is too rare to be noticed in a short period.
     admitsOnlyPods:
       dns.admitsOnlyPods?.() === true &&
       [...evidence.filter(({ listed }) => listed), ...admission.services].every(({ port }) => port === local.port),

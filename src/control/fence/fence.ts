@@ -206,9 +206,9 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   }
 
   /**
-   * Applies the configuration `next`, or returns why the fence cannot enter its stage now. The stage change is checked
-   * against the allowlist, so the allowlist settings are always applied first. With `onlyCheck`, all other settings
-   * stay unchanged, even if they could be applied.
+   * Applies the configuration `next`, or returns why the fence cannot enter the stage that `next` asks for. The
+   * allowlist settings are applied first, even if the stage is then refused, because the stage change is checked
+   * against them. With `onlyCheck`, the stage change is only checked, and the remaining settings are not applied.
    */
   async reconfigure(next: FenceConfig, { onlyCheck = false } = {}): Promise<string | undefined> {
     const { admission, machine } = this.adoption;
@@ -233,8 +233,9 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     } finally {
       this.#incoming = undefined;
     }
-    // The chart's values apply to many rings, so they must not turn filtering back on in a ring where someone turned it
-    // off.
+    // Turning auto on normally cancels a manual step down, but not in a gateway's fence. There `auto` comes from the
+    // Helm chart's values, which apply to many rings, and must not turn filtering back on in a ring where someone
+    // turned it off.
     machine.setAuto(next.auto, this.ring.leader !== NO_LEADER);
     await this.#applyPolicy();
     return undefined;
@@ -343,8 +344,8 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
         this.#cutOffs.isTrackingAny() ||
         this.adoption.loneApp.isQuiet() ||
         this.path.isBlocked?.() === true,
-      // A pending warning becomes active when its grace period ends, and no event signals that. So pending warnings
-      // count as unhealthy too.
+      // The fence scans less often while it is healthy. A pending warning becomes active when its grace period ends,
+      // and only a scan notices that. So pending warnings count as unhealthy too.
       isHealthy: () =>
         isRingHealthy(this.adoption.evidence.situation()) &&
         gossip?.warnings(now(), { includePending: true }).length === 0 &&
@@ -370,7 +371,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   }
 
   #noteRejection(rejection: Rejection): void {
-    // Gossip may have shown in the meantime that several members share the address.
+    // Update the allowlist from gossip, which may have shown by now that several members share the rejected address.
     if (isAboutPeer(rejection.reason)) this.adoption.admission.readGossip();
     const unlisted = rejection.reason === 'peer_not_admitted' && this.rules.admission.awaitsDns(rejection.peer.address);
     const noted = unlisted ? { ...rejection, unlisted } : rejection;

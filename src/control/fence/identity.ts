@@ -71,14 +71,15 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     return now === 'observe' ? wire : wireLabelMode(now, wire);
   };
   let isStopped = false;
-  // A delayed probe may run after the fence has stopped, when the pod's network namespace is already closed.
+  // Starts no pings once the fence has stopped. A delayed probe may still run then, when the pod's network namespace is
+  // already closed.
   const round = () => (isStopped ? undefined : probes.pinger.round(labelMode()));
   const hasFenceOfRing = async (address: string) => {
     if (adminPort === 0 || isStopped) return false;
-    // The API server lists a new pod only some seconds after the pod starts. Until then, only a gateway of this
-    // Ringfence installation can confirm the pod's address. The fence allows a confirmed address until the API server
-    // lists the pod, for at most a minute. This leaves a gap: the pod may be deleted before it is listed, or the
-    // gateway may not have seen the deletion yet. The fence then allows the next owner of the address for that time.
+    // The API server lists a new pod only some seconds after the pod starts. Until then, the local fence allows the
+    // pod's address, for at most a minute, if a gateway of this same Ringfence installation confirms that it runs a
+    // fence of the ring there. This leaves a gap. If the pod is deleted before it is listed, or its gateway has not
+    // seen the deletion yet, the next owner of the address is allowed for that time.
     const isUnlisted = lacksListing(context.admission(), address);
     const roster = isUnlisted ? fence.ring.leader.fencesAt(address) : undefined;
     // The leader's list of fences keeps a deleted pod's fence for some seconds. So trust that list only if no earlier
@@ -104,8 +105,8 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     share,
     times,
   });
-  // Gossip may have listed another ring's pod before the API server did. Such a pod responds to a ping with its name,
-  // but that does not make it our member.
+  // Members that are pods of another ring are left out of the probe. Such a pod may have entered our gossip before the
+  // API server listed it. It would respond to a ping with its name, and so be mistaken for our member.
   const isOtherPod = ({ name = '', address, port }: ProbeTarget) =>
     gossip?.isOtherPod({ name, address, port }, context.now());
   const probeIdentity: IdentityProbe = (address, members, isPatient) =>
@@ -135,7 +136,8 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
           fleet: probes.fleet,
           members: evidence.targets,
           now: context.now,
-          // This probe is for foreign members. Secondary checks only recognise members of our own ring, so it has none.
+          // This probe must succeed only if the suspected foreign member itself responds. The secondary checks would
+          // also succeed for one of our own members at that address, so there are none.
           probeIdentity: createIdentityProbe({ clock, round, secondaryChecks: [] }),
         });
   const missing = watchMissingMembers({
@@ -149,8 +151,8 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     mayPing(address) {
       if (evidence.isSpare(address)) return false;
       const hasNewOwner = context.admission().hasNewOwner(address);
-      // After a long partition the app no longer sends to the address, so no frame would trigger another check of its
-      // owner.
+      // Check again who has the address. Normally a frame from the app triggers that check, but after a long partition
+      // the app no longer sends to the address.
       if (hasNewOwner) void owners.check(address);
       return !hasNewOwner;
     },
@@ -160,8 +162,9 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     round,
     members: () =>
       gossip?.members(context.now()).flatMap((member) => {
-        // The fence counts frames by source address. But a member may share that address, or send from an address that
-        // it does not advertise. A member's pings contain its name, so they also count as hearing from it.
+        // `lastHeardMs` is based on the source addresses of frames, so it misses a member that shares its address or
+        // sends from one that it does not advertise. A member's pings contain its name, so they count as hearing from
+        // it too.
         const lastHeardMs = Math.max(member.lastHeardMs ?? 0, gossip.pingedMs(member.name));
         return member.app ? [] : { ...member, lastHeardMs };
       }) ?? [],

@@ -86,7 +86,7 @@ interface InspectionOptions {
   quarantine(): boolean;
   /** The pods of other rings, which are stripped even if `quarantine` is false. */
   otherPods(): OtherPods;
-  /** The directory that `otherPods` is derived from. */
+  /** The pods of all rings, from which `otherPods` is derived. */
   readonly pods?: Pick<PodDirectory, 'watch'> | undefined;
   /** How long a member or instance may look foreign before it causes a warning. A reload can change this too. */
   graceMs(): number;
@@ -134,8 +134,8 @@ export function composeInspection(options: InspectionOptions): FenceInspection {
         inspected?.fit.keysChanged();
         onChange();
       });
-      // A new pod may have the same name as one of the app's members, and the fence must not strip that member. So
-      // update the quarantine rules as soon as the pods change.
+      // Quarantine strips members that match another ring's pod. A new pod of our own ring may have the same name as
+      // such a pod, and must not be stripped. So update the quarantine rules as soon as the pods change.
       stopWatching ??= options.pods?.watch(() => quarantine.sync() && onChange());
       let syncs = 0;
       stopSyncing ??= every(clock, QUARANTINE_SYNC_MS, () => {
@@ -218,8 +218,8 @@ function decrypterOf(keys: GossipKeys, fit: KeyFit, options: InspectionOptions):
     const keyring = keys.keyring() ?? first;
     const opened = open(keyring, sealed, sealLabelOf(source, options));
     if (opened.ok && !isFromPeer(source)) {
-      // A new keyring does not know yet which key the ring uses. Confirm the key that worked, or the fence would
-      // encrypt its pings with the first key.
+      // The fence encrypts its own pings with the key that the app uses, but a new keyring does not know which key that
+      // is and defaults to the first. This frame came from the app, so record the key that decrypted it.
       noteSealOfMember(keys.confirm(opened.value.key));
     }
     if (opened.ok || opened.reason === 'no_key') fit.note(source, opened.ok);
@@ -233,10 +233,11 @@ function decrypterOf(keys: GossipKeys, fit: KeyFit, options: InspectionOptions):
  */
 function sealLabelOf(source: FrameSource, { config, replacedLabel }: InspectionOptions): Uint8Array {
   const appLabel = replacedLabel();
-  // For a response, `source.label` is the label of the request, which the fence has replaced.
+  // For a response, `source.label` is the label of the request, which the fence replaced before forwarding it. The
+  // responder used the replacement: a peer encrypts with the ring's label, and the app with its own.
   if (source.answer && appLabel !== undefined) return isFromPeer(source) ? config.label : appLabel;
-  // An app that sets the label itself also uses that label for encryption, even if the frame has no label header. The
-  // header is absent in responses, and behind a fence that strips it.
+  // A frame without a label header may still have been encrypted with the label: responses never have the header, and a
+  // fence may have stripped it. So assume the ring's label.
   return source.label.length > 0 ? source.label : config.label;
 }
 
@@ -277,9 +278,9 @@ function createInspector(
   const treated = (source: FrameSource, isEncrypted: boolean) =>
     asAppTreats(source, isEncrypted, appDemands(), isAdmitted);
   const budget = { ...STREAM_BUDGET, sealedBytes: ENCRYPTED_BUFFER_MAX_BYTES };
-  // Joining members also send their tables to an idle pod (a pod that never opens its gossip port). The idle pod's
-  // fence ignores those tables. No later gossip would update them, so members that die would still look alive, and
-  // would be taken for foreign members.
+  // Whether the frame is inbound gossip for an app that has never opened its gossip port. Joining members send their
+  // tables to such pods too, but the fence must ignore them. No later gossip would update those tables, so members that
+  // die would still look alive, and would be taken for foreign members.
   const isUndelivered = (source: FrameSource) =>
     source.direction === 'inbound' && !source.answer && isOwnGossip(source) && hasNoListener();
   return {

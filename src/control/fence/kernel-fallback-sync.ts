@@ -18,9 +18,9 @@ export function createKernelFallbackSync(
   const { mode } = fence.config;
   let published: KnownAddresses | undefined;
   /**
-   * The members' addresses as of the last time that gossip passed through the fence. On a host, gossip may have been
-   * blocked since boot, so that no member is ever seen. The addresses from the state file are then the only way to
-   * detect the blockage.
+   * The members' addresses as of the last time that gossip passed through the fence. A fence on a host starts with the
+   * addresses from the state file. Gossip there may have been blocked since boot, so that the fence never sees a
+   * member, and without known addresses it could not detect the blockage.
    */
   let seen: readonly string[] =
     mode.kind === 'transparent' && mode.host !== undefined ? before.addresses.map(({ address }) => address) : [];

@@ -1,11 +1,10 @@
 /**
  * A member can have several addresses: the one that it advertises, the one that it sends from, and the one that DNS or
  * the API server lists. Reports use this file to recognise one member under all of them. The allowlist, quarantine and
- * the safety checks do not.
- *
- * Two kinds of evidence link a listed address to a member. The ring's fence at that address can confirm the exact name,
- * address and port that its app advertises. Or a recent ping or member table from that address can identify its sender,
- * which rules out a split but does not prove that the member is ours.
+ * the safety checks do not. A listed address is linked to a member in one of two ways. The ring's fence at that address
+ * may confirm the exact name, address and port that its app advertises. Or a recent ping or member table from that
+ * address may name its sender. The second is weaker: it shows that the member is not split off from the ring, but not
+ * that it is ours.
  */
 import { instanceIds, type Tuple, tupleKey } from '../../core/gossip/gossip.ts';
 import type { KvInstance } from '../../core/gossip/instances.ts';
@@ -139,8 +138,9 @@ export function membersBehindNat(
     const member = name === undefined ? undefined : gossip.member(name);
     if (member === undefined || !isAliveOrSuspect(member) || isHostLocal(member.address)) return [];
     const isConfirmed = formatEndpoint(member) === advertises;
-    // The sender may have a listed address of its own. Its traffic is then only masqueraded to `listedAddress`, and the
-    // member that belongs at `listedAddress` may still be missing.
+    // Gossip from `listedAddress` links its sender to that address only if the address that the sender advertises is
+    // not listed itself. Otherwise the sender's traffic is merely masqueraded as `listedAddress`, and the member that
+    // belongs there may still be missing.
     const isSender = sender !== undefined && tupleKey(sender) === tupleKey(member) && !listed.has(member.address);
     if (!isConfirmed && !isSender) return [];
     return { name: member.name, address: member.address, port: member.port, listedAddress, isConfirmed };

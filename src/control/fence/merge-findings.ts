@@ -32,12 +32,15 @@ export function mergeWarningsOf(fence: FenceState, nowMs: number): readonly Merg
     const isUnusable = isHostLocal(ip) || fence.adoption.own.has(ip) || ip === gossip.appAddress();
     if (kind === 'member') {
       if (gossip.member(name)?.mayHaveLeft) return true;
-      // Another ring's member can send from an allowed address too, if a node masquerades it.
+      // A member that sends from an allowed address may still be foreign, because a node may masquerade it. So if
+      // another ring's member table introduced the member (`broughtBy`), more is needed: it must advertise an unusable
+      // address, or its fence must confirm it.
       return addresses.explains(name, ip) && (broughtBy === undefined || isUnusable || confirmed.has(name));
     }
     if (addresses.explains(name, ip) || isHostLocal(ip) || wrongIds.has(JSON.stringify([key, name]))) return true;
-    // A member overwrites its own dskit instance with every heartbeat. This instance has kept its address beyond the
-    // grace period. So if it has the ID of a member that is verified as ours, the address belongs to that member.
+    // An instance that has the ID of one of our verified members is that member's own, even at an unexpected address. A
+    // member overwrites its instance with every heartbeat, so a foreign address would not have lasted through the
+    // warning's grace period.
     return fromOtherRing !== true && addresses.isVerifiedMemberId(name);
   };
   return gossip.warnings(nowMs, { skips: isExplained });

@@ -13,8 +13,8 @@ export function composeNeighbours(fence: FenceParts, { own }: FenceAdoption): Ne
   const { now, admission } = fence.context;
   const { port } = own;
   if (pods === undefined || hasAddress === undefined || gossip === undefined) return undefined;
-  // The other ring met the app while the app had no fence. So probe that ring's members the way the app would contact
-  // them without a fence.
+  // Another ring can only have met the app while the app had no fence. So its members are probed with what the app
+  // would send without a fence, which they are known to accept.
   const bare = () => unfencedConnection(fence, fence.app.transport() ?? 'native');
   return new Neighbours({
     ring: fence.config.cluster,

@@ -24,8 +24,9 @@ export const REST_FACTOR = 3;
 export const REQUEST_ROUNDS = 12;
 
 /**
- * The leader may want a step that another node blocks for days. So the fence probes all members continuously only for
- * the first `period`. After that, it probes them all only during the first `asking` milliseconds of each period.
+ * Limits the probing while the leader waits to advance the ring, which another node may block for days. The fence
+ * probes all members in every round only during the first `period` of that wait. After that, it does so only for the
+ * first `asking` milliseconds of each period.
  */
 export const WAITING_MS = { period: 20 * 60_000, asking: 2 * 60_000 } as const;
 
@@ -100,7 +101,8 @@ export class Pace {
   /** Records that a stage change was requested at this fence. */
   noteRequest(): void {
     const { now, stage, settleMs } = this.#sources;
-    // After a refusal, auto waits up to 1.5 times `settleMs` before it retries.
+    // Keep probing all members until the request's retry. After a refusal, auto waits up to 1.5 times `settleMs` before
+    // it retries.
     this.#request = { from: stage(), untilMs: now() + Math.max(REQUEST_ROUNDS * this.intervalMs(), 2 * settleMs) };
   }
 

@@ -34,8 +34,8 @@ export interface FenceRing {
   readonly answers: SharedAnswers;
   readonly leader: RingLeader;
   /**
-   * The `ringfence stage` commands for a ring are ordered. Returns the position of the last such command that this
-   * process knows of.
+   * Returns the position, in the ring's sequence of `ringfence stage` commands, of the last command that this process
+   * knows of.
    */
   lastOrder(): StepOrder;
 }
@@ -65,8 +65,8 @@ export interface FenceEnv {
   /** The network namespace of the app. */
   readonly network: Network;
   /**
-   * Whether the API server lists the address for a member of any ring. If so, our fence asks the fence at that address
-   * for its label, even if the address is not allowed.
+   * Whether the API server lists the address for a member of any ring. If so, the local fence may query the fence at
+   * that address for its cluster label, even if the address is not on the allowlist.
    */
   readonly isPod?: (address: string) => boolean;
   readonly podAt?: GatewayState['podAt'];
@@ -112,7 +112,7 @@ export interface LearnedModes {
    * until the modes change.
    */
   of(config: FenceConfig): AppModes;
-  /** Must be called before a new stage is applied to the rules. */
+  /** Updates the learned label modes for a new stage. Must be called before that stage is applied to the rules. */
   enter(stage: Stage): void;
   /**
    * Checks with the app whether the label seen on an outbound frame is its own. Resolves once the result is in effect.

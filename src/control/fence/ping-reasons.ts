@@ -7,9 +7,9 @@ import type { Situation } from '../adoption/readiness/situation.ts';
  * fingerprint changes.
  */
 export function reasonsToPing({ address, changedMs, fence }: Evidence, { stage, marks, evidence }: Situation): string {
-  // The kernel fallback (the nftables rules that forward gossip while the fence is down) recognises a member by the
-  // DSCP marks on its packets. A ping makes the member send a marked response. But if most members lack marks, the
-  // network is clearing them, and a ping would not help.
+  // A member from which no DSCP marks have arrived is pinged, so that it sends a marked response. The kernel fallback
+  // (the nftables rules that forward gossip while the fence is down) needs those marks to recognise the member. But if
+  // half of the members or more lack marks, the network is clearing them, and a ping would not help.
   const lacksMarks = marks?.unmarked.has(address) === true && marks.unmarked.size < evidence.length / 2;
   return [stage, changedMs, fence?.outcome === 'fence' && fence.stage, lacksMarks].join();
 }
@@ -29,6 +29,7 @@ export function isProofExpiring(
   // whose apps set the label.
   const isDemanded = stage === 'label' || labelModes.sends === 'own' || labelModes.wire === 'own';
   const matters = isDemanded || (ownMs > 0 && (leaving || fence?.outcome !== 'fence'));
-  // Only the response to a UDP ping carries a label.
+  // Only the response to a UDP ping carries a label. So a member that has never been pinged over UDP is not pinged for
+  // this reason.
   return matters && nowMs - Math.max(ownMs, probe?.packet?.askedMs ?? nowMs) > PROOF_RENEWED_AFTER * windowMs;
 }

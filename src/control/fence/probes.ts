@@ -97,9 +97,9 @@ export function createProbes(
     stageSinceMs,
     ask: queryAdmin,
     leader: ring.leader,
-    // If a NetworkPolicy blocks the admin port, the fence buffers the app's frames until its queries time out, and the
-    // other members start to suspect the app. Right after installation no other fence could respond anyway, so use the
-    // short timeout then.
+    // Whether to query other fences with the short timeout. The app's frames are buffered during these queries. If a
+    // NetworkPolicy blocks the admin port, the queries time out, and meanwhile the other members start to suspect a
+    // running app. Right after installation no other fence could respond anyway, so a long timeout gains nothing.
     isHurried: () => fence.env.foundRunning === true && ring.leader.isNew(),
     share,
     shareFresh: ring.answers.recent(settingsKey, () => Math.min(RECHECK.freshMs, clock.now() - stageSinceMs())),

@@ -15,7 +15,10 @@ export interface ReadyWatch {
    * Returns since when the app has been listening and its traffic has been passing through the fence, or 0 if unknown.
    */
   sinceMs(): number;
-  /** Checks again if `matters` is true, and otherwise discards the last result. Never rejects. */
+  /**
+   * Checks again whether the app is listening and its traffic passes through the fence. If `matters` is false, skips
+   * the check and discards the last result. Never rejects.
+   */
   poll(matters: boolean): Promise<void>;
 }
 
@@ -30,8 +33,8 @@ export function createReadyWatch(fence: Pick<FenceParts, 'path'>, now: () => num
   return {
     sinceMs() {
       const sinceMs = stillReadyMs();
-      // While the fence was down, the kernel fallback may have forwarded a whole ring's gossip without the fence seeing
-      // it.
+      // If the kernel fallback forwarded gossip while the fence was down, the app may have peers that the fence did not
+      // see. So count only the time since that outage ended.
       const downtime = fence.path.absences?.();
       return sinceMs !== 0 && downtime !== undefined && downtime.passed > 0
         ? Math.max(sinceMs, downtime.endMs)

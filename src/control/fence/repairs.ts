@@ -70,7 +70,8 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   };
   const lateJoins = createJoinRetries({
     port,
-    // At `observe` the fence changes nothing, except to repair damage from a higher stage.
+    // At `observe` the fence must not affect the ring, so it retries only the joins that a fence is known to have
+    // blocked, for example at a higher stage.
     listed: () => [
       ...lostJoins().map(({ address }) => address),
       ...(machine.stage() === 'observe' ? [] : admission.listed()),
@@ -87,8 +88,9 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
         watch().noteJoined(address);
       },
       all(nowMs) {
-        // Keep the failed join pending for as long as the member is cut off, which may be days. A member that lost its
-        // fence was already in the ring, and will not join again automatically.
+        // Renew the failed join of every member that is cut off, so that it is still retried when the cut-off ends,
+        // which may be days later. A member that lost its fence had no failed join, but it will not join again by
+        // itself either. So one is recorded for it, once there is lasting proof that it is ours.
         for (const { address, hasLastingProof } of cutOffs())
           openJoins.renew(address, nowMs, hasLastingProof ? fence.app.transport() : undefined);
         return openJoins.all(nowMs);
@@ -157,7 +159,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   return {
     withoutKeys: lateJoins.withoutKeys,
     vetoed: lateJoins.vetoed,
-    // The pod's network namespace may disappear while its addresses are read.
+    // Reading the pod's addresses throws if its network namespace has disappeared.
     rejoin: () => once('', rejoinNow).catch((error: Error) => escapeText(error.message)),
     start() {
       lateJoins.start();

@@ -21,7 +21,8 @@ const WINDOW_MIN_MS = 10 * RESTING_SCAN_INTERVAL_MS;
 export interface ScanThrottleSources {
   now(): number;
   /**
-   * The setting memory.window. Evidence expires without any visible change, so a fence with a short window never rests.
+   * The setting memory.window. A fence with a short window never rests, because its evidence could expire between two
+   * scans without any change that would end the rest.
    */
   readonly windowMs: number;
   /** Returns values that are cheap to read. A change in any of them ends the rest. */
@@ -43,7 +44,7 @@ export class ScanThrottle {
     this.#sources = sources;
   }
 
-  /** Ends the rest. */
+  /** Records a change, which makes the fence scan its tables at the normal rate again. */
   noteChange(): void {
     this.#changedMs = this.#sources.now();
     this.#isResting = false;

@@ -74,7 +74,7 @@ export interface FenceState {
      * is off.
      */
     keysMismatch(): boolean | undefined;
-    /** The fence's keys may fail on the app's gossip but work on a peer's. In that case, returns such a peer. */
+    /** If the fence's keys fail to decrypt the app's gossip but do decrypt a peer's, returns that peer. */
     peerWithFittingKey(): string | undefined;
     /** Counts of the frames that were forwarded without being read. Undefined while inspection is off. */
     skipped(): InspectionSkipped | undefined;
@@ -144,10 +144,10 @@ export function guardsOutbound({ mode }: FenceConfig): boolean {
 }
 
 /**
- * Returns the label that a sidecar proposes for its ring, in hex. That is the app's label, or the ring's name if the
+ * Returns the cluster label that a sidecar proposes for its ring, in hex: the app's label, or the ring's name if the
  * app sets no label. Returns null until the app has revealed its label, and undefined if the fence makes no proposal. A
- * fence with `admit.cidrs` makes none: two rings may have copied the same label, and only a list of members can then
- * keep them apart.
+ * fence with `admit.cidrs` makes none, because the apps of two rings may have the same label, and a CIDR cannot tell
+ * those rings apart. Only a list of members can.
  */
 export function wantedLabelOf({ config, app: { learned } }: FenceState): string | null | undefined {
   const { takesAppLabel, learnedModes, sources, cidrs, cluster } = config;

@@ -21,8 +21,9 @@ import type { FenceParts } from './parts.ts';
 export const START_WITHIN_MS = 30_000;
 
 /**
- * A stage change from one of these origins applies to the whole ring, but the other fences may report their new stage a
- * little later.
+ * A stage change from one of these origins is made across the whole ring, but the other fences may report their new
+ * stage a little later. So after such a change this fence waits before it follows them, or it would go back to the old
+ * stage.
  */
 const RING_WIDE_ORIGINS: readonly StageOrigin[] = ['api', 'ring', 'config'];
 
@@ -81,7 +82,10 @@ export class UnusedPort {
     return this.state() !== 'used' && (this.#fence.path.isPortClosedNow?.() ?? this.isUnused());
   }
 
-  /** Whether the port is unused, and the app could join its ring at any time. */
+  /**
+   * Whether the port is unused, and the app could join its ring at any time: its fence is still starting, or is within
+   * one stage of the ring's other fences.
+   */
   isIdle(): boolean {
     if (!this.isUnused()) return false;
     return this.#machine.starting() || this.ringStages().every((one) => isWithinOneStage(one, this.#machine.stage()));
@@ -108,8 +112,9 @@ export class UnusedPort {
     if (stages.length === 0 || config.stage !== undefined) return undefined;
     const isRecent = env.clock.now() - this.#machine.sinceMs() < answerLifeMs(config.adoption.probeIntervalMs);
     if (isRecent && RING_WIDE_ORIGINS.includes(this.#machine.origin())) return undefined;
-    // If the ring's fences are at two different stages, this fence may stay at either one. Preferring one of them would
-    // undo the leader's steps.
+    // While the ring changes stage, its fences are at two different stages. This fence stays where it is if that is
+    // either of them. Always following the lower or the higher one would undo the step that the leader has just made
+    // here.
     if (!this.#machine.starting() && stages.includes(this.#machine.stage())) return undefined;
     return nearestPossible(lowestOf([...stages, config.ownStage]) as Stage, config);
   }

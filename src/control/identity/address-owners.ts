@@ -1,9 +1,8 @@
 /**
- * Detects that a member's address has a new owner, such as another pod that reuses it. The check runs before the app's
- * gossip is sent to the address, and when gossip shows signs of another ring.
- *
- * The fence pings a member by name before it forwards member lists or broadcasts to it. The app's own pings wait at
- * most 50 ms, and then pass without their broadcasts. A slow member has about nine seconds to respond.
+ * Detects that a member's address has a new owner, such as another pod that reuses it. The check pings the member by
+ * name. It runs before the app's gossip is sent to the address, and when gossip shows signs of another ring. Member
+ * lists and broadcasts could merge two rings, so they are not forwarded before the check. The app's own pings wait at
+ * most 50 ms, and then pass without the broadcasts attached to them. A slow member has about nine seconds to respond.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -76,7 +75,8 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
     // misses a broadcast catches up with the next push/pull, but a merge is permanent. If the fence cannot probe at
     // all, the state of the address does not change.
     if (found === 'unable' && !silent.has(address)) return;
-    // While nothing accepts connections at the address, it may still be reassigned, so the timer restarts.
+    // `sinceMs` is since when the member has been silent. It restarts while nothing accepts connections at the address,
+    // because the address may be given to another pod at any time until then.
     const sinceMs = found === 'nobody' ? clock.now() : (silent.get(address) ?? askedMs);
     const answered = found === 'answered';
     const showedLabel = options.ownLabelMs(address) >= sinceMs;

@@ -43,7 +43,7 @@ export function createLabelTrial({ clock, respondsToLabel, onLearned }: AppLabel
     for (const label of labels) {
       const key = hexOf(label);
       if (clock.now() - (refusedMs.get(key) ?? Number.NEGATIVE_INFINITY) < REFUSED_MS) continue;
-      // The pod's network namespace may disappear while its addresses are read.
+      // Reading the pod's addresses throws if its network namespace has disappeared.
       if (await respondsToLabel(label, contact).catch(() => false)) return onLearned(label, contact).catch(() => {});
       refusedMs.put(key, clock.now(), false);
     }

@@ -11,7 +11,8 @@ import type { Stage } from '../../core/policy/stage.ts';
 
 export type Cause =
   /**
-   * At stages above `endsAt`, fences add the label to gossip. The member has no fence, and does not support that label.
+   * The member has no fence and does not support the cluster label, so it drops our gossip. Our fences add that label
+   * at the stages above `endsAt`, so lowering the ring to `endsAt` ends the cut-off.
    */
   | { readonly code: 'unfenced'; readonly endsAt: Stage }
   | { readonly code: 'stages_apart'; readonly lower: Stage; readonly higher: Stage }
@@ -158,8 +159,9 @@ function causeOf(
     return { cause: { code: 'unfenced', endsAt: unfencedTable.endsAt }, isApp: false };
   if (hasAliveMember) return undefined;
   if (fence === 'none' && reply === 'hangs' && shouldHaveFence(suspicion)) {
-    // While a fence is down, its kernel fallback (nftables rules) forwards only the gossip of members that the fence
-    // already knew. So it drops a new member's gossip.
+    // The fence at the address is down, and its kernel fallback (nftables rules) forwards only the gossip of members
+    // that it already knew. So if our app is new to the ring, it is our app that is cut off, not the member at the
+    // address.
     const isNewcomer = isAppIsolated && guarded === undefined;
     return { cause: { code: 'fence_away', ...(isNewcomer && { address }) }, isApp: isNewcomer };
   }
@@ -177,8 +179,9 @@ function causeOf(
 }
 
 /**
- * Whether a fence of the ring is known or likely to have installed nftables rules at the address. A guess has to be
- * enough, because a fence that has just started has not seen any other fence yet.
+ * Whether a fence of the ring is known or likely to have installed nftables rules at the address. It is known if such a
+ * fence was seen there. But a local fence that has just started has seen no others yet, so above `observe` every listed
+ * address counts too.
  */
 export function shouldHaveFence({ guarded, isListed, stage }: AddressFacts): boolean {
   return guarded !== undefined || (isListed && stage !== 'observe');
@@ -190,12 +193,13 @@ function isFixed(
   { isAdmitted, stage }: AddressFacts,
   { fence, reply }: ExaminationResult,
 ): boolean {
-  // A frame that exceeds a limit of the fence itself is rejected at every stage.
+  // At `observe` nothing is rejected any more, except frames that exceed a limit of the fence itself.
   if (stage === 'observe') return !LIMITED_REASONS.some((one) => one === reason);
   if (reason === 'label_missing' && stage !== 'enforce') return true;
   if (reason === 'peer_not_admitted') return isAdmitted;
   const isAboutPeersLabel = direction === 'inbound' && (reason === 'label_missing' || reason === 'label_foreign');
-  // A fence at `observe` does not replace its app's label, so that app still discards our gossip.
+  // The peer has a foreign label and still drops our ping. That is not fixed even if the peer has one of our fences: at
+  // `observe` a fence does not replace its app's label, so that app still discards our gossip.
   const keepsOwnLabel = reason === 'label_foreign' && reply === 'rebuffs';
   return isAboutPeersLabel && !keepsOwnLabel && (fence === 'ours' || reply === 'answers');
 }

@@ -28,8 +28,9 @@ export const CUT_OFF_MS = {
   /** How long examinations must keep identifying a fence as the cause before the cut-off is reported. */
   confirmAfter: 15_000,
   /**
-   * Used instead of `confirmAfter` if the member is only likely to be ours. Proof that a member is ours must also hold
-   * for this long before it counts as lasting. Within this time, a stale address list is usually updated.
+   * Used instead of `confirmAfter` if the member is only likely to be ours. It is longer, because the address may be
+   * listed only by a stale DNS response or pod list, and those are usually updated within this time. It is also how
+   * long proof that a member is ours must hold before `hasLastingProof` is set.
    */
   confirmUnprovenAfter: 29_000,
   /**
@@ -154,9 +155,11 @@ export class CutOffWatch {
     const snapshot = this.#options.snapshot();
     for (const address of snapshot.failing) this.#note(address, nowMs);
     for (const { peer, reason, direction, kind, wouldRejectAt, lastMs } of snapshot.rejections.toReversed()) {
-      // The source address of a datagram can be forged.
+      // Only rejections that really happened count, and not those of inbound datagrams, whose source address can be
+      // forged.
       const isReal = wouldRejectAt === undefined && (kind === 'stream' || direction === 'outbound');
-      // The engine thread reports a rejection slightly after its timestamp, hence the margin.
+      // Skip rejections that an earlier tick has handled. The margin is needed because the engine thread reports a
+      // rejection slightly after its timestamp.
       if (!isReal || UNRELATED_REASONS.has(reason) || lastMs < this.#tickedMs - CUT_OFF_MS.pause) continue;
       const tracked = this.#note(peer.address, nowMs);
       tracked.refusal = { reason, direction, firstMs: tracked.refusal?.firstMs ?? lastMs, lastMs };
@@ -169,7 +172,8 @@ export class CutOffWatch {
     for (const [address, tracked] of this.#tracked) {
       const suspicion = snapshot.factsAbout(address, tracked.refusal);
       if (suspicion?.hasAliveMember) tracked.refusal = undefined;
-      // Many apps join only once, so a single rejection may be the only symptom. Keep the problem active.
+      // Keep tracking the address even without new symptoms. Many apps join only once, so a single rejection may be the
+      // only sign that they are cut off.
       else if (tracked.diagnosedSinceMs !== undefined || (tracked.refusal && suspicion?.isListed))
         tracked.lastMs = nowMs;
       const isOver = suspicion === undefined || nowMs - tracked.lastMs > CUT_OFF_MS.clearAfter;

@@ -1,7 +1,8 @@
 /**
  * Detects members that have never found each other. Such apps exchange nothing that a fence could read. The fences
  * cannot ping the apps either, because only gossip reveals which transport an app uses. So each fence reports when its
- * own app is isolated. Two such reports prove that the apps have not met.
+ * own app is isolated, that is, receives no gossip although other members are listed. If the fences of two members both
+ * report this, their apps have not met.
  */
 
 /**
@@ -49,7 +50,10 @@ export class IsolationWatch {
     return this.#sinceMs !== undefined && this.#sources.now() - this.#sinceMs >= ISOLATED_AFTER_MS;
   }
 
-  /** Returns the listed addresses at which the app is isolated too. Empty unless our own app is isolated. */
+  /**
+   * Returns the listed addresses whose fences report that their apps are isolated too. Empty unless our own app is
+   * isolated.
+   */
   unmet(): readonly string[] {
     return this.isIsolated() ? this.#sources.expected().filter(this.#sources.isIsolatedAt) : [];
   }

@@ -50,7 +50,10 @@ export interface JoinRetriesOptions {
    * member is ours, as long as the same member still responds at the address.
    */
   cutOffAt?(address: string): string | undefined;
-  /** Returns the current facts. */
+  /**
+   * Returns what is currently known about who is listed, allowed or foreign. It is used to decide whether a retry is
+   * safe.
+   */
   facts(): JoinFacts;
   /** The entries that the fence strips from gossip. Undefined while it strips nothing. */
   quarantine(): QuarantineSet | undefined;
@@ -112,7 +115,7 @@ export function createJoinRetries(options: JoinRetriesOptions): JoinRetries {
         isStopped ? { outcome: 'failed' } : send(...what);
     const sides = { toApp: unlessStopped(options.toApp), toPeer: unlessStopped(options.toPeer) };
     const tried = introduce({ ...options, ...sides }, join, attempt.outcome === 'rows_sent');
-    // The pod's network namespace may disappear while its addresses are read.
+    // Reading the pod's addresses throws if its network namespace has disappeared.
     attempt.outcome = await tried.catch((): Outcome => 'later');
     running--;
     attempt.isRunning = false;
@@ -185,8 +188,9 @@ async function introduce(options: JoinRetriesOptions, join: OpenJoin, wereRowsSe
 function vetoAgainst(options: JoinRetriesOptions, join: OpenJoin, ofApp: Table, ofPeer: Table): Veto | undefined {
   const facts = options.facts();
   const quarantine = options.quarantine();
-  // A member that ran without a fence may have learned of another ring's members. Its fence now blocks those foreign
-  // members, so it declares them dead within a minute. The retry waits until then.
+  // Do not retry while either side lists an alive member that is not on the allowlist. An app that ran without a fence
+  // may have learned of another ring's members, and the join would spread them. Its fence now blocks them, so the app
+  // declares them dead within a minute, and the retry can go ahead then.
   const disallowed = [...ofPeer.rows, ...ofApp.rows].find(
     (row) => isAlive(row) && !facts.isAdmitted(addressText(row.Addr)),
   );

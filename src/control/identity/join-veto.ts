@@ -65,10 +65,11 @@ export function vetoOf(standing: Ownership): 'foreign' | 'misnamed' | undefined 
 }
 
 /**
- * Returns the veto against an automatic join retry, if any. Such a veto keeps one of our members out of the ring, and
- * no user is present to override it. So this function is lenient. It ignores a member or instance if that may be a
- * stale entry of our own, or if the ring already has it. It also ignores foreign entries in the app's half if that half
- * is the larger one. `here` is the app's half, and `otherLabel` is `OpenJoin.otherLabel`.
+ * Returns the member or instance that blocks an automatic join retry, if any. `here` is the app's half of the ring,
+ * `there` is the peer's, and `otherLabel` is `OpenJoin.otherLabel`. A veto keeps one of our members out of the ring,
+ * and no user is present to override it, so this function is lenient. It ignores an entry that may be a stale one of
+ * our own, and an entry that both halves already have. It also ignores foreign entries in the app's half if that half
+ * is the larger one, because the ring then has them already.
  */
 export function vetoOfLateJoin(
   here: RingHalf,
@@ -108,8 +109,8 @@ export function vetoOfLateJoin(
   const ofApp = vetoesIn(here);
   const ofPeer = vetoesIn(there);
   const isAppInRing = oursIn(here).length > oursIn(there).length;
-  // An instance stays in a hash ring until someone forgets it. If the ring's foreign instances counted here, they would
-  // permanently block an app that is alone from joining the ring.
+  // If an app that is alone joins the rest of the ring, foreign instances in that ring are ignored. An instance stays
+  // in a hash ring until someone forgets it, so they would block the app from joining indefinitely.
   const isAppJoining = here.members.length === 1 && oursIn(there).length > 1;
   const brought = isAppJoining ? ofPeer.filter(({ key }) => key === undefined) : ofPeer;
   return firstNew(brought, ofApp) ?? (isAppInRing ? undefined : firstNew(ofApp, ofPeer));

@@ -1,7 +1,8 @@
 /**
- * Monitors the addresses that DNS or the API server lists, but that have no alive member. If an app keeps responding to
- * pings at such an address, it is running separately from ours, and the ring is split. Only a ping can show this,
- * because a fence's admin API also responds while its app is down.
+ * Detects a split ring. It pings the addresses that DNS or the API server lists for the ring, but at which our app
+ * knows no alive member. If an app keeps responding at such an address, it is running without being in our app's member
+ * list, so the ring is split. Querying the fence at that address would not show this, because a fence's admin API also
+ * responds while its app is down.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -23,7 +24,10 @@ export const SPLIT_AFTER_MS = 15_000;
 export const SPLIT_AFTER_LEAVE_MS = 60_000;
 /** The minimum delay between two pings of an address. It is tripled after an unanswered ping. */
 const PAUSE_MS = 2_500;
-/** Every fence pings every missing member, so in rings above this size the delay grows in proportion. */
+/**
+ * Every fence pings every missing member. To limit that load, the delay between pings (PAUSE_MS) grows in proportion to
+ * the ring's size once the ring is larger than this.
+ */
 const SMALL_RING = 100;
 const PINGED_AT_ONCE = 32;
 
@@ -37,7 +41,7 @@ export interface MissingMember {
 
 export interface MissingMembersOptions {
   readonly clock: Pick<Clock, 'now'>;
-  /** Empty while the app's members are not known. */
+  /** What is known about each member and listed address. Empty until the app's member list is known. */
   evidence(): readonly Evidence[];
   mayPing(address: string): boolean;
   /** Whether the pings carry the ring's label. */
@@ -72,7 +76,8 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
     // member by name, because any other member at the address ignores such a ping.
     const mayBeRecycled = nowMs - entry.missingSinceMs < DNS_AGE_MS && guardedMember(row) === undefined;
     const { address, port } = row;
-    // Any owner of the address would respond to a ping that has neither a name nor a label.
+    // Skip the ping if it would carry neither a name nor a label. The address may have been reassigned, and its new
+    // owner would respond to such a ping, which would look like a split.
     if (mayBeRecycled && row.name === undefined && row.fence?.outcome !== 'fence' && !isLabelled()) return;
     const { outcome } = await pings.stream({ name: mayBeRecycled ? row.name : undefined, address, port });
     entry.dueMs = nowMs + (outcome === 'answered' ? pauseMs : 3 * pauseMs);

@@ -1,10 +1,11 @@
 /**
- * Identifies members and dskit instances that belong to other rings' pods, but are not named after those pods. That
- * requires two proofs. First, the member responds to a ping with its name at some address. Second, the gateway on the
- * pod's node confirms from the network plugin's results that the other ring's pod has that address. The API server
- * alone is not enough, because it lists old addresses after a power cut.
+ * Finds the members and dskit instances that belong to another ring's pod, in cases where their names do not match a
+ * pod name. Two proofs are required. First, the member responds to a ping with its name at the pod's address. Second,
+ * the gateway on the pod's node confirms from the network plugin's results that the pod has that address. The API
+ * server cannot replace the second proof, because it lists old addresses after a power cut.
  *
- * If an instance is not named after its pod, it can be identified only while a running member has the same name.
+ * An instance cannot be pinged. So it is identified only through a running member, either by that member's name or by a
+ * recent heartbeat from that member's address.
  */
 
 import { Backoff } from '../../base/process/backoff.ts';
@@ -92,18 +93,18 @@ export class Neighbours {
   }
 
   /**
-   * Returns the `placeOf` keys of the proven foreign members and instances. The result is the identical array until
-   * they change.
+   * Returns a key (`placeOf`: name and address) for each member and instance that is proven to be foreign. It returns
+   * the same array object until the keys change.
    */
   places(): readonly string[] {
     return this.#places;
   }
 
-  /** Call it every few seconds. Never rejects. */
+  /** Probes the other rings' pods that are due, and updates `places`. Call it every few seconds. Never rejects. */
   async poll(): Promise<void> {
     if (this.#isPolling) return;
     this.#isPolling = true;
-    // The pod's network namespace may disappear while its addresses are read.
+    // Ignore errors: a round can fail because a pod's network namespace disappears while its addresses are being read.
     await this.#round().catch(() => {});
     this.#isPolling = false;
   }
@@ -214,9 +215,9 @@ export class Neighbours {
     const met = named.find(({ name, address }) => present.has(placeOf(name, address)));
     if (met !== undefined && !this.#places.includes(placeOf(met.name, met.address)))
       this.#options.onForeignMemberSeen(met);
-    // After a reboot, the other ring still has instances at its pods' previous addresses. Those addresses may belong to
-    // our pods by now. So a previous address counts as foreign only until our app has dropped the instance at that
-    // address.
+    // A reboot gives pods new addresses, and leaves stopped instances of the other ring at its pods' previous
+    // addresses. Those addresses may belong to our own pods by now. So a name at a previous address counts as foreign
+    // only while our app still has a stopped instance with that name and address.
     const previous = placesAt(({ pod }) =>
       this.#options.hasSeenForeignMember() ? pod.addresses.map(({ address }) => address) : [],
     );
@@ -232,8 +233,9 @@ function hasStopped({ latestTimestamp }: Instance, wallMs: number): boolean {
 }
 
 /**
- * Returns the names that our gossip listed at the address before `byMs`. Two Helm releases can use the same member
- * names, so our own dead member could otherwise be attributed to the pod that has the address now.
+ * Returns the member names and instance IDs that our gossip already listed at the address before `byMs`. The caller
+ * does not attribute them to the foreign pod that has the address now. Two Helm releases can use the same member names,
+ * so such a name may be that of our own dead member.
  */
 function namedBefore({ members, instances }: Unexplained, address: string, byMs: number): readonly string[] {
   return [

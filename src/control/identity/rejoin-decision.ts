@@ -1,6 +1,7 @@
 /**
- * Decides whether `ringfence rejoin` may join two halves of a ring. In addition to the veto (join-veto.ts), any member
- * or instance that is not known to be ours blocks the join. Of dskit's state, only the hash rings are checked. No I/O.
+ * Decides whether `ringfence rejoin` may join two halves of a split ring. Any join is blocked by a member that is known
+ * to be foreign (join-veto.ts). A rejoin is stricter: it is also blocked by any member or instance that is not known to
+ * be ours. Of dskit's state, only the hash rings are checked. No I/O.
  *
  * A rejoin requires that:
  * - Every alive member is on the allowlist, and sends the ring's label or has a fence of the ring.
@@ -20,9 +21,9 @@ export interface RejoinFacts extends JoinFacts {
 }
 
 /**
- * Returns the escaped reason why the halves `here` and `there` must not be joined, or undefined if they may be. A ring
- * can split into more than two parts, and `others` are the remaining parts. An instance may belong to a member in one
- * of them.
+ * Returns the reason, escaped for display, why the halves `here` and `there` must not be joined, or undefined if they
+ * may be. A ring can split into more than two parts. `others` are the remaining parts, which are needed because a dskit
+ * instance in either half may belong to a member in one of them.
  */
 export function refusalOfRejoin(
   here: RingHalf,
@@ -33,8 +34,9 @@ export function refusalOfRejoin(
   const ours = [here, there, ...others].flatMap(({ members }) => members).filter((one) => !whyNotVerified(one, facts));
   const ids = new Set(ours.flatMap(({ name }) => instanceIds(name)));
   const addresses = new Set(ours.map(({ address }) => address));
-  // A restarted member's instance may still have its old address, so match by ID too. A member that is down has its
-  // instance at a listed address.
+  // Match an instance to our members by ID as well as by address, because a restarted member's instance may still have
+  // its old address. If the member is down, neither matches, so also accept an address that DNS or the API server
+  // lists.
   const isOurs = ({ id, ip }: HalfInstance) =>
     ids.has(id) || (ip !== undefined && (addresses.has(ip) || facts.isListed(ip)));
   for (const [which, { members, instances }] of [

@@ -18,8 +18,9 @@ import { refusalOfRejoin } from './rejoin-decision.ts';
 const READ_AT_ONCE = 4;
 const PROVEN_AT_ONCE = 16;
 /**
- * How long the rejoin waits for proof that the members are ours. A dskit member reveals the label only when its fence
- * pings us (missing-members.ts).
+ * How long the rejoin waits for proof that the members are ours. The proof is our cluster label, and it can take this
+ * long to arrive: from a dskit member, we see the label only when that member's fence pings us as a missing member
+ * (missing-members.ts).
  */
 export const PROOF_WAIT_MS = 12_000;
 /**
@@ -39,7 +40,7 @@ export interface RejoinOptions {
   readonly port: number;
   /** The listed addresses of the other members. */
   readonly addresses: readonly string[];
-  /** Returns the current facts. */
+  /** Returns what is known now about which addresses are allowed and which ring each member belongs to. */
   facts(): JoinFacts;
   /**
    * Whether this ring's label or one of its fences has been seen at the member's address since `sinceMs`. Never
@@ -60,7 +61,7 @@ export interface Rejoined {
   /** The name from gossip, not escaped. Undefined if nothing responded at the address. */
   readonly name: string | undefined;
   readonly address: string;
-  /** `refused` means that the join might have caused a merge. */
+  /** `refused` means that the join was not attempted, because it might have merged this ring with another. */
   readonly outcome: 'joined' | 'refused' | 'failed';
   /** The escaped reason. Undefined if the member was joined. */
   readonly why: string | undefined;
@@ -75,7 +76,10 @@ const UNANSWERED = {
   encrypted: 'encrypts with a key that is not in encryption.keyFiles',
 } as const;
 
-/** Resolves to a row for each listed member that the app was missing, or to the reason why nothing was tried. */
+/**
+ * Joins the other halves of a split ring to the app's half. Resolves to one result for each listed member that the app
+ * was missing, or to the reason why nothing was tried.
+ */
 export async function rejoin(options: RejoinOptions): Promise<readonly Rejoined[] | string> {
   const { clock } = options;
   const endMs = clock.now() + REJOIN_MS;
@@ -99,8 +103,8 @@ export async function rejoin(options: RejoinOptions): Promise<readonly Rejoined[
 }
 
 /**
- * Reads one table from each half, keyed by the address that sent it. The requests contain no rows, so they change
- * nothing.
+ * Reads the member table of each half of the ring, keyed by the address that sent it. The push/pull requests list no
+ * members, so they change nothing in the half that receives them.
  */
 async function readHalves({ clock, toPeer }: RejoinOptions, addresses: readonly string[], endMs: number) {
   const halves = new Map<string, Table>();
@@ -119,8 +123,9 @@ async function readHalves({ clock, toPeer }: RejoinOptions, addresses: readonly 
 }
 
 /**
- * Returns the keys of the members that are proven to be ours. A proof must not come from a previous owner of the
- * address. So it counts only if it is newer than the member tables, and the fence reads the tables again before a join.
+ * Returns the keys of the members that are proven to be ours. An address can change owner, so the proof must be for the
+ * member that has it now. A proof therefore counts only if it is newer than the member tables, and `join` reads the
+ * tables again afterwards.
  */
 async function verifyMembers(
   options: RejoinOptions,
@@ -152,8 +157,8 @@ async function verifyMembers(
 }
 
 /**
- * Joins the half that contains the member at `contact`. Every attempt reads and checks both tables again, and sends
- * only rows from those tables.
+ * Joins our app's half of the ring with the half that contains the member at `contact`. Every attempt reads and checks
+ * both halves' member tables again, and sends only members from the tables it has just checked.
  */
 async function join(
   options: RejoinOptions,
@@ -187,8 +192,9 @@ async function join(
         "the join was started, but the halves of the ring do not list all of each other's members yet; run the command again",
       );
     }
-    // An accusation is a row that lists a member as not alive. Send each accusation only to the accused member. If the
-    // other members of its half received the accusation, they could declare the member dead before it has refuted it.
+    // One half may list a member of the other half as not alive. Such an entry is an accusation, which the member must
+    // refute. Send it only to the accused member: if the rest of that member's half received it, they could declare the
+    // member dead before it has refuted it.
     const accused = [
       ...forApp.map((row) => ({ row, charges: accusations(here.rows, row) })),
       ...forPeer.map((row) => ({ row, charges: accusations(there.rows, row) })),

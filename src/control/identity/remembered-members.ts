@@ -26,13 +26,13 @@ export interface RememberedMembersOptions {
   readonly before: RingMemory;
   currentFacts(): Pick<RememberSources, 'evidence' | 'isShared' | 'ownMs'>;
   /**
-   * Whether DNS has responded since startup. Until then, the fence allows members because the state file lists them.
-   * Being allowed for that reason is not new evidence about a member.
+   * Whether DNS has responded since startup. Until then, the fence allows the addresses in the state file only because
+   * they are in that file. So their entries must not be renewed merely because they are allowed.
    */
   answered(): boolean;
   /**
-   * Whether the fence is resting (fence/scan-throttle.ts), in which case no member has joined or left since the last
-   * check.
+   * Whether the fence has paused its periodic scans because nothing is changing (fence/scan-throttle.ts). If so, no
+   * member has joined or left since the last check.
    */
   isResting?(): boolean;
   transport(): RingMemory['transport'];

@@ -1,7 +1,7 @@
 /**
  * Temporarily allows addresses that are not on the allowlist while DNS is unavailable or stale. An address qualifies if
- * a member that had it before the restart responds to a ping by name, or if a fence of our ring confirms it. If the
- * address was reassigned, the member that has it now ignores a ping with the old name.
+ * the member that the state file lists there responds to a ping by name, or if a fence of our ring confirms the
+ * address. The ping is safe if the address was reassigned, because a member ignores pings with another member's name.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -14,8 +14,8 @@ import { createSingleFlight } from '../probe/shared-answers.ts';
 import type { RememberedMembers } from './remembered-members.ts';
 
 /**
- * The fence may be unable to ping a member from the state file, or too starved of CPU to receive the response. It then
- * allows the member for this long, because a ping may succeed shortly afterwards.
+ * How long a member from the state file is allowed when it could not be verified, because the fence could not send the
+ * ping or was too starved of CPU to receive the response. A ping may succeed shortly afterwards.
  */
 const UNVERIFIED_TTL_MS = 5_000;
 /** How often expired entries are removed. */
@@ -36,7 +36,10 @@ interface TemporaryAdmissionOptions {
   isListedPod(address: string): boolean;
   /** Whether the allowlist depends on DNS or the API server. */
   byListing(): boolean;
-  /** The time by which every source had responded at least once. Undefined until then. */
+  /**
+   * The time by which every source of the allowlist (DNS, the API server) had responded at least once. Undefined until
+   * then.
+   */
   answeredMs(): number | undefined;
   readonly probeIdentity: IdentityProbe;
   /** Called with all addresses that are temporarily allowed now. */
@@ -68,8 +71,8 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
   let cancel: (() => void) | undefined;
 
   /**
-   * Whether DNS alone decides if an address is allowed. That is so once a DNS response can no longer come from a stale
-   * cache.
+   * Whether DNS is now up to date enough to replace a temporary entry that was made at `sinceMs`. DNS responses may
+   * come from a cache, so DNS_AGE_MS must have passed since that time and since the first response.
    */
   const hasDns = (sinceMs: number): boolean => {
     const answeredMs = options.answeredMs();
@@ -141,9 +144,9 @@ interface LabelCheckOptions {
 }
 
 /**
- * Returns a function that pings an address and checks whether the response carries our label. A fence of our ring would
- * add that label. A restarted fence without DNS has no other way to recognise members. An unsolicited labelled datagram
- * is no proof, because its source address can be forged. A response to our own ping is proof.
+ * Returns a function that pings an address and checks whether the response carries our label, which a fence of our ring
+ * would add. A restarted fence without DNS has no other way to recognise members. It must send its own ping, because an
+ * unsolicited datagram with our label may have a forged source address.
  */
 export function createLabelCheck(options: LabelCheckOptions): (address: string) => Promise<boolean> {
   return async (address) => {

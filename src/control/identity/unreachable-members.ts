@@ -22,8 +22,8 @@ const PING_EVERY_MS = 10_000;
  */
 const DEAD_KEPT_MS = 60_000;
 /**
- * A record expires this long after its last failure. In a ring of 100, traffic from a given member arrives about every
- * 100 s.
+ * A member is no longer tracked once no connection to it has failed for this long. That leaves time to see a sign of
+ * life: in a ring of 100, traffic from a given member arrives only about every 100 s.
  */
 const FAILURE_KEPT_MS = 180_000;
 const PINGED_AT_ONCE = 8;

@@ -36,14 +36,14 @@ export const STARTUP_WAIT_MS = 2_000;
 export const STARTUP_WAIT_WITH_LEADER_MS = 200;
 
 /**
- * All fences of a ring take a step within this time of each other. So if a fence responds less than this long after our
- * own step, it may not have taken the step yet.
+ * All fences of a ring change stage within this time of each other. So if a peer's fence is queried less than this long
+ * after our own stage change, it may still report the old stage.
  */
 export const STEP_SPREAD_MS = 2_000;
 
 /**
- * The limits of `recheck`: how many addresses it queries, how long it waits, and the maximum age of a cached response
- * that it accepts instead.
+ * The limits of `recheck`, which queries the other fences again before the status is shown: how many addresses it
+ * queries, how long it waits, and the maximum age of a cached response that it accepts instead of a query.
  */
 export const RECHECK = { addresses: 64, waitMs: 500, freshMs: 200 } as const;
 
@@ -54,8 +54,9 @@ type Member = Pick<Evidence, 'address'> & Partial<Pick<Evidence, 'name' | 'state
 interface FleetOptions {
   readonly clock: Clock;
   /**
-   * `intervalMs` is how long a round takes. A round queries every address for which the known facts have changed, plus
-   * `quota` other addresses. `responseTtlMs` is how long a response stays valid (fence/pace.ts).
+   * The pace of the periodic queries (fence/pace.ts). `intervalMs` is how long a round takes. A round queries every
+   * address where the member or our own stage has changed, plus `quota` other addresses. `responseTtlMs` is how long a
+   * response stays valid.
    */
   intervalMs(): number;
   quota(): number;
@@ -67,7 +68,10 @@ interface FleetOptions {
   stage(): Stage;
   /** When our own fence entered that stage. */
   stageSinceMs(): number;
-  /** Returns an address that is queried in every round, because it blocks the next step. */
+  /**
+   * Returns the address of a member that blocks the ring's move to the next stage. That address is queried in every
+   * round.
+   */
   firstBlocker?(): string | undefined;
   /** Queries the admin API at an address. Has a timeout and never rejects. */
   ask(address: string): Promise<AdminAnswer>;
@@ -87,8 +91,8 @@ interface FleetOptions {
    */
   readonly share?: Share;
   /**
-   * Like `share`, for `recheck`. It shares only responses that are younger than RECHECK.freshMs and newer than our last
-   * stage change.
+   * Like `share`, but for the queries that `recheck` sends before the status is shown. It shares only responses that
+   * are younger than RECHECK.freshMs and newer than our last stage change.
    */
   readonly shareFresh?: Share;
   ring(): OwnRing;
@@ -180,15 +184,15 @@ export function createFleet(options: FleetOptions): Fleet {
     fencesOfRing(answer, ring()).find((one) => !one.starting && (one.member !== null || one.isUnused))?.stage;
 
   /**
-   * Our fence and the other fence may both have taken a step since the query. Returns whether the response shows a
-   * different stage than ours and is old enough for that to be the reason.
+   * Whether a peer's response shows a different stage than ours and may simply be out of date. That is so if the query
+   * was sent before our own stage change, or so soon after it that the peer's fence may not have changed stage yet.
    */
   const isOutdated = ({ askedMs }: DatedAnswer, stage: Stage): boolean =>
     stage !== options.stage() && askedMs < options.stageSinceMs() + STEP_SPREAD_MS;
 
   /**
-   * Returns the leader's entry for the address, or the fence's own response if that is newer. Undefined if the leader
-   * has no entry.
+   * Returns what the leader has collected about the fences at the address, or the last direct response from that
+   * address if it is newer. Undefined if the leader has no entry for the address.
    */
   const fromRoster = (address: string): DatedAnswer | undefined => {
     const answer = leader?.fencesAt(address);
@@ -214,13 +218,13 @@ export function createFleet(options: FleetOptions): Fleet {
   const store = (address: string, { answer, askedMs }: DatedAnswer): void => {
     const before = answers.get(address);
     if (!isDeepStrictEqual(answer, before?.answer)) options.onChange?.();
-    // Fences take their steps together. If the responding fence has left our stage, the other fences may have too, so
-    // query them all.
+    // A ring's fences change stage together. So if the responding fence was at our stage and no longer is, the other
+    // fences may have changed too. Query them all.
     if (stageIn(before?.answer) === options.stage() && (stageIn(answer) ?? options.stage()) !== options.stage())
       turns.reset();
     const late = answer.outcome === 'unknown' && answer.problem === 'timeout';
-    // A busy machine may time out once. The last response is kept, with its original age, until a second consecutive
-    // timeout.
+    // A query to a busy machine may time out once. So keep the last response, with its original age, until a second
+    // consecutive timeout.
     const keeps = late && before?.answer.outcome === 'fences' && !before.missed;
     answers.set(address, keeps ? { ...before, missed: true } : { answer, askedMs, atMs: clock.now(), missed: false });
   };
@@ -392,7 +396,7 @@ export interface AnsweredFence {
   readonly cluster?: string | undefined;
   /** The label's bytes in hex. */
   readonly label: string;
-  /** The label that the fence proposes for its ring (`wantedLabelOf` in fence/state.ts). */
+  /** The cluster label that the fence proposes for its ring, in hex (`wantedLabelOf` in fence/state.ts). */
   readonly wantedLabel?: string | null | undefined;
   /** Only for a sidecar: whether, at some point, all of its peers had the same label as this fence. */
   readonly isLabelConfirmed?: boolean | undefined;
@@ -413,8 +417,8 @@ export interface AnsweredFence {
   /** Whether its app has never opened the gossip port (fence/unused-port.ts). */
   readonly isUnused?: boolean | undefined;
   /**
-   * The rejections with which the fence is cutting off a member. That member is the fence's own app if `isApp` is set,
-   * and otherwise the member at `address`.
+   * Lists the members that the responding fence is cutting off, and why it rejects their traffic. The member is that
+   * fence's own app if `isApp` is set, and otherwise the member at `address`.
    */
   readonly refusals?: readonly { readonly address: string; readonly reason: RejectReason; readonly isApp: boolean }[];
 }
@@ -503,8 +507,8 @@ function isHexLabel(value: unknown): value is string {
  * label.
  */
 export function isOfRing({ cluster, label }: AnsweredFence, ring: OwnRing): boolean {
-  // A sidecar may take its label from its app. Another ring may have copied that label, and a sidecar has no leader to
-  // warn it. So it cannot rely on such a label.
+  // A matching label is no proof if another ring has the same label. That cannot be ruled out when a sidecar takes its
+  // label from its app: another ring may have copied the label, and a sidecar has no leader to warn it.
   const goesByLabel = !ring.isLabelShared && !ring.takesAppLabel;
   return cluster === ringIdOf(ring) || (goesByLabel && label === Buffer.from(ring.label).toString('hex'));
 }
@@ -602,7 +606,8 @@ export function createAdminClient({
       const cancelTimeout = clock.after(timeoutMs, () => unknown('timeout'));
       const fail = (error: NodeJS.ErrnoException) => settle(answerOfError(error));
       socket.on('error', fail);
-      // Most members have no fence yet, and building a request costs more than a refused connection. So connect first.
+      // Build the HTTP request only once connected. Most members have no fence yet and refuse the connection, which
+      // costs less than building the request.
       socket.once('connect', () => {
         const asked = request({
           host: address,

@@ -9,15 +9,19 @@ import { responseTimeout } from './ping.ts';
 import type { PingResult, PingRound, ProbeTarget } from './prober.ts';
 import { createSingleFlight, noSharing, type Share } from './shared-answers.ts';
 
-/** The timeout for the secondary checks. It is slightly less than the default time for which frames are buffered. */
+/**
+ * The timeout for the secondary checks, which confirm an address by other means than a ping by name. The fence buffers
+ * the peer's frames during the probe, so this is slightly less than the default limit for that buffering.
+ */
 export const ANSWER_WAIT_MS = DEFAULT_LOOKUP_TIMES.unableMs;
 /**
  * The timeout for a member's response. By then it is also known whether anything accepts connections at the address.
  */
 export const MEMBER_WAIT_MS = 1_700;
 /**
- * The extra time for a member that has accepted the connection. The fence buffers push/pulls and broadcasts while it
- * waits. This value plus MEMBER_WAIT_MS is less than the time limit for that buffering.
+ * How much longer to wait for a member that has accepted the connection but has not responded within MEMBER_WAIT_MS.
+ * The fence buffers push/pulls and broadcasts while it waits, so the two waits together must be shorter than the time
+ * limit for that buffering.
  */
 export const SLOW_WAIT_MS = 7_000;
 /**
@@ -47,13 +51,13 @@ export interface IdentityProbeOptions {
   /** Other ways to confirm that one of our members has the address, the cheapest first. They never reject. */
   readonly secondaryChecks: readonly ((address: string) => Promise<boolean>)[];
   /**
-   * Shares probes with the ring's other fences in this process. It is used only for probes with `isPatient`, which are
-   * frequent.
+   * Shares probes with the ring's other fences in this process. It is used only for the probes that wait longer for a
+   * slow member (`isPatient`), because those are frequent.
    */
   readonly share?: Share | undefined;
   /**
-   * The timeouts for probes without `isPatient`. A probe with `isPatient` does not need them: the fence buffers frames
-   * until such a probe ends, however short `limits.strangerWait` is.
+   * The timeouts for probes that must end before the fence stops buffering the peer's frames (`limits.strangerWait`).
+   * Probes with `isPatient` use the defaults instead, because the fence buffers frames until such a probe ends.
    */
   readonly times?: LookupTimes;
 }
@@ -100,8 +104,8 @@ export function createIdentityProbe({
     return once(key, async () => {
       let own: Promise<IdentityOutcome> | undefined;
       const ask = () => (own ??= probeNow(address, named, true));
-      // Only a successful probe by another fence is reused. A failure proves nothing, because that fence's pod may have
-      // lost its network.
+      // Another fence in this process may have run the same probe. Reuse its result only if it succeeded. A failure
+      // proves nothing, because that fence's pod may have lost its network.
       return (await share(key, ask, (outcome) => outcome === 'answered')) === 'answered' ? 'answered' : ask();
     });
   };
@@ -139,8 +143,8 @@ function firstAnswer(
       isOverdue = true;
       if (!isMemberOpen) settle(wasResponsive);
     });
-    // The outcome 'unable' allows a remembered member, so it must be delivered while that member's frames are still
-    // buffered.
+    // If the probe could not be sent ('unable'), the fence allows a member from the state file anyway. Report that
+    // outcome by `unableMs`, without waiting for the other checks, so that the member's frames are still buffered.
     const cancelUnable = responseTimeout(clock, unableMs, () => {
       isUnableDue = true;
       if (outcomes.includes('unable')) settle();

@@ -64,8 +64,8 @@ export function sendToMember(options: MemberStreamOptions, member: Endpoint, mes
     if (transport === 'dskit') socket.write(Buffer.concat([Uint8Array.of(DSKIT_STREAM), message]));
     else if (transport === 'native') socket.write(message);
     else {
-      // Alertmanager's frame needs its own TLS record (protocol/alertmanager.ts), so the message is sent only after the
-      // frame has been written.
+      // Alertmanager expects a header frame in a TLS record of its own (protocol/alertmanager.ts). So send the message
+      // only after that frame has been written.
       const frame = encodeAlertmanagerFrame({ kind: 'stream', from: '', msg: NO_BYTES });
       socket.write(frame, () => socket.write(message));
     }

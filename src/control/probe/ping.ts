@@ -85,8 +85,8 @@ export function createPinger(options: PingerOptions): Pinger {
         },
       });
       const stream = { clock, network, frames, transport, tls: streams.tls, localAddress };
-      // If the member's name came from gossip, the fence can evidently read the gossip. Without a name, the ring may be
-      // encrypted with keys that the fence does not have.
+      // A ping must not be sent without a key to a ring that may be encrypted. So require a keyring, or evidence that
+      // gossip is plaintext. Knowing the member's name is such evidence, because the fence read that name from gossip.
       const mayAsk = ({ name, port }: ProbeTarget) =>
         port > 0 && (keyring !== undefined || sealed === false || name !== undefined);
       const datagrams = transport === 'native' && streams.tls === undefined;
@@ -103,9 +103,9 @@ export function createPinger(options: PingerOptions): Pinger {
 type OpenSocket = (family: 4 | 6, from: string | undefined) => DatagramSocket;
 
 /**
- * Returns a function that opens each socket on the same port as the previous socket, if that port is free. The pinged
- * member's fence keeps a record and two flows for each source port. A new port in each round would fill that fence's
- * tables.
+ * Returns a function that opens each socket on the same port as the previous socket, if that port is free. The fence in
+ * front of the pinged member tracks each source port separately, with a record and two flows, so a new port in each
+ * round would fill its tables.
  */
 function keepPorts(network: Network): OpenSocket {
   const ports = { 4: 0, 6: 0 };
@@ -170,7 +170,10 @@ interface PingFrames {
   packet(probe: FencePing, paddedBytes?: number): Uint8Array;
   /** Encodes the label header and the ping for a connection, without the transport's framing. */
   stream(probe: FencePing): Uint8Array;
-  /** Returns the label state of a datagram that responds to the ping `seqNo`. Undefined for any other datagram. */
+  /**
+   * If the datagram responds to the ping `seqNo`, returns whether it carries one of our labels ('own') or no label
+   * ('none'). Undefined for any other datagram.
+   */
   packetAnswer(datagram: Uint8Array, seqNo: number): 'own' | 'none' | undefined;
   /**
    * Checks whether `bytes`, the data received on a connection so far, respond to the ping `seqNo`. `sealed` means that
@@ -287,8 +290,8 @@ interface Waiting {
 }
 
 /**
- * Uses one socket per address family and round, which the first ping opens. Each ping has a random sequence number, so
- * a late response cannot match a later ping.
+ * Creates one round of UDP pings. The round has one socket per address family, which is opened by the first ping that
+ * needs it. Each ping has a random sequence number, so a late response cannot match a later ping.
  */
 function createPacketPings(options: PacketPingsOptions): PacketPings {
   const { clock, openSocket, frames, localAddress, nextSeqNo, sent, seesLabel } = options;
@@ -530,7 +533,8 @@ export function responseTimeout(clock: Clock, waitMs: number, onOver: (wasRespon
         wait();
         return;
       }
-      // Timers run before sockets are read, and a response may already be queued.
+      // Node runs timers before it reads sockets, so a response may already be queued. Let it be read before reporting
+      // the timeout.
       setImmediate(() => {
         if (!cancelled) onOver(!late);
       });

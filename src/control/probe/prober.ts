@@ -30,8 +30,8 @@ export interface ProbeTarget extends Partial<Pick<Candidate, 'known' | 'isDue'>>
   /** Whether the member's fence is known to accept the label by now. If so, unanswered pings cause no backoff. */
   readonly promising?: boolean;
   /**
-   * Whether the member must prove in this round that it sends the label. If this round is not the member's regular
-   * turn, it gets only a UDP ping, because only UDP responses carry a label.
+   * Whether we need proof in this round that the member sends the cluster label. Such a member is pinged even if it is
+   * not its turn, but then only over UDP, because only UDP responses carry a label.
    */
   readonly needsProof?: boolean;
   /** The size of an extra, padded UDP ping, which tests whether fragments arrive. */
@@ -41,8 +41,8 @@ export interface ProbeTarget extends Partial<Pick<Candidate, 'known' | 'isDue'>>
 /** The outcome of one ping. */
 export type PingResult =
   /**
-   * `label` is undefined if the fence cannot see the response's label. That is so on TCP, and if the response passed
-   * through the fence's own rules.
+   * `label` says whether the response carried our label. It is undefined if the fence cannot tell: TCP responses have
+   * no label, and a UDP response that passed through the fence's own nftables rules may have had its label stripped.
    */
   | { readonly outcome: 'answered'; readonly label: 'own' | 'none' | undefined }
   /**
@@ -80,8 +80,9 @@ export interface Pinger {
 interface ProberOptions {
   readonly clock: Clock;
   /**
-   * `intervalMs` is how long a round takes, unless thousands of members time out. A round pings every member for which
-   * the known facts have changed, plus `quota` other members (fence/pace.ts).
+   * The pace of the periodic pings (fence/pace.ts). `intervalMs` is how long a round takes, unless thousands of members
+   * time out. A round pings every member about which something has changed (`ProbeTarget.known`), plus `quota` other
+   * members.
    */
   intervalMs(): number;
   quota(): number;

@@ -1,6 +1,6 @@
 /**
- * Runs one push/pull from the fence itself to a member. It sends some rows without user state, and reads the member's
- * table from the response.
+ * Runs one push/pull from the fence itself to a member. It sends a list of member entries (rows) without user state,
+ * and reads the member's own member table from the response.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -69,9 +69,9 @@ export function pushPull(
 }
 
 /**
- * Returns a function that consumes the response in chunks, and returns the outcome once it is known. A member merges
- * the rows that we sent only after it has sent its whole response. So the function always reads the user state to its
- * end.
+ * Returns a function that consumes a push/pull response in chunks, and returns the outcome once it is known. The
+ * function always reads the response to its end, even if the user state is not needed. The member merges the entries
+ * that we sent only after it has sent its whole response.
  */
 function createAnswerReader(options: PushPullOptions): (chunk: Buffer) => PushPullAnswer | undefined {
   const { label, seal, limits, transport, readsInstances } = options;

@@ -1,11 +1,13 @@
 /**
- * Chooses the members to probe in each round. A few members are probed in rotation, whatever the ring's size. In
- * addition, a member is probed whenever its known facts change. No I/O.
+ * Chooses the members to probe in each round. A fixed number of members are probed in rotation, whatever the ring's
+ * size. In addition, a member is probed whenever something that is known about it changes, such as its name or state.
+ * No I/O.
  */
 
 /**
- * After a change, the fence probes a member in up to this many consecutive rounds, until the member gives the expected
- * response. One probe may not be enough: a fence that has just started knows neither its stage nor its app's name.
+ * When a member's facts (`Candidate.known`) change, it is probed in up to this many consecutive rounds, until it gives
+ * the expected response. One probe may not be enough: if the member's fence has just started, it knows neither its
+ * stage nor its app's name.
  */
 export const TRIES = 3;
 
@@ -39,8 +41,8 @@ export class ProbeRotation {
   }
 
   /**
-   * Records that the member's probe could not be sent. If a change had triggered the probe and tries are left, the
-   * member is probed again.
+   * Records that the member's probe could not be sent. If the probe was one of the TRIES that follow a change in the
+   * member's facts, and tries are left, the member is probed again in the next round.
    */
   repeat(key: string): void {
     const turn = this.#turns.get(key);
@@ -74,8 +76,8 @@ export class ProbeRotation {
       else resting.push(turn);
     }
     resting.sort((a, b) => a.round - b.round);
-    // An unexpected response may be blocking a step. So half of the quota goes to the members that gave such a
-    // response.
+    // A member whose last response was unexpected may be blocking the ring's next stage. So up to half of the quota
+    // goes to such members.
     const preferred = resting.filter(({ isAsExpected }) => !isAsExpected).slice(0, quota / 2);
     for (const turn of [...new Set([...preferred, ...resting])].slice(0, quota)) turn.round = round;
     return new Set([...this.#turns].flatMap(([key, turn]) => (turn.round === round ? key : [])));

@@ -48,7 +48,10 @@ interface Rounds {
   stop(): void;
 }
 
-/** A late timer or a clock jump delays visits, but never causes more than `inFlightMax` to run at once. */
+/**
+ * Creates the loop that calls `visit` for each target once per interval. A late timer or a clock jump delays visits,
+ * but never causes more than `inFlightMax` to run at once.
+ */
 export function createRounds<T>({
   clock,
   intervalMs,

@@ -22,7 +22,10 @@ export interface SharedAnswers {
    * younger than `ageMs`, and the other fence probes with the same settings (`settingsKey`).
    */
   recent(settingsKey: string, ageMs: () => number): Share;
-  /** For probes that need a fresh result (`createPacedShare`). */
+  /**
+   * The `Share` for probes that need a fresh result. It shares only requests that are still in flight
+   * (`createPacedShare`).
+   */
   readonly paced: Share;
   /** Clears the cache of recent results. */
   clear(): void;
@@ -37,7 +40,7 @@ export function createSharedAnswers(clock: Clock, hasReaders: () => boolean): Sh
       if (!hasReaders()) return ask();
       const key = `${question} ${settingsKey}`;
       const known = kept.get(key);
-      // The key determines the type of the result.
+      // The cast is safe, because requests with the same key have the same result type.
       if (known !== undefined && clock.now() - known.atMs < ageMs()) return known.answer as ReturnType<typeof ask>;
       const answer = ask();
       keep(kept, key, { atMs: clock.now(), answer });
@@ -71,7 +74,7 @@ export function createSingleFlight<Answer>(): (key: string, ask: () => Promise<A
 const SLOW_ANSWER_MS = 50;
 /**
  * The highest latency that distance can explain: two intercontinental round trips. A response that takes longer counts
- * as slow, even if the member has never responded faster.
+ * as slow and causes a pause, even if the member has never responded faster.
  */
 const DISTANCE_MAX_MS = 700;
 /**
@@ -80,8 +83,9 @@ const DISTANCE_MAX_MS = 700;
  */
 const PAUSE_FACTOR = 4;
 /**
- * The longest pause. A pause can also delay the message with which a suspected member refutes the suspicion. That
- * message must arrive within memberlist's suspicion timeout, which is four seconds or more.
+ * The longest pause before a slow request is repeated. A member's gossip may be buffered until that request is
+ * answered, so a pause can delay the message with which the member refutes a suspicion. That message must arrive within
+ * memberlist's suspicion timeout, which is four seconds or more.
  */
 export const PAUSE_MAX_MS = 1_000;
 
@@ -102,7 +106,7 @@ export function createPacedShare(clock: Clock): Share {
     );
   };
   return (key, ask, isReply) =>
-    // The key determines the type of the result.
+    // The cast below is safe, because requests with the same key have the same result type.
     once(key, async () => {
       if (pauses.has(key)) await pauses.get(key);
       const askedMs = clock.now();

@@ -69,8 +69,8 @@ export function suspectInstancesOf(fence: FenceState, memberAddresses = new Memb
     const isApp = ip !== undefined && memberAddresses.isApp(id, ip);
     if (standing.is === 'foreign' && !isApp) return [{ ...found, kind: 'foreign', label: standing.label }];
     if (wrong.has(instance)) return [{ ...found, kind: 'wrong_address' }];
-    // Quarantine may remove an instance at an address that is not allowed, even if that address is the app's second
-    // one. So such an instance is still reported.
+    // The app's own instance may be registered at a different address than the one that the app advertises in gossip.
+    // If that address is not allowed, quarantine may remove the instance, so it is reported although it is ours.
     const isAppElsewhere = isApp && ip !== gossip.appAddress();
     const isExplained = ip !== undefined && (isHostLocal(ip) || (memberAddresses.explains(id, ip) && !isAppElsewhere));
     const isOutside = standing.is === 'outside' && (standing.isMisnamed || !isExplained);
@@ -110,8 +110,8 @@ export function otherKeysOf(fence: FenceState): string[] {
 
 /**
  * Returns the disputed members, each with the other ring's escaped label. A member is disputed if it is alive, its
- * ownership is unknown, and another ring lists it too. Such a member raises no alarm, because it is unknown which ring
- * had it first. `claims` maps a member's `tupleKey` to the foreign label.
+ * ownership is unknown, and another ring lists it too. It raises no merge alarm, because it is unknown which ring had
+ * it first. `claims` holds the members that other rings list: it maps a member's `tupleKey` to that ring's label.
  */
 export function disputedAmong(
   members: readonly ClassifiedMember[],

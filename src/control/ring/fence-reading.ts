@@ -23,7 +23,10 @@ export interface FenceReading {
   readonly app: string | undefined;
   /** Whether the fence reached its app on the last attempt. Undefined before the first attempt. */
   readonly isAppUp: boolean | undefined;
-  /** Whether its app has never opened the gossip port, and the fence is within one stage of its ring. */
+  /**
+   * Whether the fence is idle: its app has never opened the gossip port, and the fence is within one stage of its ring.
+   * Reports ignore idle fences when they determine the ring's stage.
+   */
   readonly isIdle: boolean;
   /** Whether the fence knows of another fence in the ring that has a gossiping app. */
   readonly knowsGossipingFence: boolean;
@@ -43,7 +46,9 @@ export interface FenceReading {
   readonly waitsFor: string | undefined;
   /** The step to the next stage, if there is one. */
   readonly step: Step | undefined;
-  /** Whether that step looks safe only because of responses that are too old to act on. */
+  /**
+   * Whether the step to the next stage looks safe, but only according to probe responses that are too old to act on.
+   */
   readonly needsFreshAnswers: boolean;
   /** The higher stages that it could safely enter. */
   readonly safeStages: readonly Stage[];
@@ -57,7 +62,7 @@ export interface FenceReading {
   readonly bypass: Bypass | undefined;
   /** Whether it has seen a full member table recently. */
   readonly knowsMembers: boolean;
-  /** What the fence needs in order to read a member table. Set only if waiting does not help. */
+  /** Why the fence cannot read a member table, and what it needs in order to do so. Undefined if waiting is enough. */
   readonly whyUnreadable: string | undefined;
   /**
    * Whether any rules define which members belong to the ring. Without them, another ring can be recognised only by its
@@ -84,7 +89,8 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
   const { machine, evidence } = fence.adoption;
   const situation = evidence.situation();
   const next = nextStage(fence);
-  // Most rings adopt their apps' label within seconds of startup, so report a mismatch only after the warm-up.
+  // The app's label may differ from the ring's at first, because most rings adopt their apps' label only some seconds
+  // after startup. So report a mismatch only after the warm-up.
   const keepsOtherLabel = hasOtherLabel(situation) && nowMs - situation.watchedSinceMs > WARM_UP_MS;
   return {
     config: fence.config,

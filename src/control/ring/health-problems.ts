@@ -67,8 +67,8 @@ export function orphansOf({ inspection: { gossip }, adoption, context, env }: Fe
 
 export interface HealthProblems {
   /**
-   * The listed addresses at which the app is isolated, as this fence's own app is. An isolated app receives no gossip
-   * from any member.
+   * Set while this fence's app is isolated, which means that it receives no gossip from any member. These are the other
+   * listed addresses whose apps are isolated too.
    */
   readonly unmet: readonly string[];
   /** The members from which TCP connections arrive, but no UDP packets. */
@@ -97,9 +97,9 @@ export function healthProblemsOf(fence: FenceState, nowMs: number): HealthProble
 }
 
 /**
- * Detects that the app advertises a wrong address. Because of NAT, the app may be reachable at an address that it does
- * not have. So such an address counts as wrong only if the acks of all members are lost, or if the app is split from
- * its ring.
+ * Detects that the fence's own app advertises a wrong address. Advertising an address that the app does not have is not
+ * enough, because NAT may make the app reachable there. The address counts as wrong only if, in addition, no member's
+ * UDP acks arrive, or the app is split from its ring.
  */
 function ownWrongAddress(
   { inspection: { gossip }, adoption }: FenceState,
@@ -114,8 +114,8 @@ function ownWrongAddress(
     ? others.some(({ address }) => !isHostLocal(address))
     : !adoption.own.has(advertised) &&
       (lacksAcks || (!others.some(isAliveOrSuspect) && adoption.missing().some(({ isApart }) => isApart)));
-  // Another host may advertise the same address as our app. Our app is then reported as well, but only if the address
-  // is not on the allowlist.
+  // Another member may already be reported for advertising the same address as our app. Then report our app as well,
+  // but only if that address is not on the allowlist.
   const isShared =
     ofOthers.some((other) => other.advertised === advertised) && gossip?.member(name)?.outside === 'address';
   if (isShared) return [{ name: gossip?.wrongAddresses.appName() ?? name, advertised, sendsFrom: [] }];
@@ -139,7 +139,8 @@ export function otherProtocolOf({
       ({ direction, reason, excerpt }) =>
         direction === 'outbound' && reason === 'stream_unknown_type' && excerpt !== '',
     );
-  // One HTTP/2 connection can last for days, so an open stream counts as ongoing.
+  // The traffic counts as ongoing if it was seen recently, or if any outbound connection is still open. The fence
+  // reports a connection only once, and an HTTP/2 connection can last for days.
   const goesOn =
     row !== undefined &&
     (path.counts().streamsOutbound > 0 || isWithinWindow(row.lastMs, adoption.evidence.situation()));

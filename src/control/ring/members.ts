@@ -51,8 +51,9 @@ export function classifiedMembers(fence: FenceState, addresses = new MemberAddre
 }
 
 /**
- * Returns the ownership to show in reports. The given ownership, `standing`, is based only on the member's advertised
- * address, like the allowlist. This function also considers the member's other addresses.
+ * Returns the ownership to show in reports. `standing` is based only on the member's advertised address, like the
+ * allowlist. A member behind NAT or with several addresses can therefore look as if it were outside the ring, so this
+ * function also considers its other addresses.
  */
 function reportedOwnership(member: MemberView, standing: Ownership, addresses: MemberAddresses): Ownership {
   const { isStripped, isMisnamed } = standing;
@@ -117,8 +118,9 @@ function weightOf({ standing, member }: ClassifiedMember): number {
       return 3;
     case 'own':
       if (member.outside !== undefined) return 4;
-      // A member's own fence adds the label to outgoing gossip, so only other fences can see that label. Their evidence
-      // therefore ranks higher.
+      // Between two fences that both see the member as ours, prefer the view of a peer's fence to that of the member's
+      // own fence (`by: 'app'`). The member's own fence adds the label to outgoing gossip, so only the peers' fences
+      // can see that the member sends it.
       return standing.by === 'app' ? 1 : 2;
     case 'unknown':
       return standing.why === 'other_fence' ? 4 : 0;

@@ -31,8 +31,8 @@ export interface RingStep {
   /** The longest expected wait. Set only if every fence just needs more time. */
   readonly waitMs?: number | undefined;
   /**
-   * A note about the risk of the step if the DSCP marks that fences set on their gossip do not arrive. The note does
-   * not block the step.
+   * Fences set a DSCP mark on their gossip. If those marks do not arrive from some members, this note explains the
+   * resulting risk of the step. It does not block the step.
    */
   readonly marksNote: string | undefined;
   /** The other remarks on the step. */

@@ -36,8 +36,9 @@ export interface RingPod {
 }
 
 /**
- * dskit's default heartbeat timeout. A user may have made heartbeats less frequent or turned them off. So a heartbeat's
- * age counts only for an instance that has no member.
+ * dskit's default heartbeat timeout. An older heartbeat does not prove that an instance is dead, because a user may
+ * have made heartbeats less frequent or turned them off. So a heartbeat's age counts only for an instance that has no
+ * member.
  */
 const HEARTBEAT_TIMEOUT_S = 60;
 /** How long a restart may take, in seconds. */
@@ -50,8 +51,9 @@ export const isStale = (
 ): boolean => nowS - heartbeatS > maxS;
 
 /**
- * Returns the instances that match no member, by name or by address. If instances are named after their members, a new
- * member at a dead instance's address does not count as a match.
+ * Returns the instances that match no member, by name or by address. There is one exception to matching by address. If
+ * instances are named after their members, an instance with a stale heartbeat must match by name, because a new member
+ * may have taken over its address.
  */
 export function withoutMember<Instance extends ListedInstance>(
   instances: readonly Instance[],
@@ -79,8 +81,9 @@ export function gracePeriodS(
   const autoForget = autoForgetS(ring);
   if (autoForget !== undefined) return Math.max(RESTART_MAX_S, autoForget + HEARTBEAT_TIMEOUT_S);
   const unready = pods.filter(({ ready }) => !ready);
-  // A StatefulSet creates a pod only once the pods before it are ready. If instances are not named after pods, the
-  // instance could belong to any pod.
+  // The instance has no pod now, but may get one. If instances are named after pods, that is so while an earlier pod of
+  // its StatefulSet is unready, because a StatefulSet creates pods in order. Otherwise the instance could belong to any
+  // unready pod.
   const mayComeBack = ring.instances.some((one) => names.has(one.id))
     ? unready.some(({ name }) => precedes(name, id))
     : isLeaving || unready.length > 0;

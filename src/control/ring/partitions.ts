@@ -154,7 +154,9 @@ function foreignOwners({ key, owners }: PartitionRing, ids: IdIndex): ForeignOwn
 
 function unownedPartitions(ring: PartitionRing, ids: IdIndex, { pods, nowS }: PartitionContext): UnownedPartition[] {
   const ownerIds = ring.owners.map(instanceIdOf);
-  // The owners' hash ring may be in another store. Then only the members' names can show that an owner is alive.
+  // Whether we could tell that an owner is alive. The owners' hash ring may be in another KV store, where we cannot see
+  // its heartbeats, and then only a member with the owner's name can show it. If we cannot tell, a registered owner
+  // counts as alive.
   const canSeeOwners = ids.haveMembersIds || ownerIds.some((id) => ids.own.has(id) || ids.foreign.has(id));
   const ownersByPartition = new Map(
     groups(ring.owners, ({ partition }) => String(partition)).map((same) => [same[0].partition, same]),

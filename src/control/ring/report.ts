@@ -198,14 +198,14 @@ function addPeers(peers: Map<string, PeerRecord>, records: readonly PeerRecord[]
   }
 }
 
-/** `label` is escaped. */
+/** Returns the key of an entry in `foreignNames`. `label` must be escaped. */
 export function foreignNameKey(address: string, label: string): string {
   return `${address} ${label}`;
 }
 
 /**
- * Adds names only for the peers that the fence has rejected, because a single foreign member table may list thousands
- * of members.
+ * Records the names of the foreign members that the fence has seen, but only for addresses whose traffic it has
+ * rejected. A single foreign member table may list thousands of other members.
  */
 function addForeignNames(
   names: Map<string, string | null>,

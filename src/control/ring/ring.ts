@@ -30,8 +30,8 @@ import { mergeFences, type RingReport } from './report.ts';
 export const RING_FOREIGN_LABELS_MAX = 3;
 
 /**
- * After a fence is removed, the ring remembers that fence's manual step down for this long, unless the leader has
- * already reported that step.
+ * If a user lowered a fence's stage and the fence is then removed, the ring remembers that command for this long, so
+ * that the leader can still learn of it. It is not kept if the leader has already reported it.
  */
 export const UNREPORTED_STEP_KEPT_MS = 600_000;
 
@@ -95,8 +95,9 @@ export class Ring implements FenceRing {
   }
 
   /**
-   * Returns how long to keep the manual step of a removed fence. A step down is kept only until the leader has had time
-   * to learn of it. Otherwise deleting the GossipRing would not reset the ring.
+   * Returns how long to remember the last manual stage change of a removed fence. A change to a lower stage is kept
+   * only until the leader has had time to learn of it. If it were kept here for longer, deleting the GossipRing would
+   * not reset the ring.
    */
   #keptMs(step: ManualStep): number {
     if (step.kind !== 'down') return Number.POSITIVE_INFINITY;
@@ -119,7 +120,10 @@ export class Ring implements FenceRing {
     return lastFleetStep(this.manualSteps().filter(({ isFleet }) => isFleet));
   }
 
-  /** Returns `recordedFleetStep`, or the command in the GossipRing if that is later. */
+  /**
+   * Returns the ring's last `--fleet` command: the one that this process recorded, or the one in the GossipRing if that
+   * is later.
+   */
   lastFleetStep(): FleetStep | undefined {
     return lastFleetStep([this.recordedFleetStep(), this.leader.fleetStep()]);
   }
@@ -138,9 +142,9 @@ export class Ring implements FenceRing {
   }
 
   /**
-   * Requests a stage from the fences in `among`, by default all of the ring's fences. The stage guard checks each step.
-   * A step up is taken by all fences or by none. A step down is decided per fence, so that one fence cannot stop the
-   * others from turning off filtering.
+   * Requests a stage from the fences in `among`, by default all of the ring's fences. Each fence checks whether the
+   * change is safe. The stage is raised on all fences or on none. Lowering is decided per fence, so that one fence's
+   * refusal cannot stop the others from turning off filtering.
    */
   async requestStage(request: StageRequest, among = this.#fences): Promise<readonly FenceAnswer[]> {
     await this.#refresh(request, among);
@@ -151,7 +155,8 @@ export class Ring implements FenceRing {
         answer: { ok: false, from: machine.stage(), why: OVERTAKEN_WHY, step: undefined, final: true },
       }));
     }
-    // The sender of the command may not have known about the last command that reached this process.
+    // Order this `--fleet` command after the last command that reached this process, because its sender may not have
+    // known about that one.
     const fleet = request.fleet && orderAfter(this.lastOrder(), request.fleet);
     const requests = this.#requestsOf({ ...request, fleet, isRefreshed: true }, among);
     const refusals = requests.map(({ machine, wanted }) => machine.refusal(wanted));

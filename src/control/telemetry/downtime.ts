@@ -7,9 +7,9 @@ import type { Absences, DataPath, FenceContext } from '../../proxy/contract.ts';
 import { spanText, trafficText } from '../adoption/readiness/texts.ts';
 
 /**
- * More downtime than this within an hour needs attention. A restart or a busy node causes less. That is true even
- * though each outage, however short, keeps the kernel fallback (the nftables rules that take over from the fence)
- * active for three more seconds.
+ * More downtime than this within an hour needs attention. A restart or a busy node stays below it, even though each
+ * outage counts as three seconds longer than it was. That is how long the kernel fallback (the nftables rules that take
+ * over from the fence) stays active after the fence is back.
  */
 export const LONG_DOWNTIME_MS = 30_000;
 /**
@@ -68,7 +68,10 @@ export function lengthText({ ms, count }: Pick<Downtime, 'ms' | 'count'>): strin
   return count === 1 ? `for ${length}` : `${count} times, for ${length} in total`;
 }
 
-/** `total` is the number of fences, if known. */
+/**
+ * Returns the subject of a sentence about downtime, such as "2 of 5 fences were". `total` is the number of fences, if
+ * known.
+ */
 export function whoWasText({ fences }: Downtime, total = fences): string {
   if (total === 1) return 'the fence was';
   if (fences === total) return `${total} fences were`;

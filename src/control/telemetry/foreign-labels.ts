@@ -47,8 +47,8 @@ export class ForeignLabelCounters {
 
   #sinceLastReading(fence: CountingFence): ForeignLabel[] {
     const before = this.#before.get(fence);
-    // Passing 0 as the time also returns labels that were last seen before memory.window. If such a label reappears,
-    // the fence continues its old count, so that count is needed here.
+    // Pass 0 as the time, to include labels that were last seen before memory.window. If such a label reappears, the
+    // fence continues from its old count, so that count must be remembered here to compute the increase.
     const labels = fence.rejections.foreignLabels(0, FOREIGN_LABELS_MAX);
     this.#before.set(fence, new Map(labels.map(({ label, count }) => [label, count])));
     return labels.map((row) => {

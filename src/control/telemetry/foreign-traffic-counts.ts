@@ -12,8 +12,8 @@ export const FOREIGN_TRAFFIC_WINDOW_MS = 60 * MINUTE_MS;
 export const REJECTED_SENDERS_MAX = 500;
 
 /**
- * The engine thread reports at most 100 rejections a second. So once this many arrive within one second, the counts may
- * be incomplete.
+ * The engine thread reports at most 100 rejections a second, and omits the rest. So once this many are reported within
+ * one second, some may have been omitted, and the counts are marked as incomplete.
  */
 export const FLOOD_PER_SECOND = 50;
 
@@ -100,8 +100,8 @@ export class ForeignTrafficCounts {
   }
 
   /**
-   * Deletes expired rows once a minute. A full table then contains only current rows, so an eviction always means that
-   * current data was lost.
+   * Deletes expired senders once a minute. A full table then contains only current senders, so `note` can treat every
+   * eviction as a loss of data.
    */
   #prune(nowMs: number): void {
     if (nowMs - this.#prunedMs < MINUTE_MS) return;

@@ -19,8 +19,8 @@ export interface GatewayState {
   apiServer(): ApiServerState;
   cluster(): ClusterState;
   /**
-   * Pods that are treated as one ring may really form several rings. Maps each such ring to the reason for the doubt.
-   * The keys are escaped.
+   * The gateway may have grouped pods into one ring that really form several rings. Maps the escaped name of each ring
+   * where that is suspected to the reason.
    */
   doubts(): ReadonlyMap<string, string>;
   readonly peerText: PeerText;
@@ -158,8 +158,8 @@ export interface ReportedFinding {
   /** Whole sentences, escaped. */
   readonly text: string;
   /**
-   * Some findings have changing numbers in their text. This field distinguishes such a finding from other findings with
-   * the same code.
+   * Identifies the finding among others with the same code. Set if `text` cannot do that, because it contains numbers
+   * that change.
    */
   readonly subject?: string | undefined;
 }

@@ -19,7 +19,10 @@ const podsText: PeerText = ({ peer, unlisted }) =>
 const bothText: PeerText = ({ peer, unlisted }) =>
   unlisted === true ? `${peer.address} is neither in DNS nor a pod that admit.pods selects` : undefined;
 
-/** For a fence outside of a gateway. */
+/**
+ * Returns the PeerText for a fence that does not run in a gateway. The wording depends on whether the fence's peers are
+ * listed by DNS, by the API server or by both.
+ */
 export function peerTextOf(sources: readonly Source[]): PeerText {
   return { dns: dnsText, pods: podsText, both: bothText }[listingOf(sources)];
 }

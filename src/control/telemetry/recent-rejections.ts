@@ -136,8 +136,9 @@ export function createRecentRejections({ windowMs }: { readonly windowMs: number
   const labels = new RecentTable<ForeignLabel>(FOREIGN_LABELS_MAX);
   const peers = new RecentTable<number>(FOREIGN_PEERS_MAX);
   /**
-   * Maps a frameKey to the row of the latest frame with that key. The code that inspects a frame does not know why the
-   * frame was rejected, so that code cannot compute the row's key itself.
+   * Lets `excerpt` find a frame's row in `rows`. A row's key includes the reason for the rejection, which the code that
+   * inspects frames does not know. So this maps a key without the reason (frameKey) to the row of the latest such
+   * frame.
    */
   const rowOf = new RecentTable<string>(REJECTION_ROWS_MAX);
   const foreignTraffic = new ForeignTrafficCounts();

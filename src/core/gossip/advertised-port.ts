@@ -1,9 +1,10 @@
 /**
- * Detects that an app in listen mode advertises the port that it binds, so that its peers bypass the fence.
+ * Detects that an app in listen mode advertises its own port instead of the fence's, so that its peers bypass the
+ * fence.
  *
- * The only evidence is a member table written by the app. A table does not mark its writer's row, but an alive member
- * at the app's own listen address and port must be the app. Any other address proves nothing, because it may lead to
- * the fence through NAT or a published port.
+ * The only evidence is a member table that the app sends. The table does not say which entry is the app's, but an alive
+ * member at the app's own listen address and port must be the app. If the app advertises any other address, nothing can
+ * be concluded, because that address may lead to the fence through NAT or a published port.
  */
 import { formatEndpoint } from '../protocol/address.ts';
 import { NODE_STATE, type PushPullNode } from '../protocol/messages.ts';

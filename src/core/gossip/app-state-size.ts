@@ -1,9 +1,10 @@
 /**
- * Compares the size of the app's state in a push/pull, such as Alertmanager's silences, with the fence's limits.
+ * Compares the size of the app's state in a push/pull, such as Alertmanager's silences, with the fence's limits. If the
+ * state exceeds a limit, every push/pull would be rejected at `accept`, so the step to that stage is blocked even if no
+ * such rejection has been counted yet.
  *
- * The size is unknown while the app has no peer, or if the fence cannot decrypt its gossip. A state above a limit
- * blocks the step to `accept` even if nothing would have been rejected yet. Raising the fence's limit does not raise
- * the app's own limit.
+ * The size is unknown while the app has no peer, or if the fence cannot decrypt its gossip. The app has a size limit of
+ * its own, which raising the fence's limit does not change.
  */
 
 export interface AppStateSize {

@@ -53,8 +53,8 @@ export class BoundedTable<V> {
   }
 
   /**
-   * Returns a new array. Tables with thousands of entries are iterated every second, and a generator would allocate an
-   * object for each step.
+   * Returns the values in a new array. It is not a generator, because tables with thousands of entries are iterated
+   * every second, and a generator would allocate an object for each step.
    */
   values(): V[] {
     return this.#protected.values().concat(this.#others.values());
@@ -80,9 +80,9 @@ interface Node<V> {
 /**
  * A map ordered by the time at which each entry was last set.
  *
- * It uses a linked list because a Map performs badly when entries are deleted and set again. The Map keeps rebuilding
- * its hash table. A long-lived iterator at the oldest entry then keeps every earlier table in memory, and a new
- * iterator has to skip all the deleted entries at the front.
+ * A plain Map could keep that order if each entry were deleted and set again, but that makes the Map keep rebuilding
+ * its hash table. Finding the oldest entry is then costly either way: a long-lived iterator keeps every earlier table
+ * in memory, and a new iterator has to skip all the deleted entries at the front. So this class uses a linked list.
  */
 export class LruMap<V> {
   readonly #nodes = new Map<string, Node<V>>();

@@ -8,8 +8,8 @@ import type { KeyedInstance } from '../protocol/dskit-ring.ts';
 import { BoundedTable } from './bounded.ts';
 
 /**
- * An ID is reported as a duplicate after `count` overwrites. The record of an ID expires `keptMs` after the last
- * overwrite.
+ * An instance ID is reported as a duplicate once its hash ring entry has switched back to an earlier address `count`
+ * times. Each such switch is an overwrite. The ID's record expires `keptMs` after the last one.
  */
 export const OVERWRITES = { count: 5, keptMs: 90_000 } as const;
 
@@ -59,7 +59,8 @@ export class DuplicateIds {
     const known = contest.heartbeats.get(next.address);
     if (known === undefined ? contest.heartbeats.size >= ADDRESSES_MAX : next.timestamp <= known) return;
     contest.heartbeats.set(next.address, next.timestamp);
-    // A pod that keeps restarting has a new address each time. Only a return to an earlier address is an overwrite.
+    // Count an overwrite only if the entry returns to an address that it had before. A single pod that keeps restarting
+    // also changes the address, but to a new one each time.
     if (known !== undefined && contest.writer !== next.address) {
       contest.overwrites++;
       contest.lastMs = atMs;

@@ -41,8 +41,8 @@ export function formerAmong({
   heardMs,
 }: RingHistory): (Member | KvInstance)[] {
   const isUnlisted = ({ outside }: Member | KvInstance) => outside === 'address';
-  // Only DNS and the API server drop a dead member's address. A CIDR still covers the address, so with CIDRs a dead
-  // member never looks foreign.
+  // There are no former members unless the allowlist comes from DNS or the API server, which drop a dead member's
+  // address. A CIDR still covers that address, so with CIDRs a dead member never looks foreign.
   if (identity.dns === undefined || !(members.some(isUnlisted) || instances.some(isUnlisted))) return [];
   const { outsideName } = createIdentity({ cidrs: [], names: identity.names });
   const workloads = new Set(members.filter(({ outside }) => outside === undefined).map(({ name }) => workloadOf(name)));
@@ -61,7 +61,8 @@ export function formerAmong({
     const wasOurs = wasListed || (atStart && outsideBeatMs === 0 && workloads.has(workloadOf(id)));
     return wasOurs && !fromOtherRing && !inDoubt.has(ip) && !outsideName(id);
   });
-  // A member stays suspicious as long as an instance at its address is suspicious.
+  // Do not count a member as a former member while its address has an instance that has neither left nor been
+  // recognised as a former instance.
   const cleared = new Set(formerInstances);
   for (const one of instances) if (one.state !== 'LEFT' && !cleared.has(one)) inDoubt.add(one.ip);
   const formerMembers = members.filter(isUnlisted).filter(({ name, address, admitted }) => {

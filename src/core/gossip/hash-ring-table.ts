@@ -1,6 +1,7 @@
 /**
- * The known hash rings of apps built on dskit. A hash ring's key does not reveal its status page or its cleanup time.
- * Both values come from the source code of Tempo 2 and 3, Loki 3, Mimir, Pyroscope 2 and Cortex.
+ * A table of the known hash rings of apps built on dskit. For each KV key, it gives the app's status page and how soon
+ * the app forgets a dead instance, because gossip reveals neither. The values come from the source code of Tempo 2 and
+ * 3, Loki 3, Mimir, Pyroscope 2 and Cortex.
  */
 
 export type DskitApp = 'Tempo' | 'Mimir' | 'Cortex' | 'Loki' | 'Pyroscope';
@@ -20,7 +21,7 @@ export interface HashRingRow {
 export const HASH_RINGS: readonly HashRingRow[] = [
   { app: 'Tempo', key: 'ring', page: '/ingester/ring', forgetsAfterMinutes: 'never', holdsData: true },
   { app: 'Tempo', key: 'live-store', page: '/live-store/ring', forgetsAfterMinutes: 2, holdsData: true },
-  // Tempo 2 never forgets a distributor.
+  // The 10 minutes do not apply to Tempo 2, which never forgets a distributor.
   { app: 'Tempo', key: 'distributor', page: '/distributor/ring', forgetsAfterMinutes: 10 },
   { app: 'Tempo', key: 'compactor', page: '/compactor/ring', forgetsAfterMinutes: 2 },
   { app: 'Tempo', key: 'backend-worker', page: '/backend-worker/ring', forgetsAfterMinutes: 2 },
@@ -71,9 +72,10 @@ export const HASH_RINGS: readonly HashRingRow[] = [
 ];
 
 /**
- * Returns the rows that may describe the hash ring at `key`, or none for an unknown key. Gossip does not identify the
- * app, so this function uses `keysInUse` to narrow the choice. For example, only Loki has a `pattern-ring`. It ignores
- * `keysInUse` if no single app has all of those keys, which can happen after a merge.
+ * Returns the entries of HASH_RINGS that may describe the hash ring at `key`, or none for an unknown key. Several apps
+ * use the same keys, and gossip does not identify the app. So the ring's other keys (`keysInUse`) narrow the choice:
+ * for example, only Loki has a `pattern-ring`. They are ignored if no single app has all of them, which can happen
+ * after a merge.
  */
 export function hashRingRows(key: string, keysInUse: Iterable<string> = []): readonly HashRingRow[] {
   const rows = rowsWithKey(key);

@@ -24,12 +24,16 @@ export const JOINS_MAX = 32;
 export const JOIN_MEMBERS_MAX = 8;
 
 /**
- * If our app joins several times within this interval, the joins count as one startup. The first join may reach only
- * the app itself, so the app still looks newly started during the second join.
+ * A restart of our app clears its recorded joins, and is detected when the app lists only itself. But an app may join
+ * several times at startup, and still list only itself if the first join reached only the app. So within this time of
+ * its last indirect join, the app is not considered to have restarted.
  */
 const SAME_START_MS = 2_000;
 
-/** Our app is expected to know any member that has been alive this long, unless the app has restarted since. */
+/**
+ * Our app should know any member that has been alive this long. If it lists only itself although there is such a
+ * member, it has restarted.
+ */
 const KNOWN_AFTER_MS = 10_000;
 
 export class IndirectJoins {
@@ -54,7 +58,11 @@ export class IndirectJoins {
     this.#table.prune(isOver);
   }
 
-  /** Records a complete member table from our own gossip. An app that has just started lists only itself. */
+  /**
+   * Checks a complete member table from our own gossip. A peer's table reveals an indirect join if it is part of a join
+   * and lists no member at the peer's address (`listsPeer`). A table in which our app lists only itself may reveal that
+   * the app has restarted, which clears the app's recorded joins.
+   */
   table(source: FrameSource, isJoin: boolean, names: readonly string[], listsPeer: boolean): void {
     const { peer, direction, labelState, atMs } = source;
     const isAlone = names.length === 1;

@@ -82,8 +82,8 @@ interface PairView {
 }
 
 /**
- * The app's complete KV value may lack an instance that gossip has only just mentioned, because the instance may have
- * reached the app after the app sent the value. A mention counts as that recent for this long.
+ * If our app sends a complete hash ring that lacks an instance, the instance has left. The exception is an instance
+ * that gossip mentioned within this time, because it may have reached the app only after the app sent the hash ring.
  */
 const JUST_NAMED_MS = 10_000;
 
@@ -176,7 +176,8 @@ export class Instances {
     const certain = new Set(listed);
     const seen = new Set<string>();
     for (const { address } of members) {
-      // An address that was reused may still be listed for its previous owner.
+      // If several members have had this address, DNS or the API server may still list it for a previous one. The
+      // listing then proves nothing about the instance.
       if (seen.has(address)) certain.delete(address);
       seen.add(address);
     }
@@ -191,7 +192,8 @@ export class Instances {
     this.#identity = identity;
     for (const instance of this.#instances.values()) {
       instance.outside = this.#outside(instance.id, instance.ip);
-      // A new instance sends its first heartbeats before DNS lists it.
+      // The instance now satisfies the identity rules, so forget that it sent heartbeats while it did not. That is
+      // normal for a new instance, whose first heartbeats arrive before DNS lists it.
       if (instance.outside === undefined) instance.outsideBeatMs = 0;
     }
   }
@@ -219,8 +221,9 @@ export class Instances {
     if (same?.state !== instance.state) this.changes++;
     if (known !== undefined) this.duplicateIds.record(tableKey, instance, known, atMs);
     const isNewHeartbeat = same !== undefined && instance.timestamp > same.latestTimestamp;
-    // Just after the fence first sees an instance, a higher timestamp is not necessarily a new heartbeat. Another peer
-    // may be relaying a heartbeat that the instance sent earlier.
+    // Whether the instance has sent a new heartbeat while it violates the identity rules. Just after the fence first
+    // sees an instance, a higher timestamp is not enough, because a peer may be relaying an older heartbeat. The
+    // timestamp must then also be later than that first sighting.
     const beatsOutside =
       same?.outside !== undefined &&
       isNewHeartbeat &&

@@ -48,7 +48,8 @@ export function createKeyFit(onChange: (mismatch: boolean) => void): KeyFit {
       if (!isOwnGossip(source)) return;
       if (opened && isFromPeer(source)) fitting = source;
       if (!isFromPeer(source)) missedApp = !opened;
-      // During a key rotation, peers and the app encrypt with different keys.
+      // During a key rotation, peers and the app encrypt with different keys. So a peer's frame that decrypts does not
+      // clear a failure on the app's frames, and one that fails is ignored once any frame has been decrypted.
       else if (opened ? missedApp : hasOpened) return;
       const before = mismatch(source.atMs);
       hasOpened ||= opened;

@@ -21,9 +21,8 @@ interface Run {
   count: number;
   lastMs: number;
   /**
-   * When the member first and last sent data over TCP, or 0 if never. Pings also fail if a member is completely
-   * unreachable. So retried pings show that UDP is blocked only between these two times, when TCP is known to have
-   * worked.
+   * When the member first and last sent data over TCP during this run of retried pings, or 0 if never. Pings are also
+   * retried if a member is completely unreachable, so they show that UDP is blocked only while TCP is known to work.
    */
   firstStreamMs: number;
   streamMs: number;

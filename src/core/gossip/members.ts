@@ -58,8 +58,8 @@ export interface Member {
   /** The identity rule that the member violates, if any. */
   readonly outside: Outside | undefined;
   /**
-   * Whether the member ever satisfied the identity rules at `address`. `outside` shows only the current result. That is
-   * not enough, because DNS drops members that are cut off or not ready.
+   * Whether the member has ever satisfied the identity rules at `address`. The current result (`outside`) is not enough
+   * to tell whether it is ours, because DNS drops members that are cut off or not ready.
    */
   readonly admitted: boolean;
   /**
@@ -409,8 +409,8 @@ export function isAliveOrSuspect({ state }: { readonly state: MemberState | unde
 }
 
 /**
- * A member counts as missing from a full member table if gossip last mentioned the member this long before the fence
- * read the table. The value is several times the duration of a push/pull.
+ * A member counts as missing from a full member table if its last mention in gossip is this much older than the table.
+ * The margin is several times the duration of a push/pull.
  */
 const FORGOTTEN_MS = 60_000;
 

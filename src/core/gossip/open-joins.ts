@@ -24,8 +24,8 @@ export interface Contact {
 /** The last attempt at a join. */
 export interface OpenJoin extends Contact {
   /**
-   * The cluster label on the join, in hex, if it differed from the ring's label. A rolling update may have given the
-   * peer's app a new label. The peer's fence will replace that label.
+   * The cluster label on the join, in hex, if it differed from the ring's label. The peer may still be ours: a rolling
+   * update may have given its app a new label, which its fence will replace with the ring's.
    */
   readonly otherLabel?: string;
 }
@@ -67,8 +67,9 @@ export class OpenJoins {
   }
 
   /**
-   * Records a complete member table. Only a peer's response to the app marks a join as successful. A table that the app
-   * sends does not, because the peer's fence also requests the app's table.
+   * Records a complete member table. A join counts as successful only when the app receives the peer's table in
+   * response to its own request. It is not enough that the app sent its table, because the request may have come from
+   * the peer's fence rather than from the peer's app.
    */
   tableRead(source: FrameSource): void {
     if (isOwnGossip(source) && source.direction === 'outbound' && source.answer) this.close(source.peer.address);

@@ -20,8 +20,9 @@ export class OtherPorts {
   readonly #members: Members;
   readonly #isUnfenced: IsUnfenced;
   /**
-   * The members that the app has pinged. An app may have joined only foreign members. The gossip that the fence allows
-   * then never mentions those members, so the app's pings are the only evidence of them.
+   * The members that the app has pinged. `#members` alone is not enough: it is built from the gossip that the fence
+   * allows, so it misses foreign members that the app joined directly. The app's pings are then the only evidence of
+   * them.
    */
   readonly #pinged = new BoundedTable<Tuple & { readonly atMs: number }>(PINGED_MAX);
 

@@ -23,12 +23,15 @@ export const PARTITION_RINGS_MAX = 64;
 export const PARTITION_ENTRIES_MAX = 10_000;
 
 /**
- * The app's complete KV value may lack a very recent change, because the change may have reached the app after the app
- * sent the value. A change counts as that recent for this long.
+ * For this long after an entry changes, `replace` keeps it even if the app's complete KV value disagrees. The app may
+ * have sent that value just before the change reached it.
  */
 const JUST_CHANGED_MS = 10_000;
 
-/** A broadcast contains only the changes. A push/pull contains its writer's complete value. */
+/**
+ * How much of a partition ring a KV value contains. A broadcast contains only what changed (`change`). A push/pull
+ * contains the complete ring, as known to the peer or the app that sent it.
+ */
 export type ValueKind = 'change' | 'whole_of_peer' | 'whole_of_app';
 
 export interface GossipedPartitionRing extends PartitionRingDesc {
@@ -138,7 +141,8 @@ export class PartitionRings {
     ring.owners[apply](owners, atMs);
     if (kind !== 'change') ring.wholeMs = atMs;
     if (this.#size() <= PARTITION_ENTRIES_MAX && owners.every(({ id }) => id.length <= NAME_MAX_CHARS)) return true;
-    // An incomplete ring would show partitions without their owners, so the whole ring is discarded.
+    // The ring exceeds a size limit. Keeping only part of it would show partitions without their owners, so all its
+    // entries are discarded.
     this.#rings.put(key, { ...emptyRing(key, atMs), unread: { atMs, reason: 'entries_limit' } }, false);
     return false;
   }

@@ -20,7 +20,10 @@ const RECORD_BYTES = 96;
 const WAYS = 8;
 const LOCK_INT = 0;
 const EVICTIONS = 1;
-/** This offset counts doubles. The other header offsets count 32-bit integers. */
+/**
+ * The header position of the time at which a record was last lost. It counts in doubles, while the other header
+ * positions count in 32-bit integers.
+ */
 const LOST_AT = 1;
 /**
  * The position of a counter in the header. The counter increases whenever any slot gets a new key. While the counter is
@@ -76,7 +79,10 @@ export class Records {
   readonly #doubles: Float64Array;
   readonly #bytes: Uint8Array;
   readonly #used: UsedSlots;
-  /** The slot that `#time` reads. All slots share that one closure, so that handling a frame allocates nothing. */
+  /**
+   * The slot that the `#time` closure reads from. Setting this field avoids creating a closure per slot, so handling a
+   * frame allocates nothing.
+   */
   #current = 0;
   readonly #time: ReadTime = (field) => this.time(this.#current, field);
   /** The lock's token, while it is held. */
@@ -114,7 +120,7 @@ export class Records {
     return this.#doubles[slot * RECORD_DOUBLES + field] as number;
   }
 
-  /** Writes a timestamp to the record in `slot`, which must have been locked with `open`. */
+  /** Writes a timestamp to the record in `slot`. The caller must hold the table's lock, which `open` takes. */
   stamp(slot: number, field: TimeField, ms: number): void {
     this.#doubles[slot * RECORD_DOUBLES + field] = ms;
   }
@@ -138,7 +144,10 @@ export class Records {
     releaseLock(this.#header, LOCK_INT, this.#token);
   }
 
-  /** Maps every record that has not expired. Records about ports are skipped unless `withPorts` is set. */
+  /**
+   * Calls `view` for every record that has not expired, and returns the results. Unless `withPorts` is set, it visits
+   * only the records for a whole address (port 0).
+   */
   all<V>(nowMs: number, withPorts: boolean, view: (key: RecordKey, time: ReadTime) => V): V[] {
     const out: V[] = [];
     this.#used.each((slot) => {
@@ -262,7 +271,8 @@ export class Records {
     for (let i = 0; i < ADDRESS_BYTES; i++) Atomics.store(this.#bytes, key + i, address[i] ?? 0);
     Atomics.store(this.#ints, at + PORT_INT, port + 1);
     Atomics.store(this.#ints, at, odd + 1);
-    // The counter must increase last, so that a reader searches again if it missed the new key.
+    // KEYS_GIVEN must increase only after the key is written. A reader that searched too early to see the key then
+    // finds the counter changed, and searches again.
     Atomics.add(this.#header, KEYS_GIVEN, 1);
   }
 }
@@ -353,7 +363,10 @@ function worthOf(time: ReadTime, nowMs: number, { windowMs, foreignMs }: RecordL
   return unlabelled > 0 && nowMs - unlabelled <= windowMs ? UNLABELLED + newest : newest;
 }
 
-/** How often to try the lock before failing. A holder needs only a few dozen instructions. */
+/**
+ * How many attempts to make at taking the lock before giving up. A thread holds the lock for only a few dozen
+ * instructions.
+ */
 const LOCK_TRIES_MAX = 10_000;
 
 /** If a thread has held the lock for longer than this, the thread has died, and another thread takes the lock over. */

@@ -28,8 +28,8 @@ export type Evidence = 'own' | 'none' | 'foreign';
 export interface PeerRecord {
   readonly address: string;
   /**
-   * The table has two kinds of record. The port is 0 in a record with evidence about the address. In the other kind, it
-   * is a port to which we sent frames.
+   * 0 if this record says which labels the address sent. Any other value means that the record says when we last sent a
+   * frame to this port of the address.
    */
   readonly port: number;
   readonly proven: boolean;
@@ -90,8 +90,8 @@ export interface PeerTable {
   /** Whether we sent a frame to the address and port within `windowMs`. */
   sentTo(address: Uint8Array, port: number, nowMs: number): boolean;
   /**
-   * Returns copies of all records that have not expired. Pass `addresses` to omit the records about ports. There are
-   * many such records when the app answers a flood.
+   * Returns copies of all records that have not expired. Pass `addresses` to get only the label evidence for each
+   * address, without the records of the ports that we sent frames to. Those are numerous when the app answers a flood.
    */
   records(nowMs: number, only?: 'addresses'): PeerRecord[];
   /** The number of records that were evicted before they expired, or could not be stored. */
@@ -220,8 +220,9 @@ function memoryBits(
 }
 
 /**
- * A cached position of one peer in the table, reused between frames. It offers PeerTable's queries and updates for one
- * address and port, allocates nothing, and takes the lock only to write. A handle belongs to one thread.
+ * Offers PeerTable's queries and updates for one address and port. It remembers where the peer's records are in the
+ * table, so it need not search for them on every frame. It allocates nothing, and takes the lock only to write. A
+ * handle belongs to one thread.
  */
 export class PeerHandle {
   readonly #records: Records;

@@ -56,7 +56,8 @@ export function inspectPacket(
   const opened = looksEncrypted(bytes) ? (open?.(source, bytes) ?? failed('no_key', 0)) : undefined;
   const form = opened?.ok === true ? opened.value.form : undefined;
   const plain = opened?.ok === true ? opened.value.plain : bytes;
-  // A fence's ping does not show whether its app uses labels, nor how the app encrypts.
+  // A ping that a fence sent itself says nothing about whether that fence's app uses labels or how it encrypts, so it
+  // is not recorded as a frame from that member.
   if (!isFencePing(plain)) gossip.frame(source, form);
   if (bytes.length > maxBytes) return unread(failed('expanded_limit', maxBytes), bytes);
   if (opened?.ok === false) return unread(opened, bytes);
@@ -100,8 +101,8 @@ function unread(failure: CodecFailure, bytes: Uint8Array): Inspected {
 }
 
 /**
- * Inspection skips some packets (isSkipped). If a peer sends only such packets, the gossip view's record of that peer
- * may be out of date by this much. This avoids an update for every packet of a busy peer.
+ * How far out of date the gossip view's record of a sender may be, if it sends only packets that inspection skips
+ * (isSkipped). Allowing this lag avoids an update for every packet of a busy peer.
  */
 export const SENDER_FRESH_MS = 100;
 
@@ -206,7 +207,10 @@ export interface StreamBudget {
   readonly sealedBytes: number;
 }
 
-/** Enough for a push/pull of thousands of rows with the largest user state, and for the largest encrypted message. */
+/**
+ * Enough for a push/pull that lists thousands of members and has the largest user state, and for the largest encrypted
+ * message.
+ */
 export const STREAM_BUDGET: StreamBudget = {
   maxBytes: 2 * SEALED_STREAM_MAX_BYTES,
   sealedBytes: SEALED_STREAM_MAX_BYTES,
@@ -215,7 +219,7 @@ export const STREAM_BUDGET: StreamBudget = {
 /** The maximum number of failures listed. A stream has one message, so there is usually at most one. */
 const FAILURES_MAX = 8;
 /**
- * The maximum number of names kept while a table is being read. The largest known rings have a few thousand members.
+ * The maximum number of member names collected from one push/pull. The largest known rings have a few thousand members.
  */
 const TABLE_NAMES_MAX = 10_000;
 
@@ -231,7 +235,7 @@ export function createStreamInspection(
 
 class StreamInspection {
   readonly #gossip: GossipView;
-  /** Its `atMs` is the time of the bytes that are being read. */
+  /** Where the stream comes from. `push` advances its `atMs` to the time at which the current chunk was forwarded. */
   #source: FrameSource;
   readonly #openFrame: OpenFrame | undefined;
   readonly #budget: StreamBudget;
@@ -321,7 +325,8 @@ class StreamInspection {
   }
 
   #noteFrame(start: Uint8Array, form: SealForm | undefined): void {
-    // A fence's ping does not show whether its app uses labels, nor how the app encrypts.
+    // A ping that a fence sent itself says nothing about whether that fence's app uses labels or how it encrypts, so it
+    // is not recorded as a frame from that member.
     if (!isFencePing(start)) this.#gossip.frame(this.#source, form);
   }
 
@@ -432,8 +437,9 @@ export function createStreamInterest(source: Pick<FrameSource, 'transport'>): St
 }
 
 /**
- * This class skips rows, and never decrypts or decompresses. 15 KB can decompress to 20 MB, which would delay packets
- * on the data path.
+ * Finds where the part of a stream that inspection needs ends. It runs on the data path, where slow work delays
+ * packets, so it skips over a push/pull's member rows and never decrypts or decompresses (15 KB can decompress to 20
+ * MB).
  */
 class StreamInterest {
   readonly #reader;

@@ -8,7 +8,10 @@ import { addressText, type FrameSource, isFromPeer, type Tuple } from './gossip.
 import { isAliveOrSuspect, type Members } from './members.ts';
 
 export interface SecondAddress {
-  /** Undefined if a member table came from the address, but no frame showed which of its members wrote it. */
+  /**
+   * The member that sends from this address. Undefined if a push/pull came from the address, but no frame showed which
+   * of the members listed in it was the sender.
+   */
   readonly member: Tuple | undefined;
   /** When a frame last confirmed this record. */
   readonly atMs: number;
@@ -16,7 +19,10 @@ export interface SecondAddress {
 
 export class SecondAddresses {
   readonly #members: Members;
-  /** Addresses that were seen on a connection are protected, because anybody can forge the source of a datagram. */
+  /**
+   * Keyed by address. Addresses seen on a TCP connection are protected from eviction. Those seen in a datagram are not,
+   * because anybody can forge a datagram's source.
+   */
   readonly #table: BoundedTable<SecondAddress>;
 
   constructor(members: Members, limit: number) {
@@ -29,8 +35,9 @@ export class SecondAddresses {
   }
 
   /**
-   * A ping carries its sender's name and advertised address, and this records that sender. Both must match a known
-   * member, because another ring may have a member with the same name.
+   * If a ping came from an address that its sender does not advertise, records that as the sender's second address. The
+   * name and advertised address inside the ping must both match a known member, because another ring may have a member
+   * with the same name.
    */
   ping(source: FrameSource, { SourceNode, SourceAddr }: MessageOf<'ping' | 'indirectPing'>): void {
     if (!isFromPeer(source) || source.labelState === 'foreign') return;
@@ -40,8 +47,9 @@ export class SecondAddresses {
   }
 
   /**
-   * Records that a peer's member table reached our app. Every table lists the member that wrote it. `listsPeer` is true
-   * if a row has the address that the table came from.
+   * Handles a peer's push/pull that reached our app. `names` are the members that it lists, and `listsPeer` is true if
+   * one of them advertises the address that it came from. A push/pull always lists its own sender, so if none does,
+   * that address is a second address of one of these members.
    */
   table(source: FrameSource, names: readonly string[], listsPeer: boolean): void {
     const { address } = source.peer;

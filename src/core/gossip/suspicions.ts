@@ -30,7 +30,10 @@ export interface FlappingMember {
   readonly accusers: readonly string[];
 }
 
-/** A suspect or dead message, or a member table's row in one of these states. */
+/**
+ * A claim that a member has failed: a suspect or dead message, or a push/pull entry that lists the member as suspect or
+ * dead.
+ */
 export interface Accusation {
   readonly name: string;
   readonly incarnation: number;
@@ -58,7 +61,10 @@ export class Suspicions {
     this.#table = new BoundedTable(limit);
   }
 
-  /** Call this before the member table gets the accusation. */
+  /**
+   * Records an accusation. Call this before passing it to `Members`, because it is compared with the member's previous
+   * state and incarnation number.
+   */
   record({ name, incarnation, accuser, atMs }: Accusation): void {
     const member = this.#members.get(name);
     // A dead message from the member itself announces that it is leaving.
@@ -80,8 +86,8 @@ export class Suspicions {
   }
 
   flapping(nowMs: number): readonly FlappingMember[] {
-    // Member tables repeat an old suspicion for as long as they list the member. Keep the record until the member is
-    // gone, so that the old suspicion does not count again.
+    // Push/pulls repeat an old suspicion for as long as they list the member. Keep the member's record until the member
+    // is gone, so that the old suspicion is not counted as a new one.
     this.#table.prune(({ name }) => this.#members.get(name) === undefined);
     return this.#table.values().flatMap((series) => this.#report(series, nowMs) ?? []);
   }
@@ -99,8 +105,8 @@ export class Suspicions {
 }
 
 /**
- * Whether a suspicion continues the series. A lower incarnation number or a different address means that the member was
- * restarted.
+ * Whether a new suspicion belongs to the member's current series of suspicions. It does not if the last one is too old,
+ * or if the member has restarted, which shows as a lower incarnation number or a different address.
  */
 function continues(series: Series | undefined, address: string, incarnation: number, atMs: number): series is Series {
   return (

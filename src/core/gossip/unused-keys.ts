@@ -17,13 +17,14 @@ export function keysWithHeartbeats(instances: readonly Heartbeat[], wallMs: numb
 }
 
 /**
- * Returns the KV keys that no component appears to use any more. Gossip shows who writes a key, but not who reads it.
- * So if a hash ring of ingesters has no heartbeats, it counts as an outage rather than as unused. The exception is when
- * another hash ring that holds data has replaced it.
+ * Returns the KV keys of hash rings that no component appears to use any more, because none of their instances sends
+ * heartbeats. A silent hash ring that holds data (ingesters) may be an outage instead, and gossip does not show whether
+ * anything still reads it. It therefore counts as unused only if another hash ring that holds data has heartbeats, and
+ * so has replaced it.
  */
 export function unusedKeys(instances: readonly Heartbeat[], wallMs: number): ReadonlySet<string> {
   const live = keysWithHeartbeats(instances, wallMs);
-  // Heartbeats can be turned off, in which case their age is meaningless.
+  // If no hash ring has a recent heartbeat, heartbeats may simply be turned off, so no key is reported as unused.
   if (live.size === 0) return live;
   const silent = [...new Set(instances.map(({ key }) => key))].filter((key) => !live.has(key));
   return new Set([...live].some(holdsData) ? silent : silent.filter((key) => !holdsData(key)));

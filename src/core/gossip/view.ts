@@ -133,7 +133,10 @@ const RING_LIMITS: RingLimits = {
   warnings: 1_000,
 };
 
-/** A restarted member has a new name or address, and its old entry is kept for OWN_TUPLE_MS. */
+/**
+ * How many combinations of name and address to allow for per member of our ring. A restarted member has a new name or
+ * address, and the old combination is still remembered for OWN_TUPLE_MS.
+ */
 const OWN_TUPLES_PER_MEMBER = 2;
 
 const PRUNE_EVERY_MS = 30_000;
@@ -152,7 +155,7 @@ export interface ReadTable {
   readonly header: Pick<PushPullHeader, 'join'>;
   /** The names of the members, up to TABLE_NAMES_MAX (read-gossip.ts). */
   readonly names: readonly string[];
-  /** Whether a row has the address of the stream's peer. */
+  /** Whether any listed member has the address of the peer at the other end of the stream. */
   readonly listsPeer?: boolean;
 }
 
@@ -189,8 +192,8 @@ export class GossipView {
   #otherPodSighting: Contact | undefined;
   #declaredLeft: QuarantineScope['declaredLeft'];
   /**
-   * The app's state may contain members or instances that belong to other rings' pods. This is the one that the fence
-   * found most recently.
+   * The most recent member or dskit instance that the fence found in its app's state although it belongs to another
+   * ring's pod.
    */
   lastMet: { readonly name: string; readonly address: string; readonly atMs: number } | undefined;
   /** The members in our own gossip that may belong, or are proven to belong, to another cluster. */
@@ -372,7 +375,8 @@ export class GossipView {
     if (isOwnGossip(source)) this.indirectJoins.table(source, join, names, listsPeer);
     if (isOwnGossip(source) && isFromPeer(source)) this.#secondAddresses.table(source, names, listsPeer);
     if (isOwnGossip(source)) this.wrongAddresses.table(source, names);
-    // A joining member's table lists little more than itself.
+    // The push/pull that starts a join lists little more than the joining member, so it does not count as a complete
+    // table of the ring.
     if (!isOwnGossip(source) || (join && !source.answer)) return;
     this.#tableMs = source.atMs;
     if (!isFromPeer(source) || !source.answer) return;
@@ -421,7 +425,7 @@ export class GossipView {
     const set = byPeer ? this.quarantineSet(source.atMs) : undefined;
     const wholeKind = byPeer ? 'whole_of_peer' : 'whole_of_app';
     this.#instances.note(pair, source.atMs, this.#merge.warmingUp(source.atMs), {
-      // Our app does not see what is stripped from a peer's frame.
+      // Instances that quarantine strips from a peer's frame never reach our app, so the view leaves them out too.
       strips: (instance) => {
         const { id: name, address, state } = instance;
         if (state !== 'LEFT') this.#unconfirmed.note({ name, address: hostOf(address) }, source.atMs, !byPeer);
@@ -445,9 +449,9 @@ export class GossipView {
   }
 
   /**
-   * Returns a function that gives the GossipSigns of any member or dskit instance as of `nowMs`. It also works for a
-   * member that appears only in a peer's member table. The view's tables are iterated only once, however often the
-   * function is called.
+   * Returns a function that says what gossip shows about whether a member or dskit instance belongs to our ring, as of
+   * `nowMs`. It looks up by name and address, so it also works for a member that only a peer knows. The view's tables
+   * are iterated only once, however often the function is called.
    */
   signs(nowMs: number): (name: string, address: string | undefined) => GossipSigns {
     this.#prune(nowMs);
@@ -615,11 +619,12 @@ export class GossipView {
   }
 
   /**
-   * Whether the row reports that a known member has left.
+   * Whether a push/pull row reports that a known member has left.
    *
-   * Under quarantine, only the complete table shows whether a peer's suspect and dead rows reach our app, so those rows
-   * are applied only when the app repeats them. A leave is applied immediately, because the member announced it itself,
-   * and an app that has restarted since would not repeat it.
+   * Under quarantine, a peer's rows about failed members are normally not applied to this view, because only the
+   * complete push/pull shows whether they reach our app. They are applied later, when the app's own push/pull repeats
+   * them. A leave is applied immediately, because the member announced it itself, and an app that has restarted since
+   * would not repeat it.
    */
   #reportsLeave({ Name, Addr, State }: PushPullNode): boolean {
     return State === NODE_STATE.left && this.#members.get(Name)?.address === addressText(Addr);

@@ -22,14 +22,14 @@ export const WRONG_ADDRESS_MS = { lasts: 20_000, kept: 60_000, reached: 15_000 }
 const PINGS_MIN = 3;
 
 export interface WrongAddress {
-  /** Not escaped. */
+  /** The member's name, as received from the network. It is not escaped. */
   readonly name: string;
   readonly advertised: string;
   /** The addresses that the member sends from, which may be its real addresses. Empty for our own app. */
   readonly sendsFrom: readonly string[];
 }
 
-/** How many senders are kept for a member that advertises our app's address. */
+/** How many source addresses are remembered for a member that advertises our app's address. */
 const SENDERS_MAX = 16;
 
 /** Whether it is a loopback, link-local or unspecified address, which no other host can dial. */
@@ -72,8 +72,8 @@ export class WrongAddresses {
   }
 
   /**
-   * Returns the app's name. Until the app has sent a ping, this is more reliable than the member table, which mistakes
-   * any member at a local address for the app.
+   * Returns the app's name, preferring the one from a push/pull in which the app listed only itself. Until the app has
+   * sent a ping, `Members` may have the wrong name, because it takes any member at a local address for the app.
    */
   appName(): string | undefined {
     return this.#joiningName ?? this.#members.app.name;
@@ -90,7 +90,8 @@ export class WrongAddresses {
     if (!names.every(hasOwnAddress)) return;
     for (const member of names.flatMap((name) => this.#members.get(name) ?? [])) {
       const { name, address } = member;
-      // An app can also join itself, directly or through a load balancer.
+      // A push/pull that lists only our app's address may also come from the app itself, when it joins itself directly
+      // or through a load balancer. That is not a wrong address.
       const isFromHere = peer.address === address || this.#isLocal(peer.address, member.port);
       if (isFromHere || name === this.appName() || !isAliveOrSuspect(member)) continue;
       const senders = new Set([peer.address, ...(this.#atOwnAddress.get(name)?.sendsFrom ?? [])]);
@@ -144,7 +145,8 @@ export class WrongAddresses {
    */
   #sharingOwnAddress(nowMs: number): readonly WrongAddress[] {
     if (this.#atOwnAddress.size === 0) return [];
-    // A member that was fixed may come back under another name.
+    // A member that was fixed may come back under another name. So it also counts as fixed once any alive member
+    // advertises an address that it sent from.
     const reached = new Set(this.#members.aliveOrSuspect().map(({ address }) => address));
     this.#atOwnAddress.prune(({ name, advertised, sendsFrom, atMs }) => {
       const hasMoved = (this.#members.get(name)?.address ?? advertised) !== advertised;

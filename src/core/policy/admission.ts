@@ -19,7 +19,10 @@ export interface Cidr {
  */
 export interface AdmissionRules {
   readonly cidrs: readonly Cidr[];
-  /** Whether DNS names are configured. If so, an empty DNS response allows no peer instead of every peer. */
+  /**
+   * Whether DNS names are configured. This tells an empty `dns` list, which matches no peer, from having no DNS rule at
+   * all.
+   */
   readonly byListing: boolean;
   /**
    * The addresses in the last successful DNS responses, plus those removed within the grace period, in the notation of
@@ -62,7 +65,10 @@ export const NO_ADMISSION_RULES: AdmissionRules = {
 
 /** Queries on the rules. An address is text in any notation, and IPv4-mapped IPv6 counts as IPv4. */
 export interface Admission {
-  /** Identifies this version of the rules within the thread. Store it with any cached answer. */
+  /**
+   * Identifies this version of the rules within the thread. A caller that caches a result stores this with it, to
+   * notice when the rules have changed.
+   */
   readonly revision: number;
   /** False if no rule is configured. Every peer is then allowed, and callers warn about that. */
   readonly hasRules: boolean;
@@ -263,8 +269,8 @@ export function matchesName(pattern: string, name: string): boolean {
 }
 
 /**
- * The maximum age of a DNS response. If a member has been silent for longer than this, DNS has caught up, so the
- * allowlist describes the current owner of the member's address.
+ * How long DNS may keep listing a member's address after the member has gone. Once a member has been silent for longer
+ * than this, the allowlist describes the address's current owner.
  */
 export const DNS_AGE_MS = 60_000;
 
@@ -285,9 +291,9 @@ interface OwnerFacts {
 
 /**
  * Whether a member's address may have been reassigned to another pod or host. If so, the fence sends no gossip there.
- * Gossip and DNS notice a reassignment too late. However, a member responds only to pings for its own name, so a
- * missing response reveals the reassignment, whatever label the new owner uses. If gossip has no member at the address,
- * the allowlist alone decides.
+ * Gossip and DNS notice a reassignment too late, so the fence pings the member by name. memberlist responds only to
+ * pings for its own name, so a new owner does not respond, whatever label it uses. Returns false if gossip has no
+ * member at the address, which leaves the decision to the allowlist.
  */
 export function mayHaveNewOwner({ isKnown, answered, showedLabel, silentMs, isNamed }: OwnerFacts): boolean {
   return isKnown && !answered && !showedLabel && !(silentMs >= DNS_AGE_MS && isNamed);

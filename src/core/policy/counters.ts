@@ -199,8 +199,8 @@ function wouldRejectAt(where: TrafficClass, reason: RejectReason, stage: Stage):
 }
 
 /**
- * Returns a function that gives how many frames `buffer` has counted as rejected for any of `reasons`. It is cheap
- * enough to call many times a second.
+ * Returns a function that reads from `buffer` how many frames were rejected for any of `reasons`. That function is
+ * cheap enough to call many times a second.
  */
 export function createRejectedCount(
   buffer: ArrayBufferLike,
@@ -237,8 +237,8 @@ type Counted<Row> = readonly (Row & { readonly value: number })[];
 /** The sums of several counter buffers. */
 export interface CounterReading {
   /**
-   * These three large families list only the counters above zero. Each family's `all` field also includes the counters
-   * that are zero.
+   * `frames`, `rejected` and `wouldReject` have many label combinations, so they list only the counters above zero.
+   * `all` has the same three with the zeroes included.
    */
   readonly frames: Counted<FrameRow>;
   readonly rejected: Counted<RejectedRow>;
@@ -248,7 +248,7 @@ export interface CounterReading {
     readonly rejected: Counts<RejectedRow>;
     readonly wouldReject: Counts<WouldRejectRow>;
   };
-  /** The small families list every counter. */
+  /** `bytes` and the lists below it are short, so they include the counters that are zero. */
   readonly bytes: Counted<TrafficClass>;
   readonly wouldStrand: Counted<{ readonly stage: Stage }>;
   readonly dropped: Counted<{ readonly reason: DropReason }>;
@@ -284,7 +284,9 @@ function createRows() {
   };
 }
 
-/** Created on the first read, because there are thousands of rows. */
+/**
+ * The metric labels of every counter. They are created on the first read, because there are thousands of combinations.
+ */
 let rowsOfAll: ReturnType<typeof createRows> | undefined;
 
 /** Adds the counters in `buffers` to `sum`, which has the same layout. */

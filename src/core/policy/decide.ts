@@ -81,7 +81,10 @@ export const PEER_VIEWS: readonly PeerView[] = Array.from({ length: 16 }, (_, bi
 /** What happens to the label of a frame that passes. `add` replaces the label that the frame has, if any. */
 export type Rewrite = 'keep' | 'add' | 'strip';
 
-/** What the current stage does with a frame, and what each later stage would do. Shared and frozen. */
+/**
+ * What the current stage does with a frame, and what each later stage would do. Decisions are frozen, because many
+ * frames share the same object.
+ */
 export interface Decision {
   readonly verdict: 'pass' | 'reject';
   /** Undefined when the frame passes. */
@@ -151,7 +154,10 @@ function tableIndex({ direction, state, exploit }: Facts, { admitted, proven, fo
   return (inside * DIRECTIONS.length * FRAME_STATES.length + place) * PEER_VIEWS.length + bits;
 }
 
-/** Tables are cached, because they are large and a hundred fences may have the same settings. */
+/**
+ * The decision tables built so far, keyed by the settings that affect them. They are cached because they are large, and
+ * a hundred fences may have the same settings.
+ */
 const tables = new Map<string, Snapshot['table']>();
 
 /**
@@ -171,8 +177,9 @@ export function createSnapshot(settings: PolicySettings): Snapshot {
 function tableOf(settings: PolicySettings): readonly Decision[] {
   const table = new Array<Decision>(EXPLOITS.length * DIRECTIONS.length * FRAME_STATES.length * PEER_VIEWS.length);
   const shared = new Map<string, Decision>();
-  // The decision for a frame with an exploit is derived from a base decision: the one for the same frame without an
-  // exploit. Startup waits for this table, so derive the decisions only once for each distinct base decision.
+  // Maps the decision for a harmless frame to the decisions for the same frame with each exploit. Those depend only on
+  // the harmless decision, so they are computed once for each distinct one. That shortens startup, which waits for this
+  // table.
   const byExploit = new Map<Decision, readonly Decision[]>();
   for (const direction of DIRECTIONS) {
     for (const state of FRAME_STATES) {
@@ -191,7 +198,10 @@ function tableOf(settings: PolicySettings): readonly Decision[] {
   return Object.freeze(table);
 }
 
-/** Returns one shared object for equal decisions. Among thousands, only a few dozen differ. */
+/**
+ * Returns one shared object for equal decisions. A table has thousands of entries, but only a few dozen different
+ * decisions.
+ */
 function shareDecision(decision: Decision, shared: Map<string, Decision>): Decision {
   const { reason, rewrite, wouldReject, wouldStrand, fallback } = decision;
   let key = `${reason} ${rewrite} ${fallback} ${wouldStrand}`;
@@ -272,8 +282,9 @@ function outboundVerdict(view: PeerView, rewrite: Rewrite): StageVerdict {
 }
 
 /**
- * A frame's label may count as `own` and still differ from the label that the fence must forward the frame with.
- * `mayDiffer` is true if that is possible.
+ * Returns how to rewrite a frame with label state `state` for a receiver that expects `target`. More than one label can
+ * count as `own`: the ring's, the app's and a second label. `mayDiffer` is true in that case, so a frame that is
+ * already `own` still has its label replaced.
  */
 function rewriteTo(target: LabelMode, state: LabelMode, mayDiffer: boolean): Rewrite {
   if (target === state && (state === 'none' || !mayDiffer)) return 'keep';

@@ -41,12 +41,13 @@ interface WrittenModes {
 }
 
 /**
- * Returns the learned state for an app that has `label`. Every stage except `accept` sends either the app's frames
- * unchanged or the ring's label.
+ * Returns the LearnedLabel for an app that was found to use `label`. `before` is what this fence had learned
+ * previously.
  *
- * At `accept`, the `wire` mode sets whether outgoing frames carry the label, and unfenced members depend on that. So
- * the fence keeps its previous mode until the ring adopts the app's label. A new pod's fence has no previous mode, so
- * `wire` must be configured while a ring at `accept` has unfenced members.
+ * `wire` matters only at `accept`, where it sets whether the frames sent to peers carry the label. The other stages
+ * send either the app's frames unchanged or the ring's label. Changing `wire` at `accept` could cut off members that
+ * have no fence, so the fence keeps its previous value until the ring adopts the app's label. A new pod's fence has no
+ * previous value, so `wire` must be configured while a ring at `accept` has such members.
  */
 export function learnedAt(stage: Stage, label: Uint8Array, before: LearnedLabel | undefined): LearnedLabel {
   return { label, wire: stage === 'accept' && before !== undefined ? before.wire : modeOf(label) };
@@ -68,8 +69,8 @@ export function appModesOf(written: WrittenModes, learned: LearnedLabel | undefi
 }
 
 /**
- * The app has sent a frame with `label`. Returns whether the fence must probe the app as a result. This applies only to
- * a fence that learns its app's label. `ringLabel` is the fence's own label.
+ * Whether `label`, from a frame that the app sent, differs from the label that the fence has learned for the app. If
+ * so, the fence must probe the app again. Always false for a fence that does not learn its app's label.
  */
 export function isUnexpectedLabel(modes: AppModes, ringLabel: Uint8Array, label: Uint8Array): boolean {
   if (modes.learnsLabel !== true) return false;

@@ -4,7 +4,7 @@
  */
 import { MALFORMED_REASONS } from '../protocol/reason.ts';
 
-/** The policy rejects the frame. */
+/** The reasons for which the policy rejects a frame because of its label or its peer. */
 export const REFUSED_REASONS = [
   'label_foreign',
   'label_missing',

@@ -31,9 +31,10 @@ export interface RingService {
 }
 
 /**
- * Picks the pod for one connection. The search starts at the fraction `start` (0 to 1) of the list, and takes the first
- * pod for which `isFit` is true. If no pod is fit, this still picks one, so that the fence evaluates the stream and
- * rejects it with a reason. `own` is the address of the fence's own pod. Returns undefined if that is the only pod.
+ * Picks the pod that a connection to the Service is sent to. The search starts at the fraction `start` (0 to 1) of the
+ * list, and takes the first pod for which `isFit` is true. If there is none, it still returns a pod, so that the policy
+ * rejects the stream with a reason. It never picks the fence's own pod, whose address is `own`, and returns undefined
+ * if there is no other.
  */
 export function choosePod(
   { pods }: RingService,
@@ -48,8 +49,8 @@ export function choosePod(
 }
 
 /**
- * The nftables rules may not redirect a Service's port to the fence. Returns one escaped line about all such Services,
- * or no line if there are none.
+ * The nftables rules redirect only connections to `port` and `peerPorts`, so a join through a Service on any other port
+ * bypasses the fence. Returns one escaped line about all such Services, or no line if there are none.
  */
 export function unfencedServicesNote(
   services: readonly RingService[],

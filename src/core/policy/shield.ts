@@ -38,8 +38,9 @@ import { createStreamReader, type StreamProgress, type StreamVisitor } from '../
 import type { ShieldReason } from './reason.ts';
 
 /**
- * A packet can make the app send to an address, either as a probe or as a response. Returns whether that is allowed for
- * `address` (16 bytes, valid only during the call). `port` is the port of the member to probe, or 0 for a response.
+ * A ping or an indirect ping names addresses that the app will then probe or respond to. Returns whether the app may
+ * send to such an `address` (16 bytes, valid only during the call). `port` is the port of the member to probe, or 0 for
+ * a response.
  */
 export type MayReach = (address: Uint8Array, port: number) => boolean;
 
@@ -53,7 +54,7 @@ interface Scan {
   expandedLeft: number;
   visitsLeft: number;
   exploit: ShieldReason | undefined;
-  /** The Body.watches of the current message. */
+  /** Which check to apply to each field of the current message, as a WATCH value. */
   watches: Uint8Array;
   /** Whether the current alive message has a Vsn field. */
   versions: boolean;
@@ -91,10 +92,11 @@ const ADDRESS_IPV4 = Uint8Array.from({ length: ADDRESS_BYTES }, (_, i) => (i ===
 
 /**
  * Returns the first exploit in the packet between `at` and `end` of `bytes`, or undefined if there is none. Never
- * throws. Do not call it for encrypted packets: they start like a ping, and one in a hundred would look harmful.
+ * throws. Do not call it for encrypted packets: their first byte looks like a ping's, and one in a hundred would be
+ * taken for an exploit.
  *
- * It reads as far as the most permissive release (net.go `handleCommand` and below), and copies only what it has to
- * decompress. A ping takes 0.15 microseconds, and a ping with an alive message 0.3.
+ * It parses as much of the packet as the most permissive memberlist release does (net.go `handleCommand` and below),
+ * and copies only what it has to decompress. Scanning a ping takes 0.15 microseconds, or 0.3 with an alive message.
  *
  * `datagram` is true if the packet came over UDP. Over UDP, every release ignores an empty packet, and releases before
  * v0.2.4 misread a compound of 128 or more parts.
@@ -157,8 +159,9 @@ function visitCompound(
   const count = bytes[at] as number;
   const table = at + 1;
   const partsAt = table + 2 * count;
-  // Before memberlist v0.2.4, `count * 2` wraps at 256. This affects both the check of the length table's size and the
-  // offset of the first part.
+  // Before v0.2.4, memberlist computes the size of the length table, `count * 2`, in one byte, so it wraps at 256.
+  // Those releases then check the wrong size and read the parts from `wrappedAt`, so the scan must cover that reading
+  // too.
   const wrappedAt = table + ((2 * count) & 0xff);
   if (partsAt > end) return wrappedAt !== partsAt && wrappedAt <= end ? 'shield_empty_message' : undefined;
   const exploit = visitParts(bytes, table, count, partsAt, end, depth, scan);
@@ -205,8 +208,8 @@ function visitCompress(
   const buf = bytes.subarray(scan.bufAt, scan.bufEnd);
   const inner = algorithm === COMPRESS_ALGORITHM.lzw ? decodeLzw(buf, expandedLeft) : decodeSnappy(buf, expandedLeft);
   if (!inner.ok) {
-    // Halve the decompression budget. A failed decompression can cost as much as a successful one, and a packet may
-    // hold thousands of compressed layers.
+    // A failed decompression can cost as much CPU as a successful one, and a packet may hold thousands of compressed
+    // layers. So each failure halves the number of bytes that the rest of the packet may decompress to.
     scan.expandedLeft = expandedLeft >>> 1;
     return inner.reason === 'expanded_limit' ? 'shield_bomb' : undefined;
   }
@@ -306,9 +309,9 @@ const BODIES: readonly (Body | undefined)[] = Array.from({ length: 256 }, (_, by
 const VERSION_BYTES = 6;
 
 /**
- * A member refutes an accusation by announcing a higher incarnation. An accusation with an incarnation near 2^32
- * therefore excludes the member permanently. memberlist itself does not limit the incarnation in any release up to
- * v0.7.0.
+ * The highest incarnation number that the shield allows. A member refutes a suspect or dead message by announcing a
+ * higher incarnation, which is impossible near 2^32, so such a message would exclude the member permanently. memberlist
+ * itself has no limit in any release up to v0.7.0.
  */
 export const INCARNATION_MAX = 0xffff_ffff - 2 ** 16;
 
@@ -376,8 +379,8 @@ export interface StreamShield {
   /** Signals the end of the input. A truncated message is harmless. */
   end(): StreamShieldState;
   /**
-   * How many bytes memberlist would allocate for the part of the message read so far: for rows, the user state or
-   * message, and decompression.
+   * How many bytes memberlist would allocate for the part of the message read so far. This covers a push/pull's member
+   * list, the user state or user message, and decompression.
    */
   announcedBytes(): number;
 }
@@ -388,7 +391,10 @@ const ROW_BYTES = 112;
 const HOLD: StreamShieldState = Object.freeze({ state: 'hold' });
 const CLEAR: StreamShieldState = Object.freeze({ state: 'clear' });
 
-/** Other failures are harmless: memberlist cannot parse such a message either, and only logs it. */
+/**
+ * Maps the parse failures that indicate an exploit to their reject reasons. Any other failure is harmless: memberlist
+ * cannot parse such a message either, and only logs it.
+ */
 const EXPLOIT_OF_FAILURE: Partial<Record<CodecReason, ShieldReason>> = {
   empty: 'shield_empty_message',
   length_claim: 'shield_bad_length',

@@ -36,8 +36,8 @@ export interface LabelModes {
 }
 
 /**
- * Whether the app uses the label differently from the members that have no fence. At `observe` the fence rewrites
- * nothing, which would cut such an app off. The fence of such an app therefore starts at `accept`.
+ * Whether the app uses the label differently from the members that have no fence, so that its fence must add or strip
+ * the label. At `observe` a fence rewrites nothing, which would cut such an app off, so its fence starts at `accept`.
  */
 export function needsTranslation({ sends, takes, wire }: LabelModes): boolean {
   return sends !== wire || (takes !== wire && takes !== 'any');

@@ -40,7 +40,10 @@ export interface PartitionOwner {
   readonly updatedS: number;
 }
 
-/** Includes tombstones, which dskit gossips for some minutes after a deletion. */
+/**
+ * A decoded partition ring. It includes deleted partitions and owners (tombstones), which dskit gossips for some
+ * minutes after a deletion.
+ */
 export interface PartitionRingDesc {
   readonly partitions: readonly Partition[];
   readonly owners: readonly PartitionOwner[];

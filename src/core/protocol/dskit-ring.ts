@@ -64,7 +64,7 @@ export function encodeLength(pair: Uint8Array): Uint8Array {
 
 export interface KvResult {
   readonly pairs: number;
-  /** Pairs over the limit, which were skipped. */
+  /** How many pairs were skipped because they exceeded `maxPairBytes`. */
   readonly oversize: number;
   /**
    * Why reading stopped early. Like dskit, the reader stops at the first unreadable pair. The reason is `truncated` if

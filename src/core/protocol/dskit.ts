@@ -104,7 +104,8 @@ export function createDskitRewriter(options: DskitRewriterOptions): DskitRewrite
       // The connection is shorter than its prefix plus a digest, or it ended inside the label that must be stripped.
       if (releasedBytes < bodyAt || held.length < DSKIT_DIGEST_BYTES) return fail('dskit_truncated');
       const out: Uint8Array[] = [];
-      // The packet is empty.
+      // The label is normally added in front of the packet's first byte. If it is still missing here, the packet was
+      // empty.
       if (needsLabel) addLabel(out);
       out.push(rewriteDigest(held, receivedHash.digest(), sentHash.digest()));
       return { ok: true, value: out };
@@ -117,9 +118,9 @@ function clamp(value: number, max: number): number {
 }
 
 /**
- * Returns the digest to send after a rewritten packet. If the `received` digest was wrong, this deliberately returns a
- * wrong digest too. Only the receiver's digest check can reveal that the packet was damaged, and a correct digest would
- * hide the damage.
+ * Returns the digest to send after a rewritten packet. `ofReceived` and `ofSent` are the MD5 sums of the packet before
+ * and after the rewrite. If the `received` digest does not match, the packet was damaged, so this deliberately returns
+ * a wrong digest too. A correct one would hide the damage from the receiver.
  */
 export function rewriteDigest(received: Uint8Array, ofReceived: Uint8Array, ofSent: Uint8Array): Uint8Array {
   if (sameBytes(received, ofReceived)) return ofSent;

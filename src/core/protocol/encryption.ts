@@ -303,8 +303,8 @@ const SENTENCES = [
 
 let refusals: ReadonlySet<number> | undefined;
 /**
- * Returns the possible lengths of an error response that contains one of SENTENCES, in encryption version 1, with and
- * without compression. The lengths are computed on first use, to keep startup fast.
+ * Returns the lengths that an encrypted error response with one of SENTENCES can have, in encryption version 1, with
+ * and without compression. They are computed on first use, to keep startup fast.
  */
 function refusalBytes(): ReadonlySet<number> {
   refusals ??= new Set(
@@ -320,9 +320,10 @@ function refusalBytes(): ReadonlySet<number> {
 }
 
 /**
- * An encrypted response of at least this length must be a push/pull, because every error response is shorter,
- * compressed or not. For example, "encryption is configured but remote state is not encrypted" has 58 characters. A
- * push/pull can also be shorter if it lists only one member with a short name. Such a response counts as `unknown`.
+ * The length from which an encrypted response shows that the member decrypted the request. Such a response must be a
+ * push/pull, because every error response is shorter, compressed or not. (The error "encryption is configured but
+ * remote state is not encrypted", for example, has 58 characters.) A push/pull that lists only one member with a short
+ * name can be below this length, and then counts as `unknown`.
  */
 const OPENED_MIN_BYTES = SEALED_STREAM_HEADER_BYTES + OVERHEAD_BYTES + 130;
 

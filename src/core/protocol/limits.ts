@@ -62,9 +62,9 @@ export const PACKET_MESSAGES_MAX = 16_384;
 export const PACKET_EXPANDED_MAX_BYTES = 10 * 1024 * 1024;
 
 /**
- * The maximum total decompressed size of a datagram. This limit keeps decompression to a few milliseconds. memberlist
- * compresses only content that would fit into a 64 KiB datagram uncompressed. Only an app's own user message could be
- * longer, and apps should not send such messages.
+ * The maximum total decompressed size of a datagram, which keeps decompression to a few milliseconds. Real gossip stays
+ * far below it, because memberlist compresses only content that would fit into a 64 KiB datagram uncompressed. Only an
+ * app's own user message could be longer, and apps should not send such messages.
  */
 export const DATAGRAM_EXPANDED_MAX_BYTES = 1024 * 1024;
 
@@ -81,8 +81,8 @@ export const SEALED_STREAM_MAX_BYTES = 20 * 1024 * 1024;
 export const KEYRING_KEYS_MAX = 32;
 
 /**
- * The text of a key in a file can be read in several ways, such as hex, base64 and raw. This is the number of readings.
- * A keyring holds all readings of a key until gossip shows which one is right.
+ * The number of ways in which the text of a key file can be interpreted, such as hex, base64 and raw. A keyring holds
+ * every interpretation of a key until gossip shows which one is right.
  */
 export const KEY_READINGS_MAX = 4;
 

@@ -208,10 +208,10 @@ export interface FencePing {
 }
 
 /**
- * Encodes a fence's ping into a new buffer. This is memberlist's `ping` with an extra first field (FENCE_MARK). Every
- * memberlist release skips that field as unknown, so members respond as usual. A receiving fence recognises the field.
- * It then knows that the ping's label says nothing about the label that the sender's app uses. The ping specifies no
- * source, so the response goes to the sending socket. Throws a RangeError if `seqNo` is not a u32.
+ * Encodes a ping that a fence sends on its own behalf, into a new buffer. It is memberlist's `ping` with an extra first
+ * field (FENCE_MARK). Every memberlist release skips that field as unknown, so members respond as usual. The receiver's
+ * fence sees the field, and so does not mistake the ping's label for the one that the sender's app uses. The ping
+ * specifies no source, so the response goes to the sending socket. Throws a RangeError if `seqNo` is not a u32.
  */
 export function encodeFencePing({ seqNo, node }: FencePing): Uint8Array {
   const source = { SourceAddr: new Uint8Array(0), SourcePort: 0, SourceNode: '' };
@@ -221,8 +221,9 @@ export function encodeFencePing({ seqNo, node }: FencePing): Uint8Array {
 }
 
 /**
- * Whether the plaintext message from `at` to `end` is a fence's ping. Only FENCE_MARK is checked. Forging the mark
- * gains nothing, because its only effect is that the fence learns nothing about the sender. Never throws.
+ * Whether the plaintext message from `at` to `end` is a ping that a fence sent on its own behalf. Only FENCE_MARK is
+ * checked. Forging the mark gains nothing, because its only effect is that the receiving fence learns nothing about the
+ * sender. Never throws.
  */
 export function isFencePing(bytes: Uint8Array, at = 0, end = bytes.length): boolean {
   if (end - at < FENCE_MARK_AT + FENCE_MARK.length || bytes[at] !== MESSAGE_TYPE.ping) return false;

@@ -60,8 +60,8 @@ export function decodePacket(packet: Uint8Array, expandedMaxBytes = PACKET_EXPAN
 
 function decodePart(part: Uint8Array, depth: number, decoding: Decoding): void {
   const { messages, failures } = decoding;
-  // An empty compound part takes only two bytes but adds an entry to `failures`. So failures count towards
-  // PACKET_MESSAGES_MAX too. Reaching that limit is reported only once.
+  // Every part counts towards PACKET_MESSAGES_MAX, even an unreadable one. Otherwise empty compound parts, at two bytes
+  // each, could make `failures` very long. Reaching the limit is reported only once.
   if (decoding.seen === PACKET_MESSAGES_MAX) return;
   if (++decoding.seen === PACKET_MESSAGES_MAX) {
     failures.push(failed('messages_limit', 0));
@@ -99,8 +99,8 @@ interface Compound {
 
 /**
  * Decodes a compound message, `7 n8 len16[n8] part[n8]`, including its type byte. It is exactly as lenient as
- * memberlist util.go `decodeCompoundMessage`, because any difference would allow a bypass. If a part is truncated, the
- * complete parts before it still count. Any bytes after the last part are ignored. Never throws.
+ * memberlist util.go `decodeCompoundMessage`, so that the fence sees every part that the app would read. If a part is
+ * truncated, the complete parts before it still count. Any bytes after the last part are ignored. Never throws.
  */
 export function decodeCompound(message: Uint8Array): Parsed<Compound> {
   if (message[0] !== MESSAGE_TYPE.compound) return failed(message.length === 0 ? 'empty' : 'type_unexpected', 0);

@@ -84,12 +84,12 @@ function decodeAlertmanagerStream(bytes: Uint8Array, ended: boolean): StreamHead
 function decodeDskitPacket(bytes: Uint8Array, ended: boolean): StreamHeaderState {
   const addressBytes = bytes[1];
   const labelAt = 2 + (addressBytes ?? 0);
-  // dskit also refuses a packet that is shorter than a digest ("not enough data received"). The digest must not be read
-  // as a label.
+  // Wait until there are enough bytes for a digest, so that the digest is never read as a label. dskit also refuses a
+  // packet connection that ends sooner ("not enough data received").
   if (addressBytes === undefined || bytes.length < labelAt + DSKIT_DIGEST_BYTES) {
     return ended ? done('dskit', 'packet', 0, 'dskit_truncated', undefined) : NEED_MORE;
   }
-  // The last bytes that have arrived may be the digest.
+  // The last DSKIT_DIGEST_BYTES received so far may be the digest, so look for the label only before them.
   return decodeLabel(bytes, bytes.length - DSKIT_DIGEST_BYTES, ended, 'dskit', 'packet', labelAt);
 }
 

@@ -61,8 +61,8 @@ interface PushPullHead {
 export interface StreamVisitor {
   pushPull?(head: PushPullHead): void;
   /**
-   * Receives a row's raw msgpack, from `at` to `end` of `bytes`. Unlike `node`, this is called even if the row's fields
-   * have the wrong types.
+   * Receives the raw msgpack of one member's entry in a push/pull, from `at` to `end` of `bytes`. Unlike `node`, this
+   * is called even if the entry's fields have the wrong types.
    */
   row?(bytes: Uint8Array, at: number, end: number): void;
   node?(node: PushPullNode): void;
@@ -139,8 +139,8 @@ export function createStreamReader(visitor: StreamVisitor, bounds: StreamBounds 
       if (inner !== undefined) return { state: 'failed', failure: inner };
       return message.done ? DONE : message.verified ? BODY : READING;
     }
-    // A FINAL failure takes precedence over a later error in the compress layer. Otherwise, the result would depend on
-    // whether both errors arrive in the same chunk.
+    // If the decompressed message has a FINAL failure and the compress layer turns out to be corrupt further on, report
+    // the FINAL failure. Otherwise the result would depend on whether both arrive in the same chunk.
     const final = inner !== undefined && FINAL.has(inner.reason) ? inner : undefined;
     const failure = final ?? compress.failure ?? (compress.done ? inner : undefined);
     if (failure !== undefined) return { state: 'failed', failure };
@@ -235,7 +235,8 @@ class MessageReader {
   push(chunk: Uint8Array): void {
     if (this.verified) this.#body(chunk);
     if (this.#failure !== undefined || this.verified) return;
-    // Whole nodes are read in place; only the start of an incomplete one is copied.
+    // Complete structs are parsed in place. Only the start of an incomplete struct is copied, to wait for the next
+    // chunk.
     const kept = this.#pending.length > 0;
     if (kept) this.#pending.append(chunk);
     const view = kept ? this.#pending.view() : chunk;
@@ -367,12 +368,13 @@ function noteNumber(field: number, bytes: Uint8Array, at: number, _end: number, 
 
 const COMPRESS_PLAN = scanPlan(COMPRESS);
 /**
- * Each prefix wraps a single map entry or list element. The result is a struct that has the entry or element as its
- * only field, under an unknown name.
+ * `eludesDecoder` checks only whole structs. To check one unknown field of a compress layer, the reader puts one of
+ * these prefixes in front of it, which makes a struct with that field alone. ONE_ENTRY is for a map entry. ONE_ELEMENT
+ * is for a list element, and gives it an empty name.
  */
 const ONE_ENTRY = Uint8Array.of(0x81);
 const ONE_ELEMENT = Uint8Array.of(0x81, 0xa0);
-/** Positions of the fields. */
+/** The positions of the fields Algo and Buf in a compress layer's struct. */
 const ALGO = 0;
 const BUF = 1;
 
@@ -466,8 +468,8 @@ class CompressReader {
       field = fieldByKey(COMPRESS_PLAN, bytes, 0, at);
       if (field === SCAN.disguised) return field;
     }
-    // To decompress Buf as it arrives, the reader must already know the algorithm. Members always write the algorithm
-    // before Buf.
+    // Refuse a repeated field, and an Algo that comes after Buf. The reader decompresses Buf as it arrives, so it must
+    // know the algorithm by then. Members always write Algo first.
     if (field >= 0 && (this.#seen.has(field) || this.#seen.has(BUF))) return SCAN.disguised;
     const next = field === BUF ? this.#startBuf(bytes, at) : this.#value(field, bytes, at);
     if (next < 0) return next;

@@ -200,8 +200,8 @@ export class GatewayAssembly {
     const state = processState(rings, readiness, { config: reload.last, stateFile: stateFile?.problem }, view);
     const retire = async () => {
       const [removalErrors] = await Promise.all([gateway.retire(), coordination?.stop()]);
-      // From now on the rings gossip without fences. Delete the stored stages, so that a later installation does not
-      // resume them.
+      // Retiring has removed the fences, so the rings now gossip without them. Delete the stored stages, so that a
+      // later installation does not resume at them.
       await Promise.all([stateFile?.discard(), cluster.discardFile()]);
       return removalErrors;
     };

@@ -92,8 +92,9 @@ export const ANNOTATIONS = {
 type AnnotationName = keyof typeof ANNOTATIONS;
 
 /**
- * The essential annotations, which describe the pod's app. If one of them is invalid, the gateway skips the pod,
- * because guessing the value could cut the pod off. All other annotations have a safe default.
+ * The annotations that say whether to fence the pod, which ring it is in, and how its app gossips. If one of them is
+ * invalid, the gateway skips the pod, because guessing the value could cut the pod off. All other annotations have a
+ * safe default.
  */
 const ESSENTIAL_ANNOTATIONS: ReadonlySet<string> = new Set<AnnotationName>([
   ...(['fence', 'cluster', 'port'] as const),
@@ -105,7 +106,10 @@ export type AnnotationValues = { readonly [Key in AnnotationName]?: z.output<(ty
 /** The merged annotations of a pod and its namespace. */
 export interface PodAnnotations {
   readonly values: AnnotationValues;
-  /** An error message for each invalid annotation, phrased to follow the pod's name. */
+  /**
+   * An error message for each invalid annotation. It is printed after the pod's name, as in "POD has an invalid
+   * annotation: …".
+   */
   readonly errors: ReadonlyMap<string, string>;
 }
 

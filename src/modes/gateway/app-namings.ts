@@ -1,8 +1,9 @@
 /**
- * Keeps a record for each app: how its ring was named, and whether the ring is above `observe`. Above `observe`,
- * renaming a ring or removing some of its fences cuts members off. So selection.ts follows the record, even if the pods
- * alone would imply something else. Gateways share the records through the GossipRings. The pod file (the gateway's
- * cache on disk) keeps them across restarts. No I/O.
+ * Keeps a record for each app: how its ring was named, and whether the ring is above `observe`. The gateway derives
+ * ring names and membership from the pods (selection.ts), so the result can change as pods come and go. Above
+ * `observe`, renaming a ring or removing some of its fences cuts members off, so the record then overrides what the
+ * pods imply. Gateways share the records through the GossipRings. The pod file (the gateway's cache on disk) keeps them
+ * across restarts. No I/O.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { groupBy } from '../../base/process/group-by.ts';
@@ -26,16 +27,17 @@ export interface AppRecord {
   readonly id: string;
   readonly naming: Naming;
   /**
-   * Set if a configured selector matches the app's pods directly. In that case, the record takes effect only once the
-   * selector is removed.
+   * Set if `gateway.selector` matches the app's pods, so that they need no automatic discovery. The record then takes
+   * effect only once the selector is removed.
    */
   readonly isBySelector?: boolean;
   /** Whether the app's ring is above `observe`. */
   readonly isAdvanced: boolean;
   /**
-   * The origin (how a pod was discovered) to use for the app's siblings. A sibling is a pod of the app that lacks the
-   * member label. The gateway uses this origin while the API server lists none of the app's members. The GossipRings do
-   * not store it.
+   * How to classify the app's siblings: its pods that lack the Kubernetes label that marks gossip members, but may
+   * gossip anyway. A sibling's origin (how it was discovered) is normally derived from the app's members. This copy is
+   * used while the API server lists no members, as when the only one is being replaced. The GossipRings do not store
+   * it.
    */
   readonly ofSiblings?: PodOrigin | undefined;
 }
@@ -70,7 +72,10 @@ export function isBySelector(members: readonly AppMember[], { selector }: Pick<G
   return selector !== undefined && members.every(({ origin = {} }) => Object.keys(origin).length === 0);
 }
 
-/** Whether the app's pods keep their fences even if a configured selector excludes them. */
+/**
+ * Whether the app's pods keep their fences even if a configured selector excludes them. They do if they were discovered
+ * automatically and their ring is above `observe`, where removing fences would cut members off.
+ */
 export function keepsFencesOutsideSelector(app: AppRecord | undefined): boolean {
   return app?.isAdvanced === true && app.isBySelector !== true;
 }
@@ -97,7 +102,8 @@ export class AppNamings {
 
   /**
    * Sets the records that come from the GossipRings. An app can appear in several GossipRings: when the leader moves an
-   * app out of its release's ring, the new naming appears in the old ring's GossipRing first.
+   * app out of its Helm release's ring, the new naming appears in the old ring's GossipRing first. If an app has
+   * several records, the one whose naming comes last in NAMINGS wins, and then one that is above `observe`.
    */
   setFromGossipRings(apps: readonly AppRecord[]): void {
     const rank = (app: AppRecord) =>
@@ -117,7 +123,10 @@ export class AppNamings {
     return { ...local, isAdvanced: local.isAdvanced || shared.isAdvanced, isBySelector };
   }
 
-  /** Whether any ring above `observe` may have pods that a configured selector excludes. */
+  /**
+   * Whether the gateway must keep watching automatically discovered pods although a selector is configured. It must if
+   * such pods belong to a ring above `observe`, because they keep their fences.
+   */
   needsDiscoveryWatch(): boolean {
     return [...this.#local.values(), ...this.#fromGossipRings.values()].some(keepsFencesOutsideSelector);
   }
@@ -141,8 +150,9 @@ export class AppNamings {
       const [local, shared] = [this.#local.get(id), this.#fromGossipRings.get(id)].map((one) =>
         one?.naming === naming ? one : undefined,
       );
-      // The apps of a new Helm release appear one after another, and each gateway may see a different app first. So
-      // record an app only after one of its pods has an address.
+      // How an app's ring is named depends on the other apps in its Helm release. The apps of a new release appear one
+      // after another, and each gateway may see a different one first. So that gateways do not record different
+      // namings, wait until one of the app's pods has an address.
       if (local === undefined && members.every(({ pod }) => pod.addresses.length === 0)) continue;
       const here = rings.flatMap((ring) => advanced.get(ring) ?? []);
       const isAdvanced = here.length > 0 ? here.includes(true) : ((shared ?? local)?.isAdvanced ?? false);

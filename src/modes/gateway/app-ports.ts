@@ -42,9 +42,10 @@ export class AppPorts {
   #runningSinceMs: number | undefined;
   #notReadyAtMs = Number.NEGATIVE_INFINITY;
   /**
-   * Whether the pod is a sibling (a pod of the same release without the member label) that is still starting. A sibling
-   * is starting while it is not ready, and for a short time after it becomes ready. The extra time is needed because a
-   * pod without a readiness probe is ready before its app listens.
+   * Whether the pod is a sibling that is still starting. A sibling lacks the Kubernetes label that marks gossip
+   * members, but is in the same Helm release as some members, so it may gossip too. It counts as starting while it is
+   * not ready, and for START_WITHIN_MS afterwards, because a pod without a readiness probe is ready before its app
+   * listens.
    */
   #isStarting = false;
   #nextCheckMs = 0;
@@ -55,7 +56,10 @@ export class AppPorts {
     this.#discoveredMs = nowMs;
   }
 
-  /** Queries the kernel and the pod's running `fences` if a check is due. Returns whether anything has changed. */
+  /**
+   * Checks which gossip ports the pod listens on, and whether its running `fences` have seen only HTTP/2 there, if a
+   * check is due. Returns whether anything has changed.
+   */
   check(planned: PlannedPod, fences: readonly FenceState[], nowMs: number): boolean {
     const wasStarting = this.#isStarting;
     if (planned.pod.ready !== true) this.#notReadyAtMs = nowMs;
@@ -95,8 +99,8 @@ export class AppPorts {
   }
 
   /**
-   * Returns a message, phrased to follow the pod's name, if the pod has opened none of its gossip ports. Undefined if
-   * it has opened one, or is still starting.
+   * Returns a message if the pod has opened none of its gossip ports. It is printed after the pod's name, as in "POD
+   * does not gossip: …". Undefined if the pod has opened one, or is still starting.
    */
   whyUnused({ rings = [] }: PodPlan): string | undefined {
     if (rings.length === 0 || rings.some(({ port }) => this.#isOpen.get(port) !== false)) return undefined;
@@ -113,8 +117,9 @@ export class AppPorts {
    * `isAdvanced` is true if the pod's ring is above `observe`.
    */
   dropUnneededFences({ pod, origin, plan }: PlannedPod, isAdvanced = false): PodPlan {
-    // After a node reboots, the pod file (the gateway's cache on disk) and the API server still report a pod as ready,
-    // although its app has not started yet. If the ring is above `observe`, such a pod keeps its fence.
+    // Whether the app may still open its gossip port. Normally that is so only until the pod is ready. But after a node
+    // reboots, the pod file (the gateway's cache on disk) and the API server still report a pod as ready before its app
+    // has started. So if the ring is above `observe`, readiness is ignored and the pod keeps its fence.
     const mayOpen = pod.ready !== true || isAdvanced;
     const fences = plan.fences.filter((fence) => this.#needsFence(pod, origin, portOf(fence), mayOpen));
     if (fences.length === plan.fences.length) return plan;
@@ -129,8 +134,9 @@ export class AppPorts {
   #needsFence(pod: Pod, origin: PodFacts['origin'], port: number, mayOpen: boolean): boolean {
     if (this.#http2.has(port)) return false;
     const isOpen = this.#isOpen.get(port);
-    // A sibling may match a row of KNOWN_APPS. The webhook then treats the sibling as a known app, and makes the pod
-    // wait for its fence. Such a sibling therefore needs a fence while it starts.
+    // A sibling (a possible member from the same release) normally gets a fence only once it listens on the port. But
+    // if it matches KNOWN_APPS, the webhook makes the pod wait for its fence before the app starts. Such a sibling
+    // therefore needs a fence while it is starting.
     if (origin?.siblingOf !== undefined) return isOpen === true || (this.#isStarting && knownAppOf(pod) !== undefined);
     return origin?.app === undefined || origin.app.hasIdlePods === true || isOpen !== false || mayOpen;
   }
@@ -140,8 +146,8 @@ export class AppPorts {
  * Whether the fence has seen only HTTP/2 on the gossip port, in which case the pod does not need the fence. Only
  * connections that the app opened count, so that a peer cannot cause the removal of the fence.
  *
- * This applies only at `observe`. The pod might be a member after all, but at that stage removing its fence is
- * harmless. The missing fence then keeps the ring from advancing too far.
+ * This applies only at `observe`, where removing a fence is harmless even if the pod turns out to be a member. A member
+ * without a fence then keeps its ring from advancing to a stage that would cut it off.
  */
 function carriesOnlyHttp2(fence: FenceState): boolean {
   const { machine } = fence.adoption;

@@ -109,8 +109,8 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
     ...watchOptions,
     onProblem: createProblemLogger(log, 'watching namespaces'),
   });
-  // The ClusterRole of an earlier Ringfence release does not allow watching Services. So neither startup nor readiness
-  // depends on this watch.
+  // Watching Services may be forbidden, because the ClusterRole of an earlier Ringfence release does not allow it. So
+  // neither startup nor readiness depends on this watch.
   const services = createServiceWatch({ ...watchOptions, onProblem: createServiceProblemLogger(log) });
   /**
    * Returns the Services. They come from the pod file until the API server has either listed the Services or denied
@@ -120,8 +120,8 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
     isSyncedOrForbidden(services)
       ? services.objects().filter(({ ports }) => ports.length > 0)
       : (podFile?.atStart?.services ?? []);
-  // Startup does not wait for the EndpointSlice watch. Until that watch has synced, the gateway recognises a pod of
-  // another ring only if the pod is among its selected pods.
+  // EndpointSlices reveal pods that gossip but that the gateway does not select. Startup does not wait for this watch.
+  // Until it has synced, the gateway recognises a pod of another ring only if it is a selected pod.
   const endpoints = createEndpointWatch({
     ...watchOptions,
     isGossipPort: (port) => isGossipPort(port, settings.ports),
@@ -134,8 +134,9 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
       onProblem: createProblemLogger(log, "watching other gateways' pods"),
     });
   /**
-   * A ring above `observe` keeps the pods that were discovered automatically before a selector was configured. This
-   * watch tracks such pods, even though a selector is now set.
+   * A second pod watch, which ignores the configured selector. Pods that were discovered automatically before the
+   * selector was set keep their fences if their ring is above `observe`, so they must still be watched. It starts only
+   * when there are such pods.
    */
   let discoveredPods: PodWatch | undefined;
   const allPods = (): readonly Pod[] | undefined => {

@@ -38,10 +38,11 @@ type StageSettings = Pick<FenceConfig, 'stage' | 'goal' | 'ownStage' | 'birthSta
 /**
  * Converts a configured stage into fence settings.
  *
- * Settings reach the nodes at different times. A stage that is configured for a whole ring is therefore only a target,
- * and the leader moves the fences to it. A stage in a pod's annotation applies directly to that pod's fence. If the
- * Helm chart did not install the gateway, there is no leader, so every configured stage applies directly. A ring that
- * was only discovered automatically (discovered-rings.ts) never starts above `observe`.
+ * Settings reach the nodes at different times, so applying a ring's stage on arrival would leave its fences at
+ * different stages. A stage that is configured for a whole ring is therefore only a target, and the leader moves the
+ * fences to it. A stage in a pod's annotation applies directly to that pod's fence. If the Helm chart did not install
+ * the gateway, there is no leader, so every configured stage applies directly. A ring that was only discovered
+ * automatically (discovered-rings.ts) never starts above `observe`.
  */
 export function stageSettings(
   { stage, source }: ConfiguredStage,

@@ -7,7 +7,10 @@ import { fenceFileOf, isPattern } from '../../inputs/config/gateway.ts';
 import type { GatewayFile, RingSettings } from '../../inputs/config/gateway-schema.ts';
 import { resolveFence } from '../../inputs/config/resolve.ts';
 
-/** The sources of settings that may have been intended for other rings. */
+/**
+ * The settings that would apply to a discovered ring, although the user may have written them with only other rings in
+ * mind.
+ */
 interface SharedSettings {
   readonly gateway: GatewayFile;
   readonly entries: GatewayFile['rings'];
@@ -16,9 +19,10 @@ interface SharedSettings {
 }
 
 /**
- * The label modes (`wire`, `app.sends` and `app.takes`) say which traffic carries a cluster label. Some combinations
- * prevent a fence from running at `observe`. In that case, this drops the label modes from the gateway's settings, from
- * wildcard entries of `gateway.rings`, and from the annotations.
+ * Returns the settings for a discovered ring, which must be able to start at `observe`. Some combinations of the label
+ * modes (`wire`, `app.sends` and `app.takes`) rule that out, because they need the fence to add or strip the cluster
+ * label. In that case, this drops the label modes from the gateway's settings, from wildcard entries of
+ * `gateway.rings`, and from the annotations.
  */
 export function settingsForDiscoveredRing(configured: SharedSettings): SharedSettings {
   const { gateway, entries, annotated } = configured;

@@ -23,8 +23,8 @@ const CONSUL_WAN_PORT_NAME = /^serf-?wan/;
 export interface UncoveredPort {
   readonly port: number;
   /**
-   * Whether the pod's spec lists the port. This is false when an Alertmanager component does not list its default port.
-   * The gateway reports an unlisted port only after it has seen the pod listening there.
+   * Whether the pod's spec lists the port. If not, the port is a guess: Alertmanager's default port, for a pod labelled
+   * as an Alertmanager component. The gateway reports such a port only after it has seen the pod listening there.
    */
   readonly isListed: boolean;
   /** Whether this is Consul's WAN port, for gossip between datacenters. It is normal to leave that port unfenced. */

@@ -26,9 +26,9 @@ export interface FenceStarts {
 /**
  * Returns the configuration and the startup facts of each planned fence.
  *
- * The configuration omits any stage that comes from an annotation. The ring's running fences may have refused that
- * stage, and a new fence that started at it would cut its member off. `applyLiveSettings` requests the stage after
- * startup instead.
+ * The configuration omits any stage that comes from an annotation. The ring's running fences may have refused to move
+ * to that stage, and a new fence that started there alone would cut its member off. `applyLiveSettings` requests the
+ * stage after startup instead.
  *
  * If a new fence replaces an old one, it inherits what the old fence learned about the app's cluster label.
  */
@@ -51,12 +51,13 @@ export function fenceStarts(planned: readonly FenceConfig[], facts: PodStartFact
 }
 
 /**
- * Returns what the replaced fence has learned about the app's cluster label.
+ * Returns what the replaced fence has learned about the app's cluster label, for the new fence to start with.
  *
- * At `accept`, a fence keeps sending frames in the form that its app used earlier, with or without a label. It does
- * this for the sake of members without a fence. If the ring's label has changed, this function resets that remembered
- * form. The reset is safe, because a ring adopts its apps' label only if all members have a fence. It is also
- * necessary, because the fences at `observe` need frames in the form that the apps use now.
+ * That includes `wire`: whether frames to peers carry a label at `accept`. A fence normally keeps `wire` even if its
+ * app changes label, because members without a fence depend on it. But if the ring's label has changed, this resets
+ * `wire` to match the app. The reset is safe, because a ring adopts its apps' label only if all members have a fence.
+ * It is also necessary, because peers at `observe` pass frames on unchanged, so their apps must get the form that they
+ * use now.
  */
 function inheritedLabel({ app: { learned }, config }: Fence, plan: FenceConfig): LearnedLabel | undefined {
   if (learned === undefined || sameBytes(config.label, plan.label)) return learned;

@@ -129,7 +129,8 @@ export function createGateway(options: GatewayOptions): Gateway {
     const specOf = createSpecLookup(snapshot);
     const specsOf = memoize(({ rings = [] }: PodPlan) => JSON.stringify(rings.map(({ cluster }) => specOf(cluster))));
     const specs = { specOf, specsOf, ringLimits: new RingLimits(byRing.all, ringNames) };
-    // A ring's stage may have changed since the last planning pass.
+    // Pod selection depends on which rings are above `observe`, and that may have changed since the last planning pass.
+    // So update the app records first.
     const before = advanced;
     advanced = advancedRings(all());
     if (!isDeepStrictEqual(before, advanced)) appNamings.update(byApp.all, advanced, options.settings());
@@ -291,8 +292,8 @@ const SHARED_PLANS_MAX = 2_000;
 const sharedPlans = new BoundedTable<PodPlan>(SHARED_PLANS_MAX);
 
 /**
- * Deduplicates the plans of pods on other nodes. Their fences never run here, so the fence names can be removed. All
- * pods of a workload then have the same plan, and only one copy is kept.
+ * Returns a shared copy of the plan of a pod on another node, to save memory. That pod's fences never run here, so
+ * their names can be removed. All pods of a workload then have the same plan, and only one copy is kept.
  */
 function sharedPlan(plan: PodPlan): PodPlan {
   const nameless = { ...plan, fixedSettings: '', fences: plan.fences.map((fence) => ({ ...fence, name: '' })) };

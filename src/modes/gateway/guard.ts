@@ -55,8 +55,8 @@ export interface GuardEnv extends Omit<FenceEnv, 'network'> {
    */
   readonly needsRuleTest?: boolean;
   /**
-   * Set if the kernel rejected the pod's nftables rules on the last attempt. In that case, the guard logs the startup
-   * of the fences only if the kernel accepts the rules this time.
+   * Set if the kernel rejected the pod's nftables rules on the last attempt. The guard then logs the startup of the
+   * fences only once the kernel accepts the rules, so that failed retries do not repeat those log lines.
    */
   readonly wasRefusedByKernel?: boolean;
   /**
@@ -107,7 +107,8 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
   let peerApi: AdminServer | undefined;
   let watch: RulesWatch | undefined;
   /**
-   * The rule change in progress. It must finish before the rules are removed or the namespace's descriptor is closed.
+   * The reinstallation of the pod's nftables rules, while one is in progress. It must finish before the rules are
+   * removed or the descriptor of the network namespace is closed.
    */
   let pendingRuleChange: Promise<void> | undefined;
   let isStopped = false;
@@ -134,8 +135,8 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
     const hasKernelFallback = fences.every(({ path }) => path.hasHold?.());
     if (hasKernelFallback) reinstallBackoff.reset();
     if (hasKernelFallback || isStopped || pendingRuleChange !== undefined || env.clock.now() < reinstallAtMs) return;
-    // Leave the rules alone while a second gateway fences this pod. In a rollback, the second gateway is the one that
-    // keeps running.
+    // Do not replace the nftables rules while a second gateway also fences this pod. That gateway may be an older
+    // release that is taking over in a rollback, and it needs its own rules.
     pendingRuleChange = hasSecondGateway(fences).then((isShared) => (isShared ? undefined : install()));
     await pendingRuleChange.finally(() => {
       pendingRuleChange = undefined;
@@ -168,8 +169,8 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
     fences,
     interceptedPorts: isIntercepted ? ports : undefined,
     isOutdated() {
-      // An intercepted port can also cause the self-test of the rules to fail, so probe immediately after such a
-      // failure.
+      // The check for an intercepted port normally runs only every PROBE_EVERY_MS. But run it immediately if the
+      // self-test of the nftables rules has failed, because an interception may be the cause.
       if (env.clock.now() < probeAtMs && watch?.whyBroken() === undefined) return false;
       probeAtMs = env.clock.now() + PROBE_EVERY_MS;
       return (portWatch.isTaken() === true) !== isIntercepted;
@@ -198,7 +199,8 @@ async function testRules(
   families: readonly Family[],
   portWatch: PortInterceptionWatch,
 ): Promise<void> {
-  // At `label` or higher, a pod without a fence is cut off anyway, so the rules cannot make things worse.
+  // The test keeps broken rules from blocking gossip. Skip it if the ring is at `label` or higher, because a pod
+  // without a fence is cut off there anyway.
   if (await hasRingReached('label', fences)) return;
   // All gateways use the same nftables table. The test would replace a second gateway's rules, and that gateway would
   // not notice.
@@ -212,8 +214,8 @@ async function testRules(
   // interception.
   if (why === undefined || portWatch.isTaken()) return;
   await kernel.removeRules(OWNER);
-  // A second gateway may have started in the meantime, and the test may have removed its rules. In that case, do not
-  // throw, so that the caller installs the full rules in their place.
+  // The test failed, so its nftables table was removed. A second gateway may have started during the test and put its
+  // own rules in that table. In that case, do not throw, so that the caller installs the full rules to replace them.
   if (!(await hasSecondGateway(fences))) throw blockedError(why);
 }
 

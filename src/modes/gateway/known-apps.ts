@@ -1,7 +1,7 @@
 /**
- * The table of known apps. Grafana's charts put a Kubernetes label on their member pods. The pods of the apps in this
- * table lack that label, but the table lets the gateway discover them without configuration. docs/install/platforms.md
- * lists the charts and versions that the table was checked against. No I/O.
+ * The table of known apps, which lets the gateway discover their pods without configuration. Most of Grafana's charts
+ * mark their member pods with MEMBER_LABEL. The table is for apps whose pods lack that Kubernetes label.
+ * docs/install/platforms.md lists the charts and versions that the table was checked against. No I/O.
  */
 import { memoize } from '../../base/process/memoize.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
@@ -18,8 +18,8 @@ export const MEMBER_LABEL = { key: 'app.kubernetes.io/part-of', value: 'memberli
 
 export interface KnownApp extends Pick<GatewayFile, 'ports' | 'cluster'> {
   /**
-   * The value of APP_NAME_LABEL on the app's pods. All rows that set this field share one pod watch. Every other row
-   * needs its own watch.
+   * The value of APP_NAME_LABEL on the app's pods. The gateway watches the pods of all named KNOWN_APPS entries with a
+   * single request. An entry without a name costs an additional watch.
    */
   readonly name?: string;
   /**
@@ -42,8 +42,8 @@ export interface KnownApp extends Pick<GatewayFile, 'ports' | 'cluster'> {
 }
 
 /**
- * The template for a known app's ring name. It includes the app's name, so that two apps in one Helm release get
- * separate rings. The name also differs from the ring name of the release's pods that have MEMBER_LABEL.
+ * The template for a known app's ring name. It includes the app's name, so that two known apps in one Helm release get
+ * separate rings. That also keeps them out of the ring of any pods in the same release that have MEMBER_LABEL.
  */
 export const APP_RING_TEMPLATE = `{${APP_NAME_LABEL}}.{${RELEASE_LABEL}}.{namespace}`;
 
@@ -180,8 +180,8 @@ export function releaseAppKeyOf({ namespace, labels }: Pick<Pod, 'namespace' | '
 }
 
 /**
- * Like `releaseAppKeyOf`, but also returns a key for known apps that have no release label. Undefined for other pods
- * without that label.
+ * Returns a key that is the same for all pods of one deployed app. It is `releaseAppKeyOf` if the pod has a Helm
+ * release label, and otherwise the ring name from KNOWN_APPS. Undefined if neither applies.
  */
 export const appIdOf = memoize((pod: Pod): string | undefined => {
   const installation = releaseAppKeyOf(pod);

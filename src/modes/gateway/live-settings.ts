@@ -26,8 +26,9 @@ export async function applyLiveSettings(
     // turn off filtering when gossip is blocked.
     const [before, stage] = [from, to].map((config) => config.stage ?? config.ownStage);
     if (stage === undefined || stage === before || STAGE_INDEX[stage] >= STAGE_INDEX[machine.stage()]) continue;
-    // Tell the fence about the new configured stage now, before a manual stage change can arrive. If the manual change
-    // arrived first, the fence would wrongly treat the configured stage as the more recent of the two.
+    // Of a configured stage and a manual stage change, the more recent one wins. So tell the fence about the new
+    // configured stage right away. Otherwise, a manual change that arrives in the meantime would wrongly count as the
+    // older of the two.
     await fence.reconfigure(to, { onlyCheck: true });
     await machine.request({
       stage: nearestPossible(stage, from),

@@ -34,22 +34,25 @@ const byNames = (names: readonly string[]) =>
 const byReleases = (releases: readonly string[]) =>
   `${RELEASE_LABEL} in (${releases}),!${APP_NAME_LABEL},${WITHOUT_MEMBER_LABEL}`;
 
-/** The selectors for the pods of known apps and their siblings. */
+/**
+ * The selectors for the pods of the apps in KNOWN_APPS. Apps with a name are selected by that name, so this also finds
+ * their siblings (pods of a member's Helm release that lack the member label).
+ */
 const KNOWN_APP_SELECTORS = [
   byNames(KNOWN_NAMES),
   ...KNOWN_APPS.flatMap(({ name, selector }) => (name === undefined ? selector : [])),
 ];
 
 /**
- * Siblings of apps that are not known apps are watched by app name or by release name. This is the maximum number of
- * names of each kind. The limit exists because the names are part of the request URL.
+ * The maximum number of app names, and of Helm release names, in the selectors for sibling pods (pods of a member's
+ * release that lack the member label). The limit exists because the names are part of the request URL.
  */
 export const SIBLING_VALUES_MAX = 200;
 
 /**
- * KNOWN_APP_SELECTORS covers only the siblings of known apps. These Kubernetes label values identify the remaining
- * siblings. `names` holds the names of the other apps. `releases` holds the Helm releases of members that have no app
- * name.
+ * The Kubernetes label values by which to watch siblings, which are pods of a member's Helm release that lack the
+ * member label. `names` holds the members' app names, except those that KNOWN_APP_SELECTORS already covers. `releases`
+ * holds the Helm releases of members that have no app name.
  */
 interface SiblingValues {
   readonly names: readonly string[];
@@ -59,8 +62,8 @@ interface SiblingValues {
 const NO_VALUES: SiblingValues = { names: [], releases: [] };
 
 /**
- * Collects the label values to watch. The values in `watched` come first, so that new apps cannot displace them once
- * SIBLING_VALUES_MAX is reached.
+ * Collects the app names and Helm releases of the members among `pods`. The values that are already `watched` come
+ * first, so that new apps cannot displace them once SIBLING_VALUES_MAX is reached.
  */
 function siblingValues(pods: readonly Pod[], watched = NO_VALUES): SiblingValues {
   const names = new Set<string>();
@@ -104,8 +107,8 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
   let isUpdateQueued = false;
   let values = NO_VALUES;
   /**
-   * The watches for sibling pods. The newest watch is last, and uses the current `values`. The previous watch keeps
-   * running until the newest one has listed its pods.
+   * The watches for pods that share a Helm release with a member but lack the member label. When `values` changes, a
+   * new watch is appended. The previous watch keeps running until the new one has listed its pods.
    */
   let siblings: readonly PodWatch[] = [];
 
@@ -136,7 +139,8 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
 
   const updateSiblingWatches = () => {
     isUpdateQueued = false;
-    // Run only one list request at a time, however quickly apps are added.
+    // Wait until every watch has finished its initial list. That way, only one new list request runs at a time, however
+    // quickly apps are added.
     if (!isRunning || !all().every((watch) => watch.synced())) return;
     const wanted = siblingValues(labelled.pods().concat(known.pods()), values);
     // Listing is expensive for the API server, so the watch is restarted only for new values, not for removed ones.
@@ -148,8 +152,8 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
       next.start();
     } else if (siblings.length > 1 || !isSynced) {
       setSiblingWatches(siblings.slice(-1));
-      // Report the watch as synced only now. A gateway that started without knowing the siblings would remove their
-      // fences.
+      // Report the watch as synced only now that the siblings (pods of a member's Helm release that lack the member
+      // label) are listed too. Otherwise a starting gateway would not see those pods, and would remove their fences.
       isSynced = true;
       options.onChange();
     }

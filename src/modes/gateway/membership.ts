@@ -23,14 +23,17 @@ export interface Membership {
   readonly entries: GatewayFile['rings'];
 }
 
-/** The reason why a fact about a pod cannot be determined, phrased to follow the pod's name. */
+/**
+ * Why a pod's port or ring name cannot be determined. The text is printed after the pod's name, as in "<pod> lacks the
+ * label …".
+ */
 export interface Failure {
   readonly why: string;
 }
 
 /**
- * Returns the pod's rings, or the reason why they cannot be determined. Error messages may refer to the setting for the
- * port or the setting for the ring name. `settings` provides the names of those two settings.
+ * Returns the pod's rings, or the reason why they cannot be determined. The reason may advise the user to change the
+ * setting for the ports or for the ring name. `settings` says what to call those two settings in that advice.
  */
 export function findMemberships(
   pod: Pod,

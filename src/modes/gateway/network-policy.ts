@@ -12,7 +12,10 @@ export interface RingPolicies {
   readonly cluster: string;
   /** The NetworkPolicy objects, one for each namespace of the ring. */
   readonly policies: readonly object[];
-  /** Why no policies could be generated, phrased to follow the ring's name. */
+  /**
+   * Why no policies could be generated. The text is printed after the ring's name, as in "<ring> has members with
+   * hostNetwork".
+   */
   readonly why: string | undefined;
 }
 

@@ -1,7 +1,7 @@
 /**
- * A pod may have additional gossip ports that belong to none of its rings (extra-ports.ts). This checks on which of
- * those ports the pods of this node actually listen. The check is needed because some charts list ports that the app
- * never opens.
+ * Finds gossip ports that are open but have no fence. A pod may list gossip ports that belong to none of its rings
+ * (extra-ports.ts). Some charts list ports that the app never opens, so a port is reported only if the pod actually
+ * listens on it.
  */
 
 import type { UnfencedPort } from '../../control/telemetry/gateway-state.ts';
@@ -10,7 +10,10 @@ import { adviceForGateway, uncoveredPorts } from './extra-ports.ts';
 import type { PodFacts, PodPlan } from './plan.ts';
 import { qualifiedName } from './survey.ts';
 
-/** The interval between checks of a pod whose plan has not changed. */
+/**
+ * The interval between checks of a pod's open ports. A pod is checked sooner if its PodPlan (the fences that it should
+ * have) changes.
+ */
 export const OPEN_PORTS_CHECK_MS = 10_000;
 
 export interface FencedPod extends PodFacts {

@@ -80,8 +80,9 @@ export function watchOtherGateways(
     return watch;
   };
   const others = open(`${RELEASE_LABEL},${RELEASE_LABEL}!=${release}`, []);
-  // When this gateway detects a gateway of an earlier Ringfence release, it removes some fences. So this watch trusts
-  // only pods in the gateways' own namespace.
+  // Watches this installation's gateways whose table of known apps has a different revision. Finding an older one makes
+  // this gateway remove some fences. Any pod can carry a gateway's Kubernetes labels, so only pods in the gateways' own
+  // namespace are trusted.
   const earlier = open(`${RELEASE_LABEL}=${release},${REVISION_LABEL}!=${TABLE_REVISION}`, [namespace]);
   const watches = [others, earlier];
   return {

@@ -42,8 +42,9 @@ export async function hasStaleAddress(
 ): Promise<boolean> {
   const { uid, addresses } = pod;
   const owners = await nodeAddresses.ownersOf(pod);
-  // The CNI plugin may have left a stale result for another pod. So if both pods have a result, the other pod counts as
-  // the owner only while the API server also lists it at that address.
+  // The node's CNI results may show the same address for this pod and for another one, because the plugin can leave
+  // stale results behind. In that case, the other pod counts as the owner only while the API server also lists it at
+  // that address.
   const isListedThere = (owner: string) => {
     const other = listedPod(owner);
     return other?.finished === false && other.addresses.some((address) => addresses.includes(address));
@@ -60,7 +61,8 @@ export async function isPlacedHere(
   namespaces: Pick<NetworkNamespaces, 'find'>,
 ): Promise<boolean> {
   if (namespaces.find([address]) === undefined) return false;
-  // Some pods are known only from an EndpointSlice, so the CNI results are matched by name instead of UID.
+  // `ownersOf` also matches CNI results by namespace and name, so a placeholder UID is enough. The real UID may be
+  // unknown, because some pods are known only from an EndpointSlice.
   const uid = `${namespace}/${name}`;
   return (await nodeAddresses.ownersOf({ uid, namespace, name, addresses: [address] })).join() === uid;
 }

@@ -30,7 +30,7 @@ export interface PodOrigin {
    * includes the app's name (umbrella.ts). An explicit ring name still takes precedence.
    */
   readonly hasAppName?: true;
-  /** Why a pod of a known app gets no ring, phrased to follow the pod's name. */
+  /** Why a pod of a known app gets no ring. The text is printed after the pod's name. */
   readonly whySkipped?: string;
   /**
    * Set together with `whySkipped` while an older gateway is running and does not have this app in its table of known
@@ -38,8 +38,8 @@ export interface PodOrigin {
    */
   readonly isSuspended?: true;
   /**
-   * Set if the pod may already belong to another ring. It gives the reason, phrased to follow the pod's name. The ring
-   * that was discovered for the pod stays at `observe` until a user decides otherwise.
+   * Set if the pod may already belong to a ring other than the one that was discovered for it. The discovered ring then
+   * stays at `observe` until a user decides otherwise. The value is the reason, which is printed after the pod's name.
    */
   readonly doubt?: string;
   /**
@@ -70,8 +70,8 @@ export interface PodPlan {
    */
   readonly rings: readonly Membership[] | undefined;
   /**
-   * The rings that the pod would be a member of if no older gateway were running. These rings have no fences on any
-   * node, so their previous stages no longer apply.
+   * The rings that the pod would be a member of, but that are suspended because a running gateway of an earlier release
+   * does not recognise them. A suspended ring has no fences on any node, so its previous stage no longer applies.
    */
   readonly suspendedRings?: readonly Membership[];
   /** The fences to run for the pod, one per ring. */
@@ -100,12 +100,12 @@ export interface PodPlan {
   readonly ringOverLimit?: string;
   /** Why the pod is skipped. Undefined if it has fences. */
   readonly skipped: Skipped | undefined;
-  /** Problems that do not prevent fencing, each phrased to follow the pod's name. */
+  /** Problems that do not prevent fencing. Each text is printed after the pod's name. */
   readonly warnings: readonly string[];
 }
 
 export interface Skipped {
-  /** The reason, phrased to follow the pod's name. */
+  /** The reason, which is printed after the pod's name, as in "<pod> has no address yet". */
   readonly why: string;
   /**
    * Whether the cause is a misconfiguration that a user must fix. Until it is fixed, the pod's running fences stay as
@@ -183,8 +183,9 @@ export function planPod(
   ];
   const labels = memberships.map(({ cluster }) => specOf(cluster)?.label ?? cluster);
   const fixedSettings = [...fences.map(fixedSettingsOf), JSON.stringify(labels)].join();
-  // A pod in a service mesh starts at its ring's current stage, or at `observe`. There are two reasons: earlier
-  // Ringfence releases did not fence such pods, and the mesh may prevent other members from getting a fence.
+  // Treat a pod in a service mesh like a pod of a discovered app: its fence starts at the ring's current stage, or at
+  // `observe`. There are two reasons: earlier Ringfence releases did not fence such pods, and the mesh may prevent
+  // other members from getting a fence.
   const startOf = (i: number) => ({ isCoordinated, isDiscovered: isDiscovered[i] || meshOf(pod.mesh) !== undefined });
   const configs = fences.map(
     (fence, i): FenceConfig => ({
@@ -221,9 +222,9 @@ export function forecastPod(known: PodFacts, gateway: GatewayFile): PodPlan {
 }
 
 /**
- * Returns the rings that the pod should be in, and the rings that are suspended. An older gateway may not recognise a
- * ring, and then removes that ring's fences from its own node. Above `accept`, that would cut members off. So while an
- * older gateway runs, all nodes suspend such rings together.
+ * Returns the rings that the pod should be in, and the rings that are suspended (fenced on no node). A gateway of an
+ * earlier release may not recognise a ring, and then runs no fences for it on its own node. Above `accept`, the fences
+ * on other nodes would cut off that node's members. So while such a gateway runs, every node suspends the ring.
  */
 function wantedRings(
   known: PodFacts,
@@ -249,8 +250,9 @@ function ownRingsOf(
     if (!hasAppName || 'why' in found || found.some(({ isWritten }) => isWritten)) return found;
     return findMemberships(pod, annotations, { ...gateway, cluster: APP_RING_TEMPLATE, isKnownApp: true });
   }
-  // Ignore ring names and ports that are configured for many rings at once, because they would put this pod into an
-  // unrelated ring.
+  // A known app's ring name and ports come from KNOWN_APPS. Ignore overrides that are meant for many rings at once
+  // (patterns in `gateway.rings`, and the namespace's annotations), because they would put this pod into an unrelated
+  // ring.
   const rings = gateway.rings.map((entry) => (isPattern(entry) ? { ...entry, cluster: undefined } : entry));
   return findMemberships(pod, parseAnnotations(pod.annotations, {}), { ...app, rings, isKnownApp: true });
 }
@@ -264,8 +266,8 @@ function conflictIn(fences: readonly FenceFile[]): string | undefined {
 }
 
 /**
- * Warns about a suspicious ring name. The name may come from an annotation, so the check must not use the gateway's
- * environment variables.
+ * Warns if the ring's name looks like a mistake. The name may come from a pod's annotation rather than from the
+ * gateway's own configuration, so `suspectLabel` is not given the gateway's environment variables.
  */
 function labelWarnings({ cluster }: Membership): string[] {
   const suspicion = suspectLabel(cluster, {}, 'gateway');
@@ -312,7 +314,8 @@ function fenceFilesOf(
   const podSettings = ringSettingsOf(parseAnnotations(pod.annotations, {}));
   const hasSeveral = rings.filter(({ isExtra }) => !isExtra).length > 1;
   const fences = rings.map(({ port, cluster, entries, isExtra }, i) => {
-    // The state file and the metrics are keyed by fence name, so adding an extra ring must not rename the other fences.
+    // A fence's name ends in its port only if the pod has several rings. Adding a ring through `extra-ports` must not
+    // rename the pod's other fences, because the state file and the metrics are keyed by fence name.
     const name = `${pod.namespace}/${pod.name}${hasSeveral || isExtra ? `:${port}` : ''}`;
     // Some annotations describe the app's transport, or whether the app's traffic carries a cluster label. They do not
     // apply to an extra ring (one added by `extra-ports`).

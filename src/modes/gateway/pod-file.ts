@@ -74,7 +74,10 @@ interface PodFileOptions {
   readonly clock: Clock;
   /** Returns the state to store, or undefined if it is not known yet. */
   snapshot(): ClusterSnapshot | undefined;
-  /** Whether a gateway of an earlier Ringfence release would also watch the pod. */
+  /**
+   * Whether a gateway of an earlier Ringfence release would also watch the pod. Other pods are stored as opted out, so
+   * that such a gateway does not fence them if it reads the file after a rollback.
+   */
   isSelected(pod: Pod): boolean;
   /**
    * Called with a one-line reason when the file cannot be read or written, and with undefined after a successful write.
@@ -163,9 +166,9 @@ async function load({ file, clock, onProblem }: PodFileOptions): Promise<Cluster
 type StoredPod = Pod & { readonly ownAnnotations?: Pod['annotations'] };
 
 /**
- * Marks a pod as opted out in the pod file, in case Ringfence is rolled back while the API server is unreachable. After
- * such a rollback, the earlier release fences every pod in the file that has not opted out. Omitting the pod would not
- * work, because the earlier release removes leftover nftables rules only from pods in the file.
+ * Marks a pod that an earlier Ringfence release would not select as opted out. If Ringfence is rolled back while the
+ * API server is unreachable, the earlier release fences every pod in the pod file that has not opted out. Omitting the
+ * pod would not work, because the earlier release removes leftover nftables rules only from pods in the file.
  */
 function markOptedOut(pod: Pod): StoredPod {
   return { ...pod, annotations: { ...pod.annotations, fence: 'off' }, ownAnnotations: pod.annotations };

@@ -36,7 +36,7 @@ export interface PodHistory {
 /** The maximum number of pods that are remembered after they are no longer listed. */
 export const UNLISTED_MAX = 2_000;
 
-/** An object that lists a pod. */
+/** Where the gateway learnt about a pod: from the Pod object itself, or from an EndpointSlice that lists it. */
 type Source = SelectedPod | EndpointSlice;
 
 interface Listing {
@@ -49,7 +49,9 @@ export function createPodHistory(clock: Clock): PodHistory {
   const directory = new PodDirectory();
   const sliceChanges = new Differences<EndpointSlice>();
   const listings = new Map<string, readonly Listing[]>();
-  /** The pods that are no longer listed, oldest first. */
+  /**
+   * The pods that the API server no longer lists, either as a selected pod or in an EndpointSlice. The oldest is first.
+   */
   const unlisted = new Map<string, PodName>();
   return {
     directory,

@@ -34,12 +34,15 @@ export const TICK_MS = 1_000;
 /** The maximum backoff between two attempts to fence a pod. */
 const RETRY_MAX_MS = 30_000;
 /**
- * The gateway uses the CNI plugin's results to check that a network namespace belongs to a pod. The plugin writes its
- * result shortly after the namespace gets its address. So the gateway checks the results once more, this long after it
- * opened the pod's guard (the pod's fences and nftables rules).
+ * How long after fencing a pod the gateway checks again that it picked the right network namespace. The check relies on
+ * the CNI plugin's results. The plugin writes its result shortly after the namespace gets its address, so the first
+ * check may come too early.
  */
 const PLACEMENT_RECHECK_MS = 1_000;
-/** The maximum number of guards that are opened concurrently. Each spawns child processes to install its rules. */
+/**
+ * The maximum number of pods whose fences and nftables rules are set up concurrently. Installing a pod's rules spawns
+ * child processes.
+ */
 const OPEN_CONCURRENCY = 4;
 /**
  * These StartError codes mean that the pod has another program's rules, or that the gateway's rules do not work in the
@@ -100,9 +103,9 @@ export interface GuardStartContext {
 export interface LocalPod {
   readonly pod: Pod;
   readonly plan: PodPlan;
-  /** Why the pod has no fence, phrased to follow its name. Undefined if it has one. */
+  /** Why the pod has no fence. The text is printed after the pod's name. Undefined if the pod has a fence. */
   readonly why: string | undefined;
-  /** Why the pod's changed settings have not been applied yet, phrased to follow its name. */
+  /** Why the pod's changed settings have not been applied yet. The text is printed after the pod's name. */
   readonly pendingSettings: string | undefined;
   /** Set if the only pending change is the pod's stage. */
   readonly isOnlyStagePending?: true;
@@ -153,7 +156,10 @@ export class PodReconciler {
   #settings = '';
   /** The settings that the fences have refused, with the reason and the time of the next retry. */
   #refused: { readonly settings: string; readonly why: string; readonly retryAtMs: number } | undefined;
-  /** The pod's previous fences. */
+  /**
+   * The pod's fences that were closed most recently. They help determine the initial stage of the fences that replace
+   * them.
+   */
   #previousFences: readonly Fence[] = [];
   /** Whether the pod was terminating when the API server last reported it. */
   #isTerminating = false;
@@ -172,8 +178,9 @@ export class PodReconciler {
   /** Whether the last guard had no fences because another program intercepted a gossip port. */
   #wasPortIntercepted = false;
   /**
-   * The address families in which the app was gossiping when the gateway removed the pod's rules. A later test of new
-   * rules sees no gossip, so it cannot infer the families and uses these.
+   * The address families in which the app was gossiping when the gateway removed the pod's nftables rules for blocking
+   * gossip. New rules are tested in these families, because no gossip reaches the fences during the test, so they
+   * cannot detect the families themselves.
    */
   #families: readonly Family[] = [];
   readonly #backoff = new Backoff(2 * TICK_MS, RETRY_MAX_MS);
@@ -305,8 +312,10 @@ export class PodReconciler {
     const guard = this.#guard;
     const file = desired?.file;
     if (guard !== undefined && (desired === undefined || file !== guard.file)) {
-      // The network namespace outlives the guard in two cases: the pod was merely deselected, or the namespace turned
-      // out to belong to another pod. In both cases the rules must be removed, or they would keep blocking gossip.
+      // The pod is no longer selected, or its fences are not in its current network namespace. If the old namespace is
+      // being deleted, the nftables rules disappear with it. But the namespace lives on if the pod was merely
+      // deselected, or if it turned out to belong to another pod. Then the rules must be removed, or they would keep
+      // blocking gossip.
       const isNetnsAlive = !this.#isTerminating && desired?.pod.finished !== true && namespaces.has(guard.file);
       await this.close(!isNetnsAlive);
       return true;
@@ -317,7 +326,9 @@ export class PodReconciler {
       if (await hasStaleAddress(desired.pod, addresses, this.#node.listedPod)) await this.close(false);
       return true;
     }
-    // Close an outdated guard only when a new one can be opened, so that the pod is not left with rules but no guard.
+    // If another program has started or stopped intercepting a gossip port, the pod's guard must be replaced. Close it
+    // only when OPEN_CONCURRENCY allows a new one to open, so that the pod is not left with nftables rules but no
+    // fences.
     if (this.#node.opening < OPEN_CONCURRENCY && guard?.isOutdated()) {
       this.#node.opening++;
       await this.close(desired.plan.fences.length > 0).finally(() => this.#node.opening--);

@@ -84,8 +84,8 @@ async function findTakeoverBlockers({
   const hasFences = pods().some(({ why }) => why === undefined);
   const ownProblems =
     hasFences || namespacesProblem === undefined ? fileProblems : [namespacesProblem, ...fileProblems];
-  // If a pod's settings have become invalid, the old gateway keeps the pod's fence, but a new gateway does not open
-  // one.
+  // Misconfigured pods count too. If a pod's settings have become invalid, the old gateway keeps the pod's fence, but a
+  // new gateway does not open one. The pod would therefore lose its fence when the old gateway stops.
   const unfenced = pods().filter(
     (one) => isWaiting(one) || (one.why !== undefined && one.plan.skipped?.isMisconfigured),
   );
@@ -100,7 +100,9 @@ async function findTakeoverBlockers({
         : [];
     }),
   );
-  // The gateway's own configuration problems would also affect pods that are scheduled to this node later.
+  // This gateway's own problems (unusable keys, certificates or `netnsDir`) would also affect pods that are scheduled
+  // to this node later. So they block readiness if there is another gateway to keep running, or if this gateway has
+  // fenced none of the pods that need it.
   const doProblemsBlock = others.length > 0 || (!hasFences && unfenced.length > 0);
   return doProblemsBlock ? [...ownProblems, ...losses] : losses;
 }

@@ -9,7 +9,7 @@ export const RINGS_PER_NAMESPACE_MAX = 500;
 
 interface AllowedRings {
   readonly rings: readonly Membership[];
-  /** Why some rings were refused, phrased to follow the pod's name. */
+  /** Why some rings were refused. The text is printed after the pod's name. */
   readonly refusal?: string;
   /** A ring that was refused because the namespace has reached its limit. */
   readonly ringOverLimit?: string;

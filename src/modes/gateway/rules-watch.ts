@@ -39,9 +39,9 @@ export function isObserving(fences: readonly Fence[]): boolean {
 }
 
 /**
- * Whether any peer in one of the pod's rings has a fence at `stage` or higher. A local fence with a configured stage
- * does not query its peers. A peer that does not respond counts as unfenced, because broken nftables rules may also
- * block the query.
+ * Whether a peer of one of these local fences has a fence at `stage` or higher. Local fences whose stage is configured
+ * are left out, and do not query their peers. A peer that does not respond counts as unfenced, because broken nftables
+ * rules may also block the query.
  */
 export async function hasRingReached(stage: Stage, fences: readonly Fence[]): Promise<boolean> {
   const unconfigured = fences.filter(({ adoption }) => adoption.machine.origin() !== 'config');

@@ -76,8 +76,8 @@ export function selectPods<One extends PlannedMember>(
   const withoutApp = byApp.get(NO_APP) ?? [];
   byApp.delete(NO_APP);
   const planned = withoutApp.filter((pod) => isSelected(pod, settings)).map((pod) => plan(pod, SELECTED));
-  // While a gateway of an earlier Ringfence release is running, all gateways name the rings in the same way as that
-  // gateway. As a result, the names change on all nodes together.
+  // A gateway of an earlier Ringfence release does not give the apps of one Helm release separate rings. While such a
+  // gateway is running, no other gateway does so either. That way, the ring names change on all nodes together.
   const hasOlderGateway = otherGateways.ofEarlierRelease !== undefined;
   const maySplit = selector === undefined && cluster === DEFAULT_CLUSTER && !hasOlderGateway;
   const separated = maySplit ? appsNeedingOwnRing(byApp, (id) => appNamings?.get(id)?.naming) : new Set<string>();
@@ -86,16 +86,19 @@ export function selectPods<One extends PlannedMember>(
   for (const [id, all] of byApp) {
     const record = appNamings?.get(id);
     const selected = all.filter((pod) => isSelected(pod, settings));
-    // Automatic discovery applies if no selector is configured. With a selector, it still applies to a ring above
-    // `observe`. The exception is a selector that excludes a pod with MEMBER_LABEL: assume that the user wants to stop
-    // fencing that pod's ring.
+    // Automatic discovery adds known apps and siblings (other pods of a member's app) to the selected pods. It applies
+    // if no selector is configured. With a selector, it still applies to a ring above `observe`, whose pods could be
+    // cut off if they lost their fences. The exception is a selector that excludes a pod with MEMBER_LABEL: assume that
+    // the user wants to stop fencing that pod's ring.
     const usesDiscovery =
       selector === undefined ||
       (keepsFencesOutsideSelector(record) && all.every((pod) => !hasMemberLabel(pod) || isSelected(pod, settings)));
     const app = { pods: usesDiscovery ? all : selected, selected, record };
     const naming =
       hasOlderGateway && selected.length > 0 ? 'release' : separated.has(id) ? 'app' : namingFor(app, selector, plan);
-    // An older gateway cannot derive a ring name for a pod without a release label, even if it selects the pod.
+    // An older gateway that lacks this app in its table of known apps cannot name the ring of a pod without a Helm
+    // release label, even if it selects the pod. Treat such pods as not selected, so that their ring is suspended on
+    // all nodes.
     const isLeftOut = isSuspended(app, otherGateways) && selected.every((pod) => releaseAppKeyOf(pod) === undefined);
     if (naming === 'table' && (selected.length === 0 || isLeftOut)) discovered.push(app);
     else planned.push(...planApp(app, naming, ports, plan));
@@ -109,8 +112,9 @@ export function selectPods<One extends PlannedMember>(
   const allowlists = discovered.length > 0 ? extraAllowlistsOf(planned) : [];
   for (const app of discovered) {
     const doubt = app.record?.isAdvanced ? undefined : whyMayBeInOtherRing(app, allowlists);
-    // `doubt` means that another ring's allowlist may cover this app's pods. Any team can configure such an allowlist
-    // (`admit`), so the doubt never removes the fences of an app that has already had them.
+    // `doubt` is set if another ring's allowlist (`admit`) may cover this app's pods, in which case they may be members
+    // of that ring. The app is then skipped, unless it has already had fences. Any team can configure such an
+    // allowlist, and that must not remove the fences of someone else's app.
     const whySkipped =
       whySkippedForOtherGateways(app, otherGateways) ?? (doubt === undefined || hasHadFences(app) ? undefined : doubt);
     const planWithDoubt = (pod: Pod, origin: PodOrigin): One =>
@@ -150,7 +154,7 @@ function knownAppPods({ pods }: App): readonly (readonly [Pod, PodOrigin])[] {
   });
 }
 
-/** Plans the app's members and their siblings. */
+/** Plans the app's members and their siblings (the app's other pods, which may also gossip). */
 function planApp<One extends PlannedMember>(
   app: App,
   naming: Naming,
@@ -164,16 +168,18 @@ function planApp<One extends PlannedMember>(
   if (members.length === pods.length) return members;
   const memberPods = new Set(matching.length > 0 ? matching.map(([pod]) => pod) : selected);
   const rings = appRingsOf(members);
-  // The GossipRings store only how an app's ring was named, not the origin of its siblings. A gateway on a new node
-  // therefore has to derive the origin. It works out which ring the pods would be in if they were members.
+  // Works out which rings the app's siblings (its pods that are not selected directly) belong to, when there is no
+  // member to copy the rings from. The GossipRings store only how the app's ring was named, so a gateway on a new node
+  // has no record of this. It uses the rings that the pods would be in if they were members.
   const presumedOrigin = () => {
     if (naming === 'table') return undefined;
     const listing = pods.filter((pod) => listedPorts(pod, ports).length > 0);
     const presumed = (listing.length > 0 ? listing : pods).map((pod) => plan(pod, origin));
     return siblingOrigin(presumed, appRingsOf(presumed));
   };
-  // An app can have siblings but no members. That happens while its only member is being replaced, or after its members
-  // have lost MEMBER_LABEL or have stopped matching the selector.
+  // Siblings (the app's pods that are not selected directly) normally take their rings from the app's members. But
+  // there may be no members: the only one is being replaced, or they have lost MEMBER_LABEL or stopped matching the
+  // selector. Above `observe`, the siblings then stay in the rings that they had.
   const ofSiblings =
     members.length === 0 && record?.isAdvanced
       ? (record.ofSiblings ?? presumedOrigin())
@@ -224,8 +230,9 @@ function isSuspended(app: App, { ofEarlierRevision }: OtherGateways): boolean {
 }
 
 /**
- * Other gateways may prevent a known app from getting a ring. If so, returns the reason. This applies only to an app
- * that was found through the table of known apps alone.
+ * Returns why a known app gets no ring because of another gateway: one of an earlier release is running, or one of
+ * another installation may already fence the app. Otherwise undefined. Use this only for an app that was found solely
+ * through the table of known apps.
  */
 function whySkippedForOtherGateways(app: App, others: OtherGateways): string | undefined {
   const { ofEarlierRelease, ofEarlierRevision, ofOtherInstallation } = others;
@@ -289,16 +296,17 @@ function mayBeSibling(
     name !== undefined &&
     (unannotated.length > 0 || !names.has(name)) &&
     siblingOf.every(({ cluster }) => cluster !== name);
-  // A hostNetwork pod has its node's address. Being a sibling is only a guess, which is not enough to put a node's
-  // address on the allowlist.
+  // A sibling is only presumed to be a member, because it belongs to the same app as one. That is not enough for a
+  // hostNetwork pod, because it would put the node's address on the ring's allowlist.
   return !hostNetwork && !namesOtherRing && !siblingOf.some(({ port }) => httpPorts?.includes(port));
 }
 
 /**
- * Returns the origin for the app's siblings, which lists the rings that they may belong to. A ring from a pod's
- * `cluster` annotation counts only if all members have that kind of annotation. This keeps a single annotated pod, such
- * as a canary, from taking the siblings out of their ring. If several rings use the same port, that port is skipped,
- * because the siblings could belong to any of those rings.
+ * Returns the PodOrigin for an app's siblings (its pods that are not selected directly). It lists the rings of the
+ * app's members, which the siblings may also belong to. A ring from a `cluster` annotation counts only if every member
+ * has such an annotation. This keeps a single annotated pod, such as a canary, from taking the siblings out of their
+ * ring. If several rings use the same port, that port is skipped, because the siblings could belong to any of those
+ * rings.
  */
 function siblingOrigin([first]: readonly PlannedMember[], { all, unannotated }: AppRings): PodOrigin | undefined {
   const siblingOf = groups(unannotated.length > 0 ? unannotated : all, ({ port }) => `${port}`)

@@ -7,8 +7,9 @@ import type { Service, ServicePort } from '../../inputs/kubernetes/service-watch
 import type { Membership } from './membership.ts';
 
 /**
- * The maximum number of pods that are kept as join targets for one Service. The list can be short, because a join needs
- * only one target. It should be short, because every fence of the ring stores it.
+ * The maximum number of backend pods that are recorded for one Service, as targets for joins through that Service. The
+ * list can be short, because a join needs only one target. It should be short, because every fence of the ring stores
+ * it.
  */
 export const SERVICE_PODS_MAX = 32;
 /** The maximum number of ClusterIP and port pairs per ring. A ring may have a Service for each pod. */

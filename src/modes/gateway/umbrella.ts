@@ -12,19 +12,18 @@ import { APP_NAME_LABEL, appNamesOf, hasMemberLabel, KNOWN_APPS, RELEASE_LABEL }
 import { hasSidecar } from './plan.ts';
 
 /**
- * The names of the apps that get separate rings. Apps from later revisions of KNOWN_APPS are excluded. Such an app may
- * already be in its Helm release's ring because its pods have MEMBER_LABEL, and a Ringfence upgrade must not rename
- * that ring.
+ * The apps that get separate rings when they share a Helm release. Apps added in later revisions of KNOWN_APPS are
+ * excluded. Such an app may already be in its release's ring because its pods have MEMBER_LABEL, and a Ringfence
+ * upgrade must not rename that ring.
  */
 const SEPARATE_APPS = appNamesOf(KNOWN_APPS.filter(({ since }) => since === undefined));
 
 /**
- * Returns the IDs of the apps that need the app's name in their ring name. `apps` contains the pods, keyed by
- * `appIdOf`. `namingOf` returns how an app's ring is currently named. Only the names of known apps are considered,
- * because the workloads of a single app can have different names.
- *
- * An app that already has the default ring name keeps it. Among new apps, Tempo gets it, or otherwise the first app in
- * alphabetical order.
+ * Returns the IDs of the apps whose ring name must include the app's name, because another app in their Helm release
+ * has the default ring name. `apps` contains the pods, keyed by `appIdOf`. `namingOf` returns how an app's ring is
+ * currently named. Only the app names in SEPARATE_APPS are considered, because two arbitrary names may just be two
+ * workloads of one app. An app that already has the default ring name keeps it. Among new apps, Tempo gets it, or
+ * otherwise the first app in alphabetical order.
  */
 export function appsNeedingOwnRing(
   apps: ReadonlyMap<string, readonly Pod[]>,

@@ -48,8 +48,8 @@ export function createGatewayView({
     },
     cluster,
     doubts: () => new Map([...podIndex.doubts()].map(([cluster, doubt]) => [escapeRingName(cluster), doubt])),
-    // Anyone can make a fence reject traffic, so a rejection must not trigger a request to the API server. A rejection
-    // always sets `unlisted`, and such peers are not looked up. That leaves only the members that block a stage change.
+    // Describing an unselected pod takes a request to the API server. Anyone can make a fence reject traffic, so peers
+    // from rejections, which always have `unlisted` set, are not looked up. Only members that block a stage change are.
     peerText: (about) =>
       podIndex.peerText(about) ?? (about.unlisted === undefined ? unselectedAt?.(about.peer.address) : undefined),
     podAt: podIndex.podAt,

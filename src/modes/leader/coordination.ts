@@ -86,8 +86,8 @@ export class Coordination implements GossipRingView {
   #settings: { readonly digest: string; readonly byName: Readonly<Record<string, unknown>> } | undefined;
   #appRecords: readonly AppRecord[] = [];
   /**
-   * `#appRecords` holds only the records of this installation, which the Lease's UID identifies. This is the UID that
-   * was used for that filter.
+   * The Lease UID by which `#appRecords` was last filtered. The UID identifies this installation, so the records are
+   * recomputed when it changes.
    */
   #appRecordsLeaseUid: string | undefined;
   #term: { readonly leader: Leader; readonly gateways: PodWatch; readonly installation: string } | undefined;
@@ -249,8 +249,9 @@ export class Coordination implements GossipRingView {
     this.#statusesWithoutPods = withoutPods;
     const settings = Object.fromEntries(byName);
     const { release } = this.#options.installation;
-    // Compare the Lease's UID as well as the Helm release name, because a previous installation may have had the same
-    // release name. If someone deletes the Lease, each gateway's own records still preserve the ring names.
+    // Take the records of how apps' rings were named only from statuses that this installation wrote. A previous
+    // installation may have had the same Helm release name, so compare the Lease's UID too. If someone deletes the
+    // Lease, the UID changes and no status matches, but each gateway's own records still preserve the ring names.
     this.#appRecordsLeaseUid = this.#election.uid();
     const isOurs = (status: RingStatus) =>
       status.release === release &&

@@ -40,8 +40,9 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
     const message = `The ring now uses ${label === undefined ? 'its name as its cluster label' : `its apps' cluster label, "${label}"`}.`;
     events.push({ type: 'Normal', reason: 'Label', message });
   }
-  // Some findings also appear in the two fields below, which earlier Ringfence releases use. Each distinct message in
-  // those fields gets an Event. Any other finding gets one Event per code, regardless of which pods it affects.
+  // Some findings also appear in the status fields `labelProblem` and `gatewayProblems`, which earlier Ringfence
+  // releases use. Each distinct message in those fields gets an Event. Any other finding gets one Event per code,
+  // regardless of which pods it affects.
   const legacyMessagesOf = (status?: RingStatus) => [status?.labelProblem, ...(status?.gatewayProblems ?? [])];
   // A status lacks `allFindings` if an earlier Ringfence release wrote it, or if the CRD is older. In that case it is
   // unknown which findings are new, so none is treated as new.

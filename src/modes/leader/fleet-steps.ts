@@ -13,8 +13,8 @@ import type { NodeReport } from './messages.ts';
 import type { RingStatus } from './status.ts';
 
 /**
- * A gateway without a leader reaches other gateways at the addresses of members. It queries this many addresses at a
- * time.
+ * How many other gateways a gateway asks at a time for a missed `--fleet` command, while it has no contact with the
+ * leader. It reaches them at the addresses of the ring's members.
  */
 const QUERIED_PEERS_MAX = 2;
 
@@ -67,7 +67,8 @@ export interface FleetStepFacts {
 
 /**
  * Returns the last `--fleet` command, for the leader to store in the status. A command that lowered the stage normally
- * ends through another `--fleet` command. It also ends once every fence has been advanced individually.
+ * stays in effect until another `--fleet` command withdraws it. But if users have since raised every fence
+ * individually, this marks the command as ended.
  */
 export function ringFleetStep({ before, reported, lowest }: FleetStepFacts): FleetStep | undefined {
   const step = latestFleetStepOf([before, ...reported]);
@@ -77,9 +78,10 @@ export function ringFleetStep({ before, reported, lowest }: FleetStepFacts): Fle
 }
 
 /**
- * A placeholder command. The status holds it if users have given stage commands only to individual gateways, never with
- * `--fleet`. A leader of an earlier Ringfence release may leave a command out of the status. Without the placeholder,
- * the next `--fleet` command would look like such an omitted old command.
+ * A placeholder that records in a GossipRing's status that there has been no `--fleet` command, although users have
+ * given stage commands to individual gateways. An empty field would be ambiguous, because a leader of an earlier
+ * Ringfence release may leave a command out of the status. The next `--fleet` command could then be mistaken for such
+ * an old, omitted command instead of a new one.
  */
 export const NO_FLEET_STEP: FleetStep = { kind: 'ended', stage: 'observe', sequence: 0, atMs: 0 };
 
@@ -92,7 +94,10 @@ export function newCommandSince(
   return known !== undefined && last !== undefined && last.atMs > known.atMs ? last : undefined;
 }
 
-/** Whether `records` has a command that lowered the stage, and the ring's last command has withdrawn it. */
+/**
+ * Whether the `--fleet` command that lowered the stage according to `records` has since been withdrawn by `last`, the
+ * ring's latest `--fleet` command.
+ */
 export function isWithdrawn(records: FleetStepFields | undefined, last: FleetStep | undefined): boolean {
   return records?.fleetStep !== undefined && last !== undefined && last.kind !== 'down';
 }

@@ -48,8 +48,8 @@ import { needsStep } from './step.ts';
 import { pinnedStage, STEP_BACK_STAGE } from './step-back.ts';
 
 /**
- * A roster (the leader's list of a ring's fences) expires if the leader has not confirmed it for this long. The fences
- * then query each other directly again.
+ * A roster (the leader's list of a ring's fences) expires if the leader has not confirmed it for this long. Without a
+ * roster, each fence queries its peers' fences directly to learn their stages.
  */
 export const ROSTER_TTL_MS = 20_000;
 
@@ -105,7 +105,8 @@ export class Follower {
       controlsStage(ownStage) {
         const status = statusOf(ring);
         if (status === undefined) return false;
-        // A manual stage change stays in effect even while there is no leader.
+        // The leader normally controls the stage only while there is a working leader. But a manual stage change that
+        // is recorded in the status stays in effect even without one.
         if (status.heldAt !== undefined || (status.raisedTo !== undefined && ownStage === undefined)) return true;
         return hasLeader() && (ownStage === undefined || ownStage === status.goal);
       },
@@ -172,9 +173,9 @@ export class Follower {
   }
 
   /**
-   * Handles a request that another gateway sent to a member's address. The leader may reach this handler by mistake, if
-   * a member has reused a gateway's address. The response has no node name, so the leader cannot take it for a node's
-   * report.
+   * Handles a request that another gateway sent to a member's address, to ask for the last `--fleet` command. The
+   * leader may reach this handler by mistake, if a member has reused a gateway's address. The response has no node
+   * name, so the leader cannot take it for a node's report.
    */
   readonly handlePodRequest = async (body: string, token: string): Promise<AdminResponse> => {
     const request = parseRequest(body);
@@ -299,9 +300,10 @@ function stepBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfe
   const names = new Set(
     unfenced.flatMap(({ hasLastingProof, name = '' }) => (hasLastingProof ? escapeText(name) : [])),
   );
-  // Whether this member allows the ring's stage to be lowered. A member with a fence that is down does allow it. Such a
-  // member's admin port refuses connections, and its gossip goes through the kernel fallback (nftables rules), which
-  // works with every stage.
+  // Whether the ring's stage can be lowered without harming this member. The member must be a pod of the ring, and
+  // either have a fence that the leader controls, or have no running fence. The latter includes a member whose fence is
+  // down, so that its admin port refuses connections. Its gossip goes through the kernel fallback (nftables rules),
+  // which works with every stage.
   const isCompatible = ({ address, listed, fence }: Evidence) =>
     listed &&
     (ring.leader.fencesAt(address) !== undefined ||
@@ -316,8 +318,8 @@ function stepBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfe
 }
 
 /**
- * Whether there is any sign that the ring has merged with another ring. Reports omit the signs that have another
- * explanation. The decision to lower the stage must consider those signs too.
+ * Whether there is any sign that the ring has merged with another ring. This is stricter than the reports, which omit
+ * signs that could have another explanation, because any such sign must prevent the leader from lowering the stage.
  */
 function hasSignsOfMerge(gossip: GossipView, nowMs: number): boolean {
   if (gossip.alarms(nowMs).length > 0) return true;

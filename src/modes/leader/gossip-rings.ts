@@ -107,10 +107,10 @@ export function isRingNamespace(namespaces: readonly string[], namespace: string
 }
 
 /**
- * Chooses the GossipRing that represents a ring. A ring can span several namespaces, and the GossipRing's namespace may
- * end up with none of the ring's pods. The ring still keeps that GossipRing, because the members may depend on its
- * settings. In that state, the GossipRing accepts no new spec (`acceptSpec`). If someone sets a spec on a GossipRing in
- * one of `podNamespaces`, that GossipRing takes over.
+ * Chooses which of the GossipRings with a ring's name represents the ring. `last` is the one that did so until now. If
+ * the ring spans several namespaces, its pods may all leave the namespace of `last`. The ring still keeps `last`,
+ * because the members may depend on its settings, but `last` accepts no new spec (`acceptSpec`). If someone then sets a
+ * spec on a GossipRing in one of `podNamespaces`, that GossipRing takes over.
  */
 function chooseGossipRing(
   named: readonly RingObject[],
@@ -119,7 +119,9 @@ function chooseGossipRing(
 ): RingObject | undefined {
   const own = named.filter(({ namespace }) => podNamespaces.includes(namespace));
   if (last === undefined || own.includes(last)) return last ?? own[0];
-  // A status that an earlier Ringfence release wrote lists no namespaces.
+  // The ring has no pods left in the namespace of its last GossipRing. Keep that GossipRing only if its status shows
+  // that the ring already spanned one of the current namespaces. A status that an earlier Ringfence release wrote lists
+  // no namespaces, so assume that the ring did.
   const hasSpanned = listOf(last.status['namespaces'] ?? podNamespaces).some((one) =>
     podNamespaces.includes(textOf(one)),
   );
@@ -132,8 +134,9 @@ function chooseGossipRing(
 }
 
 /**
- * A ring may be suspended, which means that it has no fences while an older gateway is running. Returns the GossipRings
- * of the suspended rings. A pod can cause the suspension of a GossipRing only in the pod's own namespace.
+ * Returns the GossipRings of suspended rings. A ring is suspended, and has no fences on any node, while a gateway of an
+ * earlier release that does not recognise the ring is running. A pod counts only for the GossipRing in its own
+ * namespace.
  */
 export function suspendedGossipRings(
   pods: readonly PlannedMember[],
@@ -144,8 +147,8 @@ export function suspendedGossipRings(
 }
 
 /**
- * Returns the nodes that have siblings of the ring but no definite members. Such a node might run no fence for the
- * ring.
+ * Returns the nodes on which the ring has only siblings (pods of the same release without the member label). A sibling
+ * may turn out not to gossip, so such a node might run no fence for the ring.
  */
 export function siblingNodesOf({ siblings, nodes }: ListedRing): readonly string[] {
   const all = new Set(siblings.flatMap(({ pod }) => pod.node ?? []));
@@ -177,12 +180,11 @@ export function selectedAddresses(pods: readonly PlannedMember[]): ReadonlySet<s
 }
 
 /**
- * Returns how the ring was named, for each of its apps (gateway/app-namings.ts).
- *
- * An earlier Ringfence release may have put several apps of an umbrella chart into one ring. This function gives those
- * apps separate rings once all fences are known to be at `observe`. At that stage, renaming a ring cuts nobody off. A
- * ring is not separated if a user lowered its stage, or if it has its own settings, because neither would carry over to
- * the new rings.
+ * Returns how the ring's name was derived for each of its apps (gateway/app-namings.ts), to be stored in the
+ * GossipRing's status. An earlier Ringfence release may have put several apps of an umbrella chart into one ring. This
+ * function changes their namings to give them separate rings, once all fences are known to be at `observe`. At that
+ * stage, renaming a ring cuts nobody off. A ring is not separated if a user lowered its stage, or if it has its own
+ * settings, because neither would carry over to the new rings.
  */
 export function namingsOf(
   { pods, siblings }: ListedRing,
@@ -190,8 +192,9 @@ export function namingsOf(
   nodes: readonly NodeFacts[],
   { stages = [], step, heldAt, settings = {} }: Pick<RingStatus, 'stages' | 'step' | 'heldAt' | 'settings'>,
 ): RingStatus['namings'] {
-  // Do not record the naming of a known app before its ring has had fences. The app may already belong to another ring,
-  // and only its pods' addresses can show that. A recorded naming would give the app its own ring permanently.
+  // Leave out an app that was found through the table of known apps until its ring has had fences. The gateways may
+  // still find from its pods' addresses that it belongs to another ring, and skip it. Recording it in the status would
+  // give it its own ring permanently.
   const apps = [...membersByApp([...pods, ...siblings])].filter(
     ([, members]) => stages.length > 0 || namingOf(members) !== 'table',
   );

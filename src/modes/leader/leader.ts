@@ -112,7 +112,10 @@ interface ReconcileState {
   /** When the GossipRing was last reconciled. Within a namespace, the one that has waited longest goes first. */
   reconciledMs?: number;
   writtenMs?: number;
-  /** The `messageDigest` that `ringStatusOf` returned for the last status that was written. */
+  /**
+   * The digest by which the leader detects whether a status's messages have changed in more than their numbers. This is
+   * the value for the last status that was written.
+   */
   messageDigest?: string;
   notBeforeMs?: number;
   /** The error message, if the last status write failed for lack of RBAC permissions. */
@@ -321,7 +324,8 @@ export class Leader {
     state.settling = settling;
     const hasNewSettings = digestOf(status.settings) !== digestOf(object.status['settings']);
     const isStepImminent = settling !== undefined || (status.step !== undefined && status.silentNodes?.length === 0);
-    // After `auto` has lowered the stage for a member that was cut off, that member should rejoin within seconds.
+    // `auto` has lowered the stage because a member was cut off. That member should rejoin within seconds, so run the
+    // next round soon to update the status.
     const isRecovering = status.wentBack !== undefined && status.findings?.kind === 'cut_off';
     this.#needsFastRounds ||= isStepImminent || hasNewSettings || isRelabelling || isRecovering;
     const namings = namingsOf(listed, settings, nodes, status);
@@ -359,8 +363,9 @@ export class Leader {
             : 'No selected pod in this namespace belongs to a ring with this name.',
           used === undefined,
         );
-    // A ring may be suspended while an older gateway is running. The members of a suspended ring gossip without fences,
-    // so the ring must start at `observe` when its fences return.
+    // A ring is suspended, and has no fences, while a gateway of an earlier release that does not recognise it is
+    // running. Its members gossip without fences in the meantime, so clear the stored stage. The ring then starts at
+    // `observe` when its fences return.
     const status: RingStatus = isSuspended ? { ...idle, stages: undefined, raisedTo: undefined } : idle;
     const sinceMs = Date.parse(
       context.before?.verdict === status.verdict ? (status.conditions[0]?.lastTransitionTime ?? '') : '',
@@ -389,8 +394,9 @@ export class Leader {
 
   #nodeFacts(node: string, { ring, namespaces }: ListedRing): NodeFacts {
     const { last, isFresh = false, whyUnresponsive } = this.#nodeResults.get(node) ?? {};
-    // A Pending pod outside the ring's namespaces may already have a fence. Ignore such pods. The pod's namespace is
-    // the start of both a fence's name and a `waiting` message.
+    // A pod in any namespace can claim to be in this ring, and may get a fence while it is still Pending. Ignore such
+    // pods unless they are in one of the ring's namespaces. Both a fence's name and a `waiting` message start with the
+    // pod's `namespace/name`.
     const counts = (text: string): boolean => isRingNamespace(namespaces, text.slice(0, text.indexOf('/')));
     const waiting = last?.report.waiting.filter(({ rings, text }) => rings.includes(ring) && counts(text)) ?? [];
     const report = last?.report.rings.find((one) => one.ring === ring);

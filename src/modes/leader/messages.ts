@@ -41,9 +41,9 @@ const rosterFence = z.object({
   /** The cluster label that the app was found to use, in hex. Empty if the app uses none. */
   appLabel: z.string().max(510).optional(),
   /**
-   * This fence may have rejected joins from the ring's own pods. These are the cluster labels of those joins, in hex.
-   * After a rejected join, the joining app may send nothing more. This field may then be the only way for that app's
-   * own fence to learn the app's label.
+   * The cluster labels, in hex, of the joins from the ring's own pods that this fence has rejected. After a rejected
+   * join, the joining app may send nothing more. This field may then be the only way for the fence in the joining app's
+   * pod to learn which label its app uses.
    */
   refusedLabels: z.array(z.string().max(510)).max(LISTED_MAX.refusedLabels).optional(),
   stage,
@@ -99,9 +99,9 @@ const reportedFence = rosterFence.extend({
   /** Whether it is safe for the fence to advance to its next stage. */
   isSafe: z.boolean(),
   /**
-   * Set if advancing looks safe, but only according to stale responses from peers. In that case `isSafe` is false,
-   * because a leader of an earlier Ringfence release reads only `isSafe`. The fence queries its peers again once the
-   * ring's target stage is above the fence's current stage.
+   * Set if advancing looks safe, but only according to stale responses from peers. The fence queries its peers again
+   * once the ring's target stage is above its current stage. While this is set, `isSafe` is false, because a leader of
+   * an earlier Ringfence release does not know this field and would advance the ring.
    */
   needsFreshAnswers: z.boolean().optional(),
   /** How long advancing must stay safe before the leader does it. */
@@ -153,7 +153,9 @@ const reportedRing = z.object({
    */
   unfencedMembers: z.array(z.string()).optional(),
   /**
-   * Whether the fences allow only the ring's pods, and the leader controls every running fence of the alive members.
+   * Whether the leader may lower the ring's stage to let a member without a fence back in. That requires that there is
+   * no sign of a merge, that the fences allow only the ring's pods, and that the leader controls every running fence of
+   * the alive members.
    */
   canGoBack: z.boolean().optional(),
   /**
@@ -203,7 +205,8 @@ export const reportSchema = z.object({
   idleRings: z.array(z.string()).optional(),
   hasPod: z.boolean().optional(),
   /**
-   * The values of `manualStep` and `fleetStep` for each ring's status. Earlier Ringfence releases omit `manualSteps`.
+   * The last `--fleet` stage command that this node knows for each ring. `fleetSteps` is the older format, which holds
+   * only commands that lower the stage. Earlier Ringfence releases omit `manualSteps`.
    */
   manualSteps: z.array(manualStepSchema.extend({ ring: z.string() })).optional(),
   fleetSteps: z.array(fleetStepSchema.extend({ ring: z.string() })).optional(),

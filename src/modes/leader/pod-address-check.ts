@@ -28,7 +28,10 @@ interface PodAddressCheckOptions extends Pick<FollowerOptions, 'node' | 'queryGa
   readonly installation: Installation | undefined;
 }
 
-/** The returned function rejects with an ApiError if the gateways cannot be listed. */
+/**
+ * Returns a function that checks whether a pod has a given address, by asking the gateway on the pod's node. That
+ * function rejects with an ApiError if the gateways cannot be listed.
+ */
 export function createPodAddressCheck({
   node: localNode,
   api,

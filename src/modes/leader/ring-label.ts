@@ -98,7 +98,8 @@ function nextLabels(facts: LabelFacts, current: WireLabels): WireLabels {
   const { fences, isComplete, configuredStages, isFullyFenced, othersWith } = facts;
   const { label, second } = current;
   const wanted = wantedLabel(facts) ?? label;
-  // To change the label, the gateways replace the fences. That must not change the fences' stages as a side effect.
+  // A gateway changes a fence's cluster label by replacing the fence, and the new fence may start at a different stage.
+  // So change the label only if every fence would keep its stage.
   const keepsStages = fences.every((fence) => keepsStage(fence, configuredStages));
   if (keepsStages && isObserving(facts)) return { label: wanted };
   if (!isComplete || !fences.every((fence) => usesLabels(fence, current))) return current;
@@ -109,8 +110,9 @@ function nextLabels(facts: LabelFacts, current: WireLabels): WireLabels {
 
 /**
  * Whether the fence would keep its stage if the gateway replaced it. A fence keeps its stage unless its pod's
- * annotation specifies a lower one. Some gateways do not report `isRaised`, and those do not report annotated stages
- * either. For their fences, compare the stage with `configuredStages` instead.
+ * annotation (`ownStage`) specifies a lower one. Gateways of earlier Ringfence releases report neither `ownStage` nor
+ * `isRaised`. So if `isRaised` is missing, require the fence's stage to equal every stage in `configuredStages`
+ * instead.
  */
 function keepsStage({ stage, ownStage = stage, isRaised }: LabelFence, configuredStages: readonly Stage[]): boolean {
   return isRaised === undefined ? configuredStages.every((one) => one === stage) : !isBelow(ownStage, stage);
@@ -172,9 +174,9 @@ function sharedLabelProblem(
 }
 
 /**
- * Returns a function that finds the rings other than `ring` that use a cluster label. It reads the GossipRings rather
- * than the nodes' reports. Addresses are reused when nodes reboot, and that is exactly when the nodes' reports are
- * missing.
+ * Returns a function that finds the rings other than `ring` that use a cluster label. A shared label matters most when
+ * nodes reboot, because one ring's addresses are then reused by another. The nodes' reports are missing at exactly that
+ * time, so this reads the labels from the GossipRings instead.
  */
 export function labelUsers(objects: readonly RingObject[]): (ring: string, label: string) => readonly string[] {
   const rows = objects.map(({ name, status }) => {

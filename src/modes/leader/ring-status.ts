@@ -53,8 +53,9 @@ export function ringStatusOf(facts: RingFacts): {
   const manualStep = manualStepOf(facts);
   const fences = nodes.flatMap((node) => reportedFencesOf(node, manualStep));
   const settings = digestOf(rawSpec);
-  // A pod may be waiting only until its annotated stage is safe. Such a pod does not block the ring, because that stage
-  // may become safe only after the ring changes its stage or cluster label.
+  // A pod that is waiting for its fence or for new settings blocks the ring's next stage change. The exception is a pod
+  // that is only waiting until the stage in its annotation is safe, because that stage may become safe only after the
+  // ring changes its stage or cluster label.
   const blocking = nodes.flatMap((node) => node.waiting.filter((text) => !node.waitingForStage?.includes(text)));
   const waiting = [...blocking, ...unreportedAnnotations(facts, fences)];
   const isComplete =
@@ -86,7 +87,8 @@ export function ringStatusOf(facts: RingFacts): {
     fences: wentBack ? fences.map((fence) => ({ ...fence, ownStage: pinnedStage(fence) })) : fences,
     otherStages,
     unresponsiveStage: unresponsiveStageOf(facts, fences),
-    // A safety check is not valid if the fences used different cluster labels when they made it.
+    // Do not advance the stage while the cluster label is changing, because the fences' safety checks are valid only if
+    // all fences used the same label.
     isComplete: isComplete && labels.isApplied && labels.status.secondLabel === undefined && unconfirmed.length === 0,
     before,
     newCommand: newCommandSince(before, manualStep),
@@ -94,8 +96,8 @@ export function ringStatusOf(facts: RingFacts): {
   });
   // While no fence knows its stage, for example after a power cut of all nodes, the status keeps the previous stages.
   const isKnown = fences.some(({ starting }) => !starting);
-  // The previous stages are not kept if a service mesh intercepts every pod's port. Such a ring gossips without fences,
-  // so a new fence at the previous stage would be cut off.
+  // If a service mesh intercepts every pod's gossip port, the ring gossips without fences. The status must then drop
+  // the previous stages, because a new fence would start at one of them and cut its member off.
   const portsTaken = nodes.reduce((sum, node) => sum + (node.interceptedPods ?? 0), 0);
   const isUnfenced = portsTaken > 0 && portsTaken >= facts.pods;
   const stages = isKnown || isUnfenced ? [...decision.stages] : (before?.stages ?? []);
@@ -168,8 +170,8 @@ export function ringStatusOf(facts: RingFacts): {
 
 function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
   const started = nodes.flatMap(({ report }) => report?.fences ?? []).filter(({ starting }) => !starting);
-  // A user may have lowered the stage manually, and a gateway may have stored that stage for fences that it has not
-  // opened yet.
+  // A `--fleet` command that lowered the stage ends once all fences are above that stage. That cannot be decided while
+  // a node is still opening its fences, because its gateway may have stored the lowered stage for them.
   const isOpening = ({ report, waiting }: NodeFacts) =>
     waiting.length > 0 && !report?.fences.some(({ starting }) => !starting);
   const isComplete = nodes.every((node) => node.isFresh && !isOpening(node));
@@ -178,9 +180,9 @@ function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
 }
 
 /**
- * Returns the node's fences. `isHeld` marks a fence that a user has lowered manually. If the user has withdrawn that
- * change, this function clears `isHeld` right away. A gateway of this Ringfence release does the same as soon as it
- * learns of the withdrawal.
+ * Returns the node's fences. `isHeld` marks a fence that a user has lowered manually. If a later `--fleet` command has
+ * withdrawn the lowering but the node does not know that yet, this function clears `isHeld`. The node's gateway will do
+ * the same once it learns of the withdrawal.
  */
 function reportedFencesOf(node: NodeFacts, manualStep: FleetStep | undefined): ReportedRing['fences'] {
   const fences = node.report?.fences ?? [];
@@ -221,8 +223,9 @@ function foreignMembersOf({ foreigners, foreignAddresses, outsiders, unadmitted 
 }
 
 /**
- * Returns a blocking reason if the next stage change would separate two Helm releases. That requires a user's decision:
- * a stage in the spec, or an explicit `quarantine: true`.
+ * Returns a blocking reason if the next stage change could separate pods that gossip together on purpose. They are
+ * either the pods of two Helm releases, or pods that may already belong to another ring (`doubt`). Separating them
+ * requires a user's decision: a stage in the spec, or an explicit `quarantine: true`.
  */
 function unconfirmedSeparation({ spec, doubt }: RingFacts, reports: readonly ReportedRing[]): readonly string[] {
   const to = stageAbove(highestOf(reports.flatMap(({ fences }) => fences.map(({ stage }) => stage))) ?? 'observe');
@@ -356,7 +359,8 @@ function conditionsOf(
   const stalled = effects.find(({ effect }) => effect === 'stalled');
   const reconciling = stalled === undefined ? progress : undefined;
   const hasProblems = isolation.status === 'False' || effects.length > 0 || decision.stages.length === 0;
-  // The Isolated condition already carries the verdict, so Ready prefers any other reason, unless a member is cut off.
+  // Choose the reason why the ring is not Ready. A member that is cut off comes first. Any other verdict comes last,
+  // because the Isolated condition already shows it.
   const cutOff = findings[0]?.code === 'cut_off' ? isolation : undefined;
   const unready =
     cutOff ??

@@ -6,7 +6,10 @@ import type { ReportedFence, ReportedRing } from './messages.ts';
 import type { RingFacts } from './ring-facts.ts';
 import type { RingStatus } from './status.ts';
 
-/** The lowest stage that still rejects foreign members. At this stage a fence recognises them by their addresses. */
+/**
+ * The stage to which `auto` lowers a ring so that a member without a fence can gossip again. It is the lowest stage
+ * that still rejects foreign members, which the fences then recognise by their addresses.
+ */
 export const STEP_BACK_STAGE = 'accept' satisfies Stage;
 
 /**
@@ -28,8 +31,8 @@ export function decideStepBack({
   if (isAbove && isAllowed && members.length > 0) return { members: nameList(members), isUnderWay: true };
   const isBackAtEnforce = stages.length > 0 && stages.every((stage) => stage === 'enforce');
   if (wentBack === undefined || isBackAtEnforce) return undefined;
-  // A pod annotation can pin a fence to a higher stage. Such a fence is never lowered, so it must not keep the ring
-  // from advancing again.
+  // The lowering is in progress as long as a fence is above STEP_BACK_STAGE. Ignore fences that a pod annotation pins
+  // to a higher stage. They are never lowered, so waiting for them would keep the ring from ever advancing again.
   const isDue = reports.some(({ fences }) =>
     fences.some((fence) => !fence.starting && isBelow(STEP_BACK_STAGE, fence.stage) && !isPinned(fence)),
   );
@@ -40,8 +43,9 @@ export function decideStepBack({
 }
 
 /**
- * Whether a node's report allows lowering the stage. A gateway of an earlier Ringfence release does not report
- * `canGoBack`. Such a gateway would not retry the join of the member that was cut off.
+ * Whether a node's report allows `auto` to lower the stage. A gateway of an earlier Ringfence release does not report
+ * `canGoBack`, which counts as a no. Lowering the stage would not help there, because such a gateway does not retry the
+ * join of the member that was cut off.
  */
 function allowsStepBack({ canGoBack = false, fences, hasAlarms, findings = [] }: ReportedRing): boolean {
   const mayBeMerged = findings.some(

@@ -31,8 +31,8 @@ export interface StepFacts extends Pick<TargetStageFacts, 'specStage' | 'podStag
    */
   readonly otherStages: readonly Stage[];
   /**
-   * A fence on an unresponsive node will come back at the stage in its pod's annotation. This is the highest stage that
-   * such a fence may have.
+   * The highest stage that a fence on an unresponsive node may have because of its pod's annotation. Such a fence
+   * returns at its annotated stage, so the ring must not be lowered more than one stage below it.
    */
   readonly unresponsiveStage?: Stage | undefined;
   /** Whether every node of the ring responded in this round, with a report based on the ring's current settings. */
@@ -47,8 +47,8 @@ export interface StepDecision {
   /** The stages of the ring's fences, lowest first. */
   readonly stages: readonly Stage[];
   /**
-   * The highest stage among the fences that a step down does not move: those in `otherStages`, and those with an
-   * `ownStage`.
+   * The highest stage among the fences that the leader does not lower with the ring. Those are the fences that do not
+   * follow the leader (`otherStages`), and those with a stage configured for them alone (`ownStage`).
    */
   readonly highestOther: Stage | undefined;
   readonly target: TargetStage | undefined;
@@ -77,15 +77,17 @@ export function decideStep(facts: StepFacts): StepDecision {
   const behind = (lowestMovableStage === undefined ? fences : movable).filter(
     ({ stage }) => stage === (lowestMovableStage ?? lowest),
   );
-  // Sometimes only the fences of pods that do not gossip know their stage, for example in a ring with a single member.
-  // In that case, use the evidence from the fences that are still starting.
+  // Choose the fences whose safety checks decide the step. Normally these are the fences that would move, except those
+  // whose app has never opened the gossip port. But all the other fences may still be starting, for example in a ring
+  // where only one pod gossips. In that case, use the checks of those starting fences.
   const evidenceFences = fences.some(isInUse) ? behind.filter(isInUse) : facts.fences.filter(isInUse);
   const isSafe =
     isComplete &&
     behind.length > 0 &&
     facts.fences.some(isInUse) &&
     evidenceFences.every((fence) => fence.isSafe || fence.needsFreshAnswers);
-  // When `auto` lowers the stage to reconnect a member, it does not wait for a fence on a node that may never return.
+  // The ring is normally not lowered more than one stage below a fence on an unresponsive node. But when `auto` lowers
+  // the stage to reconnect a member, it ignores that fence, because the node may never return.
   const unresponsiveStage = facts.stepBackTo === undefined ? facts.unresponsiveStage : undefined;
   const highestOther = highestOf([
     ...facts.otherStages,
@@ -136,8 +138,9 @@ function isInUse({ isUnused }: StepFence): boolean {
 }
 
 /**
- * Returns the fences that a step up would move. The fences of pods that do not gossip only follow the others, so they
- * never cause a step.
+ * Returns the fences that a step up would move, which excludes fences that have reached their `ownStage`. A fence whose
+ * app does not gossip must not cause a step by itself. So the result is empty if only such fences could move, while
+ * other fences have apps that gossip.
  */
 function movableAmong(fences: readonly StepFence[]): readonly StepFence[] {
   const free = fences.filter(({ stage, ownStage }) => ownStage === undefined || isBelow(stage, ownStage));

@@ -42,9 +42,10 @@ export function targetStageOf(facts: TargetStageFacts): TargetStage | undefined 
   const { fences, heldAt } = facts;
   const configured = configuredStage(facts);
   const configuredEnd = configured && finalStageOf(configured.stage);
-  // An annotated pod stays at the stage in its annotation. Fences two stages higher would cut that pod off, so the
-  // annotation limits the whole ring. A fence may also have started above its annotated stage. Such a fence is lowered
-  // together with the ring, unless a user raised it manually.
+  // A pod with a stage annotation stays at that stage, and fences two stages higher would cut it off. So the ring may
+  // be at most one stage above the lowest annotated stage. If a user has manually raised the pod's fence above its
+  // annotation, the fence's current stage counts instead. A fence that merely started above its annotation is lowered
+  // together with the ring.
   const lowestOwnStage = lowestOf(
     fences.map(({ stage, ownStage, isRaised }) => (isRaised ? ownStage && highestOf([stage, ownStage]) : ownStage)),
   );
@@ -103,11 +104,13 @@ function raisedStage(
   const configuredEnd = finalStageOf(configured?.stage ?? 'observe');
   const stages = fences.map(({ stage }) => stage);
   const raised = fences.flatMap(({ stage, isRaised }) => (isRaised ? stage : []));
-  // A node may not have received the new configuration yet. Such a node still reports a manual stage change that
-  // predates the new configuration. So only a newly raised fence counts.
+  // A change of the configured stage cancels a manual raise. But a node that has not received the new configuration yet
+  // still reports its fences as raised. So record a new raise only if a raised fence is above every stage in the
+  // previous status.
   const previousHighest = highestOf(before?.stages ?? []) ?? configuredEnd;
   if (before?.raisedTo === undefined && !raised.some((stage) => isBelow(previousHighest, stage))) return undefined;
-  // A fence that missed a `--fleet` command to raise the stage catches up one stage at a time, with safety checks.
+  // A manual raise becomes the target of the whole ring if all fences have reached that stage, or if a new `--fleet`
+  // command asked for it. A fence that missed the command then catches up one stage at a time, with safety checks.
   const fleetStage = newCommand?.kind === 'up' ? newCommand.stage : undefined;
   const commonStage = raised.find((stage) => stage === lowestOf(stages) || stage === fleetStage);
   const raisedTo = lowestOf([highestOf([configuredEnd, before?.raisedTo, commonStage]), heldAt]) as Stage;

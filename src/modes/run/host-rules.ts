@@ -21,11 +21,14 @@ import { interceptOptionsOf } from './intercept-options.ts';
  * has changed.
  */
 export const POLL_INTERVAL_MS = 100;
-/** How often a self-test checks for other damage. This is also the delay before a failed repair is retried. */
+/**
+ * How often a self-test of the data path looks for damage to the fence's kernel rules. This is also the delay before a
+ * failed repair is retried.
+ */
 export const SELF_TEST_INTERVAL_MS = 2_000;
 /**
- * How often other programs' rules and sysctls are checked for conflicts. Neither the cheap indicators nor the self-test
- * detect such changes.
+ * How often other programs' rules and sysctls are checked for conflicts with the fence's rules. The more frequent
+ * checks (POLL_INTERVAL_MS and SELF_TEST_INTERVAL_MS) do not detect such conflicts.
  */
 export const CONFLICT_CHECK_INTERVAL_MS = 60_000;
 

@@ -18,16 +18,15 @@ export interface Poll {
 }
 
 /**
- * Returns the cluster label that the fence should use.
- *
- * A fence above `observe` adds its label to traffic, or requires the label. So if any peer is above `observe`, all
- * fences must use that peer's label. Otherwise the fences vote, and the ring adopts the label on which all apps agree.
- * A fence that does not adopt its app's label votes for the label that the fence uses now.
+ * Returns the cluster label that the local fence, `own`, should use. A fence above `observe` adds its label to traffic,
+ * or requires the label. So if any peer is above `observe`, the local fence must use that peer's label. Otherwise the
+ * fences vote, and the label changes only if the vote is unanimous. Each fence votes for its app's label, or for its
+ * current label if it does not adopt its app's.
  */
 export function chooseLabel(own: Voter, { peers, isComplete }: Poll): string {
   const active = peers.filter(isAboveObserve);
-  // Prefer the fences that have a confirmed label. Those fences never change their label, whereas the other fences may
-  // have started with a guess.
+  // Among the peers above `observe`, prefer those whose label has been confirmed by their own peers. They never change
+  // their label, whereas the others may have started with a guess.
   const confirmed = active.filter(({ isLabelConfirmed }) => isLabelConfirmed);
   if (active.length > 0) return mostCommonLabel(confirmed.length > 0 ? confirmed : active, own.label);
   const ownVote = isAboveObserve(own) ? [] : voteOf(own);

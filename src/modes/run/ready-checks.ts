@@ -7,7 +7,10 @@ import { type Clock, every, within } from '../../base/process/clock.ts';
 import type { Fence } from '../../control/fence/fence.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 
-/** Time is counted in ticks instead of by a clock, so that no time passes while the process is starved of CPU. */
+/**
+ * The period of the timer that drives the checks. Timeouts are counted in these ticks instead of by a clock, so that a
+ * data path does not count as hung merely because the whole process was starved of CPU.
+ */
 const TICK_MS = 1_000;
 
 /**

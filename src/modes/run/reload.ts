@@ -72,8 +72,8 @@ interface Text {
 }
 
 async function watchText({ file, text }: ConfigWatchOptions, reload: Reload): Promise<WatchedFiles<Text>> {
-  // The first load does not read the file, and returns the text of the active configuration instead. The second load
-  // can therefore detect any change that was made after the process first read the file.
+  // The first call of `load` returns the text of the active configuration instead of reading the file. Later reads are
+  // compared with that text, so a change made between the process's startup and the start of this watch is not missed.
   let first: Text | undefined = { text };
   let last = text;
   return openWatchedFiles<Text>({

@@ -51,8 +51,9 @@ export class SidecarLabels {
   }
 
   /**
-   * Returns the configuration with which a fence starts. After a restart the app may already be waiting for its fence,
-   * so the fence uses the label from the state file and does not poll.
+   * Returns `config` with the cluster label that the fence should start with, which is normally found by polling its
+   * peers. If the state file has a label, the sidecar has restarted and the app may already be waiting for its fence,
+   * so that label is used without a poll.
    */
   async initialConfig(config: FenceConfig): Promise<FenceConfig> {
     const stored = this.#env.stateFile?.labelOf(config.name);
@@ -149,7 +150,9 @@ export class SidecarLabels {
     const { config, adoption, app } = old;
     const next = { ...withLabel(config, label), learned: app.learned };
     const replaced = predecessorOf(adoption.machine, config);
-    // If the app has not listened on the gossip port yet, the fence has merely copied its stage from its peers.
+    // Mark the old fence's stage as provisional, so that the new fence asks its peers again, in two cases. Either the
+    // stage was only the default, or the app has not opened the gossip port yet and the stage was merely copied from
+    // peers.
     const isProvisional = replaced?.origin === 'default' || adoption.unusedPort.state() !== 'used';
     const predecessor = replaced && { ...replaced, isProvisional };
     const openJoins = old.inspection.gossip?.openJoins.all(old.context.now());
@@ -167,9 +170,9 @@ export class SidecarLabels {
 }
 
 /**
- * Returns `config` with the given cluster label. A sidecar cannot know whether its app's label was copied from another
- * ring. So the fence assumes that other rings share any label that differs from the ring's name. A shared label alone
- * is not enough to allow a peer.
+ * Returns `config` with the given cluster label. A label that differs from the ring's name came from the apps' own
+ * configuration, and a sidecar cannot know whether another ring's apps set the same one. So such a label is marked as
+ * shared, which means that sending it is not enough for a peer to be allowed.
  */
 function withLabel(config: FenceConfig, label: Uint8Array): FenceConfig {
   const isLabelShared = !Buffer.from(config.cluster).equals(label);

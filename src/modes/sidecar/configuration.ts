@@ -179,11 +179,9 @@ function configFileOf(target: InjectionTarget, rings: readonly FencedRing[]): Fi
 
 /**
  * Returns the annotation values for an extra ring, which is a ring that the `extra-ports` annotation adds. An extra
- * ring starts at `observe`.
- *
- * Some annotations apply only to the pod's first ring. These include the app's transport, and whether its traffic
- * carries a cluster label. They also include a DNS name or a selector for the allowlist. Such a name or selector lists
- * pods that never join the extra ring, and those pods would block the extra ring's stage changes.
+ * ring starts at `observe`. Annotations that describe the pod's main ring are dropped: the app's transport, whether its
+ * traffic carries a cluster label, and any DNS name or selector for the allowlist. Such a name or selector lists pods
+ * that never join the extra ring, and those pods would block the extra ring's stage changes.
  */
 function valuesOfExtraRing({ values }: InjectionTarget): AnnotationValues {
   const { wire, sends, takes, transport, 'admit-dns': names, 'admit-pods': byPods, ...shared } = values;

@@ -1,6 +1,7 @@
 /**
- * Checks whether anything prevents a member from having a sidecar. Each check returns undefined or a message. The
- * message continues a sentence that starts with the pod's name, and it ends with the fix.
+ * Checks whether anything prevents a member from having a sidecar. Each check returns undefined, or a message that
+ * gives the problem and its fix. The message has no subject ("uses hostNetwork, ..."), because it is printed after the
+ * pod's name.
  */
 
 import { valueAt } from '../../inputs/config/file/fields.ts';

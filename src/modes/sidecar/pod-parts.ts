@@ -8,10 +8,16 @@ import { CONFIG_ANNOTATION, CONTAINER_NAMES, type SidecarParts, VOLUME_NAMES } f
 import type { InjectionTarget, SidecarOptions } from './target.ts';
 
 export const RECORD_ANNOTATION = `${ANNOTATION_PREFIX}injected`;
-/** Without this annotation, `kubectl logs` and `kubectl exec` use the first container. */
+/**
+ * Names the container that `kubectl logs` and `kubectl exec` use, which is otherwise the first one. A fence that runs
+ * as a plain container is inserted first, so the injector points this annotation at the app.
+ */
 const DEFAULT_CONTAINER = 'kubectl.kubernetes.io/default-container';
 
-/** The fields that injection modifies. Each is listed before its parent. */
+/**
+ * The pod fields that injection modifies. A field is listed before its parent, so that removing the sidecar can delete
+ * an emptied `annotations` first, and then an emptied `metadata`.
+ */
 const FIELDS = {
   annotations: ['metadata', 'annotations'],
   metadata: ['metadata'],
@@ -21,7 +27,10 @@ const FIELDS = {
 } as const;
 
 const recordSchema = z.object({
-  /** The entries of FIELDS that were present but empty before injection. */
+  /**
+   * The entries of FIELDS that were present but empty before injection. Removing the sidecar restores these, and
+   * deletes any other field that becomes empty.
+   */
   empty: z.record(z.string(), z.unknown().refine(isEmpty)).optional(),
   /** Whether the injection added the DEFAULT_CONTAINER annotation. */
   defaultContainer: z.boolean().optional(),
@@ -74,8 +83,9 @@ export function withSidecar(
   const insert = (path: readonly string[], at: number, items: readonly Fields[]) => {
     if (items.length > 0) pod = withValue(pod, path, listOf(valueAt(pod, path)).toSpliced(at, 0, ...items));
   };
-  // Ordinary init containers run as they did before injection. If the pod has a native sidecar of its own, that sidecar
-  // may be the member. So the fence must start before that sidecar, and stop after it.
+  // The fence goes after the ordinary init containers, so that they run as they did before injection. But if the pod
+  // has a native sidecar of its own, that container may be the member. A native fence then goes before it, so as to
+  // start earlier and stop later.
   const firstSidecar = listOf(valueAt(pod, FIELDS.initContainers)).findIndex(isNativeSidecar);
   const start = isNative && firstSidecar >= 0 ? firstSidecar : Infinity;
   insert(FIELDS.initContainers, start, [...(rules ? [rules] : []), ...(isNative ? [fence] : [])]);

@@ -35,7 +35,10 @@ export interface SidecarOptions {
   readonly admitPods?: boolean;
 }
 
-/** The context that the caller has in addition to the pod. */
+/**
+ * What the injector knows besides the pod itself: facts about its namespace, the command line's settings, and how to
+ * identify its ring.
+ */
 export interface InjectionContext {
   /** Undefined if the manifest specifies no namespace. */
   readonly namespace?: string | undefined;
@@ -114,8 +117,9 @@ export function readTarget(object: unknown, context: InjectionContext): Injectio
 const RING_SPECIFIC_ANNOTATIONS = ['cluster', 'port', 'app-port', 'config-map', 'sends', 'takes', 'wire'];
 
 /**
- * Returns the pod's row in the table of known apps. Returns undefined if the pod would get a sidecar even without the
- * table. Such a pod must keep its existing ports and cluster label.
+ * Returns the pod's entry in the table of known apps, which supplies default gossip ports and a default ring name.
+ * Returns undefined if the pod would get a sidecar even without the table, because the entry must not change the ports
+ * and cluster label that such a pod already uses.
  */
 function knownAppFor(pod: Pod, values: AnnotationValues): KnownApp | undefined {
   const isMember =
@@ -125,15 +129,16 @@ function knownAppFor(pod: Pod, values: AnnotationValues): KnownApp | undefined {
   const hasName = values.cluster !== undefined || RELEASE_LABEL in pod.labels;
   if (isMember && hasName) return undefined;
   const app = knownAppOf(pod);
-  // This app may have been added to the table in a later Ringfence release. Before that, its pods got a sidecar only if
-  // a user configured the ring explicitly. The table must not change the settings of those pods.
+  // `since` marks an app that a later Ringfence release added to the table. If a user configured such an app's ring
+  // explicitly, its pods may have had sidecars before that release. Ignore the table for them, so that an upgrade does
+  // not change their settings.
   return app?.since !== undefined && !hasDefaultName({ values }) ? undefined : app;
 }
 
 /**
- * Removes a configured stage above `observe`. After an upgrade of the injector, a known app may get fences for the
- * first time, and those fences must start at `observe`. So `enforce` becomes `auto`. The stages `accept` and `label`
- * are removed entirely, because a sidecar with `auto` cannot stop below `enforce`.
+ * Replaces a configured stage above `observe`, for the pods of known apps. An upgrade of the injector may give such an
+ * app its first fences, and they must start at `observe`. So `enforce` becomes `auto`, which advances from `observe` to
+ * `enforce`. `accept` and `label` are dropped instead, because `auto` would advance past them.
  */
 export function withoutFixedStage({ stage, ...values }: AnnotationValues): AnnotationValues {
   if (stage === undefined || stage === 'accept' || stage === 'label') return values;
@@ -169,7 +174,8 @@ export function optOutAnnotation({ values }: InjectionTarget): string | undefine
  * also list it on pods that never gossip.
  */
 export function whyNotMember({ object, pod, values, context, app }: InjectionTarget): string | undefined {
-  // Only the `inject` annotation counts. Charts put other annotations on all their pods.
+  // Of Ringfence's annotations, only `inject` marks a pod as a member. Charts put the others on all their pods,
+  // including those that do not gossip.
   const isAnnotated = valueAt(object, ['metadata', 'annotations', `${ANNOTATION_PREFIX}inject`]) !== undefined;
   if (isAnnotated || hasMemberLabel(pod) || context.members === 'all') return undefined;
   if (app !== undefined && (context.members === 'listing' || values.inject === true)) return undefined;
@@ -188,8 +194,9 @@ export function membershipsOf(target: InjectionTarget): readonly Membership[] | 
 }
 
 /**
- * Returns the pod without the ports in `app-port`. In listen mode, the port that the app binds is not a separate ring,
- * whatever its name.
+ * Returns the pod without the ports that the `app-port` annotation lists. In listen mode, the fence listens on the
+ * gossip port and forwards to the app on such a port. That port must not be detected as a second ring, even if it is
+ * named like a gossip port.
  */
 export function withoutAppPorts({ pod, values }: InjectionTarget): Pod {
   const containers = pod.containers.map(({ name, ports }) => ({
@@ -201,7 +208,8 @@ export function withoutAppPorts({ pod, values }: InjectionTarget): Pod {
 
 /**
  * Returns the Kubernetes labels that all members of the pod's ring share. Undefined if the ring's name is not derived
- * from Kubernetes labels. An extra ring (from the `extra-ports` annotation) contains only the pods of one component.
+ * from Kubernetes labels. A ring from the `extra-ports` annotation (`isExtra`) contains only the pods of one component,
+ * so its labels also include COMPONENT_LABEL.
  */
 export function ringSelectorLabels(
   target: InjectionTarget,

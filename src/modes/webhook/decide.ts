@@ -26,7 +26,10 @@ import type { Decision, NewPod } from './review.ts';
 
 /** This key is a Kubernetes label on a namespace, and an annotation on a pod. */
 const INJECT = `${ANNOTATION_PREFIX}inject`;
-/** Controllers discard a webhook's warnings, so the reason for skipping is stored in an annotation on the pod. */
+/**
+ * The annotation that records why a pod got no sidecar. An admission warning is not enough, because the controllers
+ * that create pods discard warnings.
+ */
 const SKIPPED_ANNOTATION_PATH = ['metadata', 'annotations', `${ANNOTATION_PREFIX}skipped`];
 /** A placeholder address. A new pod has none yet, and a gateway plans no fence for a pod without an address. */
 const PLACEHOLDER_ADDRESS = '192.0.2.1';
@@ -119,9 +122,9 @@ function denyOrSkip({ object }: NewPod, reason: string, { unfit }: Policy): Deci
 }
 
 /**
- * Returns why a sidecar would conflict with the gateway that would otherwise fence the pod. A gateway skips any pod
- * that has a sidecar. So the pod itself must request the sidecar, and the sidecar must use the cluster label of the
- * pod's current ring.
+ * Returns why the pod must not get a sidecar, if a gateway would otherwise fence it. A gateway skips any pod that has a
+ * sidecar, so injection moves the pod from the gateway to the sidecar. That is allowed only if an `inject` annotation
+ * asks for it, and if the sidecar uses the same cluster label as the gateway.
  */
 function gatewayConflict(
   pod: Pod,
@@ -129,8 +132,8 @@ function gatewayConflict(
   injection: Injection,
   gateway: GatewayFile | undefined,
 ): string | undefined {
-  // Known apps are exempt from this check. If a known app has opted in, it may have had sidecars since before gateways
-  // could discover that app.
+  // Check only the pods that the gateway's selector matches, not those that it discovers as known apps. A known app
+  // that has opted in may have had sidecars since before gateways could discover it.
   const rings = gateway && isSelectedPod(pod, gateway) ? gatewayRingsOf(pod, namespace, gateway) : undefined;
   if (rings === undefined) return undefined;
   if (parseAnnotations(pod.annotations, namespace.annotations).values.inject === undefined) {

@@ -115,7 +115,8 @@ export async function startListener({
 function createRotatingServer(certificates: () => Certificates, onFailure: (why: string) => void): TlsServer {
   const server = createTlsServer({ ...HTTP_OPTIONS, handshakeTimeout: REQUEST_TIMEOUT_MS });
   let used: Certificates | undefined;
-  // SNICallback cannot be used, because a client that dials an IP address sends no server name.
+  // Install a renewed certificate just before each handshake. SNICallback cannot do this, because a client that dials
+  // an IP address sends no server name.
   server.prependListener('connection', () => {
     if (used === certificates()) return;
     used = certificates();

@@ -203,7 +203,8 @@ function addSources(program: BpfProgram, sources: readonly Uint8Array[]): void {
 /** Adds a binary search of the sorted `keys`. The last word of the source address must already be loaded. */
 function addSearch(program: BpfProgram, keys: readonly Key[], found: Verdict): void {
   let half = keys.length >> 1;
-  // Keys with the same last word must stay together.
+  // The search compares only the last word of an address, so move the split point until keys with the same last word
+  // are in the same half.
   while (half > 0 && keys[half - 1]?.last === keys[half]?.last) half--;
   if (keys.length <= LEAF || half === 0) {
     addLeaf(program, keys, found);

@@ -19,10 +19,10 @@ import { FloodMeter, FloodSources } from './meter.ts';
 /** The interval between rate checks while packets are being rejected. */
 export const TICK_MS = 100;
 /**
- * These values define a burst of rejections. A burst has as many rejections as the flood rate would produce in
- * BURST_MS, and at least BURST_MIN. The guard reacts to a burst immediately, because a flood would fill the receive
- * buffer before the next regular check. Until V8 has optimised the code, a full buffer would delay the ring's own
- * packets by a second. If a fence was paused, the packets that queued up meanwhile can also look like a burst.
+ * A burst is as many rejections within BURST_MS as the flood rate would produce in that time, and at least BURST_MIN.
+ * The guard attaches its filter as soon as it sees a burst, because a flood would fill the receive buffer before the
+ * next regular check. Before V8 has optimised the code, working through a full buffer delays the ring's own packets by
+ * a second. A burst is not always a flood: packets that queued up while the fence was paused can also cause one.
  */
 export const BURST_MS = 20;
 export const BURST_MIN = 100;
@@ -39,7 +39,10 @@ const REFRESH_MS = 1_000;
  */
 const SAMPLE_PER_THOUSAND = 1;
 
-/** The traffic class that a socket filter sees. */
+/**
+ * The only kind of traffic that a socket filter sees: inbound UDP packets. It selects the rejection counters that the
+ * guard reads.
+ */
 const HERE = { direction: 'inbound', transport: 'native', kind: 'packet' } as const;
 const NEW_FILTER_REFUSED = 'the kernel refused the updated socket filter';
 /** The kernel's drop counter wraps at this value. */
@@ -75,15 +78,15 @@ export class FloodGuard {
   /** The watched sockets, each with its drop count at the last check. */
   #sockets: { readonly fd: number; drops: number }[] = [];
   /**
-   * A socket's queue may still hold datagrams that arrived before its filter was attached. This map holds the filter of
-   * each such socket, keyed by file descriptor.
+   * The filters to run in user space, by file descriptor. The kernel does not filter datagrams that were already queued
+   * when a filter was attached, so a socket has an entry here until its queue has been emptied once.
    */
   readonly #backlogFilters = new Map<number, Uint32Array>();
   readonly #burstPackets: number;
   /**
-   * The start of a potential burst: the time of its first rejection, and the number of rejections before that one. A
-   * timer ends the burst's time window, and the guard does not compare times. Timers fire only between socket reads, so
-   * the thread detects the burst even if it is short of CPU and reads slowly.
+   * The start of a potential burst: the time of its first rejection, and the number of rejections before that one.
+   * `timer` ends the BURST_MS window. Comparing timestamps instead would miss a burst when the thread is short of CPU
+   * and reads slowly. A timer does not, because it fires only between socket reads.
    */
   #burst: { readonly fromMs: number; readonly before: number; readonly timer: Timer } | undefined;
   #timer: Timer | undefined;
@@ -325,8 +328,8 @@ export class FloodGuard {
     }
     if (filtered > 0) counters.dropped('kernel_filter', filtered);
     if (dropped > filtered) counters.dropped('socket_overflow', dropped - filtered);
-    // Both filter drops and overflows count towards the flood's rate. Otherwise overflows of other sockets in the
-    // namespace could make the flood appear to be over.
+    // Count all of the sockets' drops towards the flood's rate, not only `filtered`. Overflows of other sockets in the
+    // namespace make `filtered` too low, so the flood could appear to be over.
     if (this.#attached) this.#dropped += dropped;
   }
 
@@ -378,10 +381,10 @@ export function droppable(
   if (starting || policy.stage === 'observe' || policy.secondLabel !== undefined) return undefined;
   if (policy.stage === 'enforce') return { kind: 'all' };
   const { cidrs, byListing, dns } = admission;
-  // DNS may list an unknown peer at any moment. So packets from unknown peers normally wait for a lookup, and the
-  // filter blocks only the flooding addresses. However, a flood from many addresses exhausts the lookups for unknown
-  // peers (pending-frames.ts). The fence would reject all packets from unknown peers without a lookup in that case, so
-  // the filter may drop them all.
+  // If the allowlist uses DNS (`byListing`), an unknown peer may be listed at any moment. Its packets normally wait for
+  // a lookup, so the filter may block only the flooding addresses. But a flood from many addresses exhausts the lookups
+  // (pending-frames.ts), and the fence then rejects unknown peers without one. In that case, as with an allowlist of
+  // CIDRs alone, the filter may drop everything outside the allowlist.
   if ((byListing ? isScattered : cidrs.length > 0) && cidrs.length <= NETWORKS_MAX) {
     const networks = cidrs.flatMap(({ address, prefix }) => networkOf(address, prefix) ?? []);
     const addresses = byListing ? dns.flatMap((address) => parseAddress(address) ?? []) : [];

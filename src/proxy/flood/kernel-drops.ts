@@ -74,7 +74,8 @@ export function watchKernelDrops(at: Endpoint, counters: Pick<Counters, 'dropped
 async function readTables(): Promise<void> {
   if (reading || process.platform !== 'linux') return;
   reading = true;
-  // Copy the set first. A socket that is added while the /proc tables are being read may be missing from them.
+  // Copy the set of watched sockets before reading /proc. A socket that is added during the read may be missing from
+  // the tables, so it waits for the next round.
   const asked = [...watches];
   const families = new Set(asked.map(({ family }) => family));
   const tables = new Map<4 | 6, string>();
@@ -103,7 +104,9 @@ export function udpOverflows(read: (file: string) => string = readText): number 
   return v4 + Number(v6 ?? 0);
 }
 
-/** The table has two `Udp:` lines: one with names and one with values. */
+/**
+ * Returns RcvbufErrors from the text of /proc/net/snmp, which has two `Udp:` lines: one with names and one with values.
+ */
 function overflowsOf(table: string): number | undefined {
   const [names = [], values = []] = table
     .split('\n')

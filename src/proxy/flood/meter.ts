@@ -107,8 +107,8 @@ export const WINDOW_MS = 1_000;
 export const SCATTERED_ADDRESSES = 25;
 export const SCATTERED_REJECTIONS = 200;
 /**
- * An address is removed from the block list when the fence has rejected none of its packets for this long. While a
- * filter is attached, the fence sees only a sample of the packets from that address.
+ * An address is removed from the block list when the fence has rejected none of its packets for this long. The filter
+ * still passes a sample of a blocked address's packets, so an address that keeps flooding stays listed.
  */
 export const FORGIVEN_MS = 10_000;
 
@@ -161,8 +161,9 @@ export class FloodSources {
   }
 
   /**
-   * Whether the flood comes from too many addresses to list. The filter for such a flood hides the source addresses
-   * from the fence. So once this value is true, it stays true until the next flood starts.
+   * Whether the flood comes from too many addresses to list. The filter for such a flood drops packets from all unknown
+   * addresses, so the fence no longer sees how many there are. Once true, this therefore stays true until the next
+   * flood starts.
    */
   get isScattered(): boolean {
     return this.#isScattered;

@@ -18,8 +18,9 @@ import {
 import type { InspectionScheduler } from './scheduler.ts';
 
 /**
- * The size of a packet queue. The queue holds more than a second of a busy member's packets. A larger queue has two
- * drawbacks: older packets are less useful, and a hundred overloaded fences would each fill their queues completely.
+ * The size of a packet queue, enough for more than a second of a busy member's packets. A larger queue would only add
+ * older, less useful packets. It would also cost real memory, because under overload each of a hundred fences fills its
+ * queues completely.
  */
 const PACKET_QUEUE_BYTES = 256 * 1024;
 /**
@@ -72,7 +73,10 @@ export function createInspectionWriter(
   const rejected = write(queues.rejected, 0);
   const ownStreams = write(queues.ownStreams, INSPECTED_STREAMS_MAX);
   const rejectedStreams = write(queues.rejectedStreams, INSPECTED_REJECTED_MAX);
-  /** A packet that is longer than a datagram arrived over TCP, and may be as large as a stream. */
+  /**
+   * Picks the queue for a packet. One that is too long for a datagram arrived over TCP and may be as large as a stream,
+   * so it goes into the larger stream queue.
+   */
   const queueFor = (isRejected: boolean, bytes: number) => {
     if (bytes > UDP_PAYLOAD_MAX_BYTES) return isRejected ? rejectedStreams : ownStreams;
     return isRejected ? rejected : own;

@@ -10,12 +10,10 @@ import { monotonicNow, untilMultiple } from '../../base/process/clock.ts';
 /** The share of the process's CPU time that inspection may always use. */
 export const BUSY_SHARE = 0.04;
 /**
- * Inspection may also use spare idle time. Time is idle if this thread waited and no other thread of the process ran.
- * Idle time is spare only as far as it exceeds a threshold, which is the fraction IDLE_FROM of the elapsed time.
- * Inspection gets the fraction IDLE_SHARE of the spare time.
- *
- * The threshold exists because the thread also looks idle when the kernel wakes it late. On an overloaded machine, a
- * thread with less idle time than the threshold may already be forwarding as fast as it can.
+ * Besides BUSY_SHARE, inspection may use some of the time in which the whole process is idle. It gets IDLE_SHARE of the
+ * idle time that exceeds IDLE_FROM of the elapsed time. For example, a process that is 80% idle earns 0.6 * (80% - 50%)
+ * = 18%. Idle time below IDLE_FROM is not used, because a thread also looks idle while it waits for a core. On an
+ * overloaded machine, such a thread may already be forwarding as fast as it can.
  */
 const IDLE_SHARE = 0.6;
 const IDLE_FROM = 0.5;

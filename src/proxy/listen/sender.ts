@@ -29,8 +29,9 @@ export class SentCounter {
   }
 
   /**
-   * Sets the arrival time for the datagrams that are sent next. If Node.js has to queue a datagram, the counters use
-   * the arrival time of a later datagram for it.
+   * Sets when the datagrams that are sent next reached the fence, which is the start of their forwarding latency. Only
+   * the latest time is kept, so the latency of a datagram that Node.js has to queue is measured from the arrival of a
+   * later one.
    */
   arrived(atMs: number): void {
     this.#arrivedMs = atMs;

@@ -22,10 +22,10 @@ export interface HoldClaim {
 }
 
 /**
- * Limits the bytes that are buffered while a rule waits for more of a stream. If several incomplete streams filled the
- * budget, none of them could finish. So the budget reserves capacity for one whole stream, and only one stream at a
- * time may use that reserve. Each stream may exceed the budget by one read. Once a peer has used its share, its streams
- * proceed one at a time.
+ * Limits the bytes that are buffered from streams that the fence must check before it forwards them. If several
+ * incomplete streams filled the budget, none of them could finish. So the budget reserves capacity for one whole
+ * stream, and only one stream at a time may use that reserve. Each stream may exceed the budget by one read. Once a
+ * peer has used its share, its streams proceed one at a time.
  */
 export class HoldBudget {
   readonly #sharedBytes: number;
@@ -105,8 +105,8 @@ export class HoldBudget {
       if (this.#hasRoom(claim)) this.#resume(claim);
       else if (next === undefined || (!this.#isWithinShare(next) && this.#isWithinShare(claim))) next = claim;
     }
-    // While the streams above were being resumed, they may have released `next`, or one of them may have taken the
-    // reserve.
+    // Give the reserve to `next`, the best of the streams that are still waiting. Check again first: the callbacks that
+    // ran in the loop may have released `next`, or taken the reserve.
     if (next?.waiting !== true || this.#reserveUser !== undefined) return;
     this.#reserveUser = next;
     this.#resume(next);

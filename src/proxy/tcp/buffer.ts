@@ -1,9 +1,8 @@
 /**
- * Buffers a stream until a rule has seen enough of it. HeldRequest buffers a request before the other side is dialled,
- * and HeldAnswer buffers a response inside the relay. The time, the bytes per stream and the bytes of all streams are
- * limited.
- *
- * "Hold" in this file means buffering. It is unrelated to the kernel fallback (transparent/hold).
+ * Buffers a stream until the fence has seen enough of it to check it. HeldRequest buffers a request before the other
+ * side is dialled, and HeldAnswer buffers a response inside the relay. The time, the bytes per stream and the bytes of
+ * all streams are limited. "Hold" in this file means buffering. It is unrelated to the kernel fallback
+ * (transparent/hold).
  */
 import type { PathLimits } from '../contract.ts';
 import type { Timer, Timers } from '../timers.ts';
@@ -25,8 +24,9 @@ export interface HoldSettings {
 }
 
 /**
- * One stream's share of the budgets. The share is released in two steps. The buffered bytes are released once they have
- * been written. The memory that the message announces is released when the stream ends.
+ * What one buffered stream has claimed from the two budgets in budget.ts. The claim for its buffered bytes is released
+ * once they have been written. The claim for the memory that its message makes the receiver allocate is released when
+ * the stream ends.
  */
 export interface Held {
   /** Signals that the buffered bytes have been written. */
@@ -242,8 +242,8 @@ export function holding(
 class HeldAnswer extends Hold implements Flow {
   readonly #sink: FlowSink;
   /**
-   * Returns the bytes to forward. The field is cleared after the only call of the function. The closure may retain a
-   * lot of memory, and this object lives as long as the stream.
+   * Returns the bytes to forward. It is called only once and then cleared, because its closure may retain a lot of
+   * memory while this object lives as long as the stream.
    */
   #release: (() => readonly Uint8Array[] | undefined) | undefined;
   #flowing = false;

@@ -58,8 +58,8 @@ export class ExchangeRecord {
   }
 
   /**
-   * Whether the fence must verify the name of the member that the app dials, before it sends broadcasts or ring state
-   * to that member. The check is needed because the member's address may have been reassigned.
+   * Whether the fence must confirm that the address that the app dials still belongs to the expected member, before it
+   * sends broadcasts or ring state there. The address may have been reassigned to another pod.
    */
   checksMember(): boolean {
     return this.#stream.direction === 'outbound' && this.#context.admission().asksMembers;

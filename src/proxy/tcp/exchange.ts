@@ -33,8 +33,9 @@ const NO_BYTES = Buffer.alloc(0);
 const NOBODY: SocketOwner = new IdleOwner();
 
 /**
- * The fence may have verified a member before dialling it. That check still counts if the dial takes at most this long.
- * During a slower dial, the address may have been reassigned to another process.
+ * Before dialling a member, the fence may have pinged it to confirm that it still has its address. That confirmation
+ * stays valid only if the dial takes at most this long, because during a slower dial the address may have been
+ * reassigned.
  */
 const PROMPT_CONNECT_MS = 20;
 
@@ -45,8 +46,9 @@ const PROMPT_CONNECT_MS = 20;
 const ONE_WAY_MAX_BYTES = 4_096;
 
 /**
- * The fence redirects a stream from a ClusterIP to a pod, and may have to try several pods in turn. The stream waits
- * for at most this many pods. Each pod may take two seconds, and memberlist's timeout for a join is ten seconds.
+ * When the app dials a ClusterIP, the fence redirects the stream to a pod behind it, and may have to look up several
+ * pods to find a suitable one. The stream waits for at most this many lookups. Each may take two seconds, and
+ * memberlist gives up on a join after ten.
  */
 const PODS_ASKED_MAX = 3;
 
@@ -82,7 +84,10 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   #upstream: StreamSocket | undefined;
   #dialTimer: Timer | undefined;
   #dialledMs = 0;
-  /** Called when the other side has accepted the connection. Undefined if the relay does not wait for that. */
+  /**
+   * Starts the relay once the other side has accepted the connection and is confirmed as the expected member. Undefined
+   * if the request needs no such confirmation, in which case the relay starts immediately.
+   */
   #onceConnected: (() => void) | undefined;
   /** Whether the exchange has already waited for a lookup of its peer (`#wait`). */
   #waited = false;
@@ -92,9 +97,12 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   #isForMember = false;
   /** Parses the header at `observe`, while the bytes are being relayed. */
   #headerTap: ((chunk: Uint8Array, ended: boolean) => void) | undefined;
-  /** The data that the header tap has read, until it is passed to inspection. */
+  /**
+   * At `observe`, the parsed header and the bytes that were read after it. Kept only until inspection of the stream
+   * starts.
+   */
   #observed: { readonly header: StreamHeader; readonly seen: Uint8Array } | undefined;
-  /** The data that has been read of a buffered request. */
+  /** While the request is being buffered: its header, the first bytes that were read, and the scan of its message. */
   #holding: { readonly header: StreamHeader; readonly head: Buffer; readonly scan: StreamScan } | undefined;
   /**
    * Whether the exchange was evicted for another one. The eviction has already been counted, so the exchange does not
@@ -263,7 +271,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     const isProbe = isPingStream(header, head);
     const { reason } = this.#record.preview(header, isProbe);
     const checksMember = this.#record.checksMember();
-    // Whether a packet carries broadcasts is only known once it has been read completely.
+    // Only requests that may carry broadcasts or ring state need a check that the member still has its address. For a
+    // dskit packet that is known only once it has been read completely, so its check is deferred to `requestHeld`.
     const checksLater = checksMember && header.kind === 'packet';
     const checksNow = checksMember && !checksLater && !isProbe && reason === undefined && !this.#expectsTag();
     const isRejected = reason !== undefined && !(checksLater && reason === 'peer_changed');
@@ -411,7 +420,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   #pass(header: StreamHeader, { first, request, seen, packet, ended }: Passing): void {
-    // Do this before the relay starts, because the relay may report the end of the request immediately.
+    // Start inspecting before the relay starts, because the relay may report the end of the request immediately.
     if (packet === undefined) this.#inspection.watchPassing(header, seen);
     const answer = this.#inspection.answerFlow(header, () => this.cut());
     const isOneWay = packet !== undefined && ended && first.length === 1 && sizeOf(first) <= ONE_WAY_MAX_BYTES;

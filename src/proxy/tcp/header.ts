@@ -114,10 +114,9 @@ export function hasMessage({ transport, malformed }: StreamHeader): boolean {
 
 /**
  * Whether the stream is a ping, based on the header and the first bytes after it. An encrypted ping is detected later
- * (StreamScan.isProbe).
- *
- * A ping does not reveal whether the sender's app uses labels: fences send their own labelled pings to members
- * (protocol/messages.ts), and memberlist pings over TCP only when its UDP pings fail (state.go `probeNode`).
+ * (StreamScan.isProbe). Pings are singled out because they are no evidence of whether the sender's app uses labels. A
+ * labelled ping may come from the sender's fence instead of its app (protocol/messages.ts). memberlist itself pings
+ * over TCP only when its UDP pings fail (state.go `probeNode`).
  */
 export function isPingStream({ kind, messageType, bodyAt }: StreamHeader, head: Uint8Array): boolean {
   return kind === 'stream' ? messageType === MESSAGE_TYPE.ping : isFencePing(head.subarray(bodyAt));

@@ -27,8 +27,8 @@ function warmUpSocketOptions(): void {
 }
 
 /**
- * SHAPES exceeds the 4 object shapes that V8 tracks at one call site. WARM_UP_SOCKETS is high enough for V8 to start
- * collecting type feedback.
+ * The parameters of `warmUpSocketOptions`. SHAPES exceeds the 4 object shapes that V8 tracks at one call site.
+ * WARM_UP_SOCKETS is high enough for V8 to start collecting type feedback.
  */
 const SHAPES = 8;
 const WARM_UP_SOCKETS = 20 * SHAPES;
@@ -44,8 +44,8 @@ type Adapted = Socket & { adapter?: NodeSocket };
 export class NodeSocket implements StreamSocket {
   owner: SocketOwner | undefined = undefined;
   /**
-   * Node.js can report a reset as an orderly end. This field is set for TLS sockets, where that never happens
-   * (tls-socket.ts).
+   * Set if the `end` event always means an orderly close. That holds for TLS sockets (tls-socket.ts). On a plain
+   * socket, Node.js can also report a reset as `end`.
    */
   readonly endIsFin?: true;
   closed = false;

@@ -119,10 +119,10 @@ export class StreamPayload {
   }
 
   /**
-   * Returns a function that encrypts the fence's own response so that the client can read it. Returns undefined if the
-   * fence has no keys. If the fence decrypted the request, it encrypts the response in the same way as the request. The
-   * fence does not decrypt a stream that it rejects for its label. The response to such a stream uses the ring's key,
-   * with the associated data that matches the stream's label.
+   * Returns a function that encrypts the fence's error response to a rejected stream, so that the client can read it.
+   * Undefined if the request was not encrypted, or the fence has no keys. If the fence decrypted the request, the
+   * response is encrypted in the same way. A stream that is rejected for its label is never decrypted, so its response
+   * uses the ring's current key, with the associated data that matches the stream's label.
    */
   sealerOf(header: StreamHeader, scan: StreamScan | undefined): ((answer: Uint8Array) => Uint8Array) | undefined {
     const { payload, snapshot } = this.#parts.context;
@@ -235,7 +235,10 @@ export class StreamPayload {
     return payload;
   }
 
-  /** Returns the current rules for scanning a message. `changes` is false if exploits are only counted. */
+  /**
+   * Returns the current rules for scanning the request, or the response if `answer` is set. `changes` is false at
+   * `observe`, where the scan only counts exploits and never modifies the message.
+   */
   #rulesOf(header: StreamHeader, answer: boolean, changes: boolean): StreamRules {
     const { context, settings } = this.#parts;
     const { payload } = context;
@@ -280,7 +283,7 @@ export class StreamPayload {
   }
 
   #release(scan: StreamScan, labelled: boolean, form: SealForm | undefined): readonly Uint8Array[] | undefined {
-    // The stage was lowered while the message was buffered.
+    // If the stage was lowered to `observe` while the message was buffered, forward it unchanged.
     if (this.observes()) return scan.taken();
     const { counters } = this.#parts.context;
     const { direction } = this.#stream;

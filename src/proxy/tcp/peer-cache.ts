@@ -15,7 +15,8 @@ export type PeerCache = (address: string, port: number) => CachedPeer;
 export function createPeerCache(): PeerCache {
   const peers = new Map<string, CachedPeer>();
   return (address, port) => {
-    // Peers of inbound streams are cached without a port (Exchange).
+    // Port 0 stands for the peer of an inbound stream, whose source port is ephemeral. Such a peer is cached by address
+    // alone.
     const key = port === 0 ? address : `${address} ${port}`;
     const known = peers.get(key);
     if (known !== undefined) return known;

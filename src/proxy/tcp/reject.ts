@@ -56,8 +56,9 @@ export function rejectStream(socket: StreamSocket, stream: RejectedStream, setti
 }
 
 /**
- * Whether the client sent an Alertmanager STREAM frame. Any other Alertmanager client might only write packets and
- * never read. The fence resets such a connection instead of draining it, which makes the client reconnect.
+ * Whether the client sent an Alertmanager STREAM frame, and so will read a response. Any other Alertmanager client
+ * might only write packets, and would never see an error frame. The fence resets such a connection instead, which makes
+ * the client reconnect.
  */
 function isAlertmanagerStream({ transport, labelAt }: StreamHeader): boolean {
   return transport === 'alertmanager' && labelAt > 0;

@@ -12,8 +12,8 @@ import type { Timer, Timers } from '../timers.ts';
 import { confirmFin, reset, type SocketOwner, type StreamSocket } from './socket.ts';
 
 /**
- * Processes the bytes of one direction. A flow may buffer the bytes, so the flow itself is responsible for writing them
- * to its sink.
+ * Processes the bytes of one direction of a relay, and writes the result to its FlowSink. It may write later than it
+ * receives, because it may buffer the bytes first.
  */
 export interface Flow {
   /** Receives the next bytes. The caller must not modify them afterwards. */
@@ -94,7 +94,10 @@ export interface Relayed {
   /** Called with the same bytes after they were forwarded or buffered. */
   afterRequest(chunk: Uint8Array): void;
   afterAnswer(chunk: Uint8Array): void;
-  /** Whether the four callbacks above still need the bytes of this direction. */
+  /**
+   * Whether `onRequest` and `afterRequest`, or `onAnswer` and `afterAnswer`, still need to see the bytes. If not, the
+   * relay may let the kernel forward that direction.
+   */
   isWatched(direction: 'request' | 'answer'): boolean;
   /** Called when bytes were forwarded inside the kernel, without being read. */
   onMoved(bytes: number): void;
@@ -116,7 +119,7 @@ export function startRelay(first: readonly Uint8Array[], relayed: Relayed): Sock
   return relay;
 }
 
-/** A read of this length suggests that much more follows. */
+/** A read of at least this length suggests a bulk transfer, so the relay tries to let the kernel forward the rest. */
 const BULK_BYTES = 32 * 1024;
 
 class Relay implements SocketOwner {

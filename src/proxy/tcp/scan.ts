@@ -32,11 +32,14 @@ import type { PacketPayload } from '../packets.ts';
 
 const NO_BYTES = new Uint8Array(0);
 
-/** The form in which a scanned message is forwarded. */
+/** How a scanned message is to be labelled and encrypted when it is forwarded. */
 export interface ReleaseAs {
   /** Whether a label header precedes the message. */
   readonly labelled: boolean;
-  /** The form in which a decrypted message is re-encrypted. If undefined, it keeps its original form. */
+  /**
+   * Which associated data to use when a decrypted message is re-encrypted: the label, or none. If undefined, the same
+   * choice as in the received message.
+   */
   readonly form: SealForm | undefined;
 }
 
@@ -248,7 +251,10 @@ class PlainScan extends StreamScan {
   #announcedBytes = 0;
   #clear: boolean;
   #exploit: ShieldReason | undefined;
-  /** Finds the end of the message. Quarantine needs the complete message, unless it is a user message. */
+  /**
+   * Finds where the message ends. Set only if quarantine is on, because quarantine edits complete messages. It does not
+   * edit user messages, so the scan does not wait for their end.
+   */
   #reader: StreamReader | undefined;
   #isUser = false;
   #wanted: boolean;
@@ -433,7 +439,10 @@ class SealedScan extends StreamScan {
 /** Returns the digest of `bytes` in a buffer that is not reused. */
 export type Md5 = (bytes: Uint8Array) => Uint8Array;
 
-/** Requests the digest as a string, because returning a Buffer from `hash` costs more than computing the digest. */
+/**
+ * Computes MD5 with Node.js. It requests the digest as a string and converts it, because having `hash` return a Buffer
+ * costs more than computing the digest.
+ */
 export const nodeMd5: Md5 = (bytes) => Buffer.from(hash('md5', bytes, 'binary'), 'binary');
 
 export interface PacketScanOptions {

@@ -117,8 +117,9 @@ export class Slots<C extends { progress(): Progress }> {
 function yields(holder: Holder, progress: Progress, newcomer: Holder): boolean {
   const lead = rankOf(newcomer) - rankOf(holder);
   if (lead > 0 || (lead === 0 && progress !== PROGRESS.passing)) return true;
-  // An unknown peer may be a new member, because the fence has not read its label yet. So even peers that have sent the
-  // ring's label must not use up all slots.
+  // A newcomer that does not outrank the holder may still evict it, if only the holder has more than USUAL_STREAMS
+  // connections. Otherwise a few trusted peers could use up all slots and lock out a new member, which is unknown until
+  // the fence has read its label. An unknown newcomer may evict only an idle connection in this way.
   return holdsMany(holder) && !holdsMany(newcomer) && (progress === PROGRESS.idle || newcomer.trust !== TRUST.unknown);
 }
 

@@ -88,9 +88,9 @@ export interface StreamSocket extends Resettable {
 }
 
 /**
- * Resets a connection (RST). Two kinds of socket are only closed: a socket that is still connecting, and a socket with
- * a pending FIN. If the FIN is pending, all of the socket's bytes are already written. Resetting such a socket would
- * fail with EINVAL in libuv (uv_tcp_close_reset), and would leave the socket open forever.
+ * Resets a connection (RST). A socket that is still connecting, or whose FIN is pending, is closed normally instead.
+ * Resetting a socket with a pending FIN would fail with EINVAL in libuv (uv_tcp_close_reset) and leave it open forever,
+ * and all of its bytes are already written anyway.
  */
 export function reset(socket: Resettable): void {
   if (socket.destroyed) return;

@@ -44,8 +44,8 @@ export interface Streams<S extends Resettable = StreamSocket> {
 }
 
 /**
- * The total size of the dskit packets that are buffered only for inspection. A packet that does not fit is not
- * inspected.
+ * The limit on the total size of the dskit packets that are buffered only for inspection. A packet that does not fit is
+ * not inspected.
  */
 const WATCHED_PACKETS_BYTES = 16 * 1024 * 1024;
 

@@ -55,7 +55,10 @@ export class AlertmanagerPackets implements Connection {
   readonly #stream: AcceptedStream<Socket>;
   readonly #gate: PacketGate;
   readonly #peer: CachedPeer;
-  /** The connection to the other side. */
+  /**
+   * The connection on which packets are forwarded: to the app if they are inbound, and to the peer if they are
+   * outbound.
+   */
   #upstream: Socket | undefined;
   /** The bytes that have arrived and have not been forwarded yet. */
   #chunks: Buffer[] = [];
@@ -105,8 +108,8 @@ export class AlertmanagerPackets implements Connection {
     socket.on('close', () => {
       clearTimeout(this.#frameTimer);
       const upstream = this.#upstream;
-      // Reset the other side. It has received only whole frames, but a broken connection must not look like one that
-      // closed cleanly.
+      // If the sender's connection broke without an orderly end, reset the receiver's connection too, so that the
+      // failure does not look like a clean close.
       if (upstream !== undefined && !this.#ended) reset(upstream);
       if (upstream === undefined || upstream.closed) onDone();
       else upstream.on('close', onDone);
@@ -156,8 +159,8 @@ export class AlertmanagerPackets implements Connection {
     if (waits || this.#isFull()) {
       this.#socket.pause();
       if (!waits) this.#startStallTimer();
-      // The frame is complete, and it is the fence that is delaying it. So stop the timer that limits how long the
-      // sender may take.
+      // The fence is delaying a complete frame while it looks up the peer. That is not the sender's fault, so stop the
+      // timer that limits how long the sender may take over a frame.
       else clearTimeout(this.#frameTimer);
       return;
     }
@@ -176,8 +179,8 @@ export class AlertmanagerPackets implements Connection {
     else {
       const upstream = this.#upstream;
       this.#startStallTimer();
-      // Close the socket ourselves, because Alertmanager does not close its side after our FIN (tls_transport.go
-      // `handle`).
+      // Destroy the socket as soon as the FIN is sent, because Alertmanager never responds by closing its own side
+      // (tls_transport.go `handle`).
       upstream.end(() => upstream.destroy());
       this.#socket.end();
     }
@@ -323,9 +326,9 @@ export class AlertmanagerPackets implements Connection {
       clearTimeout(this.#stallTimer);
       reset(this.#socket);
     });
-    // The receiving side never responds, but the fence must read the socket to detect that this side has closed. When
-    // it closes, reset the sender's connection so that the sender reconnects. The stall timer keeps running, because a
-    // half-closed connection may still be stuck on unsent data.
+    // The receiver never sends data, but the fence must read this socket to notice when the receiver closes it. The
+    // fence then resets the sender's connection, so that the sender reconnects. The stall timer keeps running, because
+    // the half-closed connection to the receiver may still be stuck on unsent data.
     upstream.on('end', () => reset(this.#socket));
     upstream.resume();
     return upstream;

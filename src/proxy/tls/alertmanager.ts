@@ -62,8 +62,8 @@ export class AlertmanagerConnection implements Connection {
       clearTimeout(timer);
       onDone();
     };
-    // On timeout, an Exchange takes over the connection. The Exchange counts the missing header. If the client never
-    // sent a byte, the Exchange closes the connection silently.
+    // If the first frame is not complete in time, hand the connection to an Exchange (the handler for streams). The
+    // Exchange counts the missing header, or closes the connection silently if the client never sent a byte.
     const timer = setTimeout(() => proceed(this.#exchange), this.#parts.settings.limits.headerTimeoutMs);
     socket.on('data', onData).once('end', onEnd).once('close', onClose);
     socket.resume();
@@ -82,7 +82,10 @@ export class AlertmanagerConnection implements Connection {
     reset(this.#socket);
   }
 
-  /** Counts a connection that ended within its first frame. A connection that never sent a byte is a port probe. */
+  /**
+   * Counts a connection that ended within its first frame as malformed. A connection that never sent a byte is a port
+   * probe, and is not counted.
+   */
   #endedEarly(bytes: number): void {
     if (bytes === 0) return;
     const { direction, peer } = this.#stream;

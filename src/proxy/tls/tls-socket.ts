@@ -31,8 +31,8 @@ export interface TlsTerms {
   readonly clientAuth: boolean;
   readonly verifyServer: VerifyServer;
   /**
-   * The name in every member's certificate. If this is empty, the fence uses the name that the client requested. If the
-   * client requested no name, the fence uses the address.
+   * The name that every member's certificate must contain. If this is empty, a peer's certificate must contain the name
+   * that the app requested (SNI), or the peer's address if the app requested no name.
    */
   readonly serverName: string;
 }
@@ -58,7 +58,8 @@ function strictTls(raw: Socket, make: (ciphertext: Ciphertext) => TLSSocket): TL
     reset(raw);
     return tls.destroy();
   };
-  // With `_writev`, Node.js would merge queued writes.
+  // Remove `_writev`, so that Node.js does not merge queued writes. Alertmanager needs each frame in its own TLS
+  // records.
   Object.defineProperty(tls, '_writev', { value: null });
   return tls;
 }
@@ -127,8 +128,9 @@ export function serveTls(
 }
 
 /**
- * Delays the session tickets of TLS 1.3. With TLS 1.2 nothing may be delayed, because the server sends the last
- * handshake message and the client waits for it.
+ * Delays a TLS 1.3 server's session tickets until its next write or its close. If the client has already closed, the
+ * tickets would trigger a reset, and data that the server has not read yet would be lost. With TLS 1.2 nothing may be
+ * delayed, because the server sends the last handshake message and the client waits for it.
  */
 function holdTickets(tls: TLSSocket, ciphertext: Ciphertext): void {
   const write = tls._write.bind(tls);
@@ -194,8 +196,9 @@ function checkName(name: string, certificate: PeerCertificate): Error | undefine
 }
 
 /**
- * The limit on delayed bytes. It is enough for two session tickets that each contain the client's certificate chain. If
- * the delayed bytes exceed the limit, for example because of key updates, they are all written immediately.
+ * The most bytes that a TLS server buffers while it delays its session tickets (`holdTickets`). It is enough for two
+ * tickets that each contain the client's certificate chain. If the limit is exceeded, for example because of key
+ * updates, all buffered bytes are written immediately.
  */
 const HELD_MAX_BYTES = 32 * 1024;
 
@@ -228,8 +231,8 @@ class Ciphertext extends Duplex {
   }
 
   /**
-   * Call this after the reader has added its 'data' listener. The listener that this method adds then runs second, so
-   * it counts only bytes that the reader has handled.
+   * Starts counting the bytes that the TLS socket has read. Call this after the TLS socket has added its own 'data'
+   * listener, so that a chunk is counted only once the TLS socket has handled it.
    */
   watch(): void {
     this.on('data', (chunk: Buffer) => {

@@ -126,7 +126,10 @@ export class TlsConnection implements Connection {
     );
   }
 
-  /** Returns the stream inside TLS. `sni` is the name that the client requested. */
+  /**
+   * Returns a copy of the accepted stream whose `dial` opens TLS to the other side. `sni` is the name that the client
+   * requested.
+   */
   #inside(sni: string): AcceptedStream<Socket> {
     const { terms } = this.#parts;
     const { direction, peer } = this.#stream;
@@ -134,9 +137,9 @@ export class TlsConnection implements Connection {
       ...this.#stream,
       dial: (to) => {
         const raw = this.#stream.dial(to).setKeepAlive(true, KEEP_ALIVE_MS);
-        // The fence may have redirected the stream from a ClusterIP to a pod. The pod's certificate must still contain
-        // the ClusterIP, as the app would require without a fence. Checking the pod's address would prove less, because
-        // another pod that reuses the address can have a certificate for that address.
+        // Verify the certificate against the address that the app dialled, even if the fence has redirected the stream
+        // from that ClusterIP to a pod (`to`). The app would require the same without a fence. Checking the pod's
+        // address would prove less, because another pod that reuses the address can have a certificate for it.
         const tls = dialTls(raw, terms, serverCheck(terms, direction, sni, peer.address));
         tls.on('error', (error) => this.#dialFailed(causeOf(error), to ?? peer));
         return tls;

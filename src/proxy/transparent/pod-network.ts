@@ -46,7 +46,8 @@ export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
     port: number,
     open: (fd: number) => T,
   ): T => {
-    // After `close`, the descriptor's number may refer to another pod's namespace.
+    // After `close`, the number of the namespace's file descriptor may have been reused for another pod's namespace,
+    // and the socket would open in that pod.
     if (isClosed) throw new Error("the pod's network namespace is closed");
     const fd = there.socket(family, type);
     try {

@@ -1,8 +1,8 @@
 /**
- * Socket addresses as the kernel lays them out:
+ * Converts to and from socket addresses. Everywhere else in Ringfence an address is 16 bytes, with IPv4 as IPv4-mapped
+ * IPv6 (protocol/address.ts). The kernel's layouts are:
  *   sockaddr_in   family u16 host order · port u16 · address[4] · zero[8]
  *   sockaddr_in6  family u16 host order · port u16 · flow u32 · address[16] · scope u32 host order
- * Everywhere else an address is 16 bytes, IPv4 as IPv4-mapped IPv6 (protocol/address.ts).
  */
 import { ADDRESS_BYTES, isV4Mapped, parseAddress } from '../../core/protocol/address.ts';
 import { AF_INET, AF_INET6, type Syscalls, SystemError } from './syscalls.ts';

@@ -98,9 +98,9 @@ export function routeMtu(calls: Syscalls, fd: number, family: Family): number | 
 }
 
 /**
- * The first source port for the connections that the fence opens to the app from a peer's address. The peer's own
- * connection has the same addresses and destination port, so the source ports must differ. The fence therefore uses
- * ports above Linux's ephemeral range (32768–60999).
+ * The first source port for the connections that the fence opens to the app from a peer's address. Such a connection
+ * has the same addresses and destination port as the peer's own connection, which the fence intercepted, so the source
+ * ports must differ. The fence therefore uses ports above Linux's ephemeral range (32768–60999).
  */
 export const PEER_PORT_FIRST = 61_000;
 const PEER_PORT_COUNT = 65_536 - PEER_PORT_FIRST;

@@ -137,18 +137,19 @@ const ARENAS_MAX = 2;
 const TRIM_EVERY_MS = 20_000;
 
 /**
- * Tunes glibc's malloc to use less memory. A fence's tables and queues are large and mostly empty. The empty parts cost
- * nothing as long as each allocation has its own mmap. But by default glibc raises its mmap threshold, and then places
- * such allocations in its heap and zeroes them. glibc also keeps one heap per thread. Environment variables cannot
- * change these defaults for a binary with file capabilities.
+ * Tunes glibc's malloc to use less memory. A fence's tables and queues are large and mostly empty, and the empty parts
+ * cost nothing as long as each allocation has its own mmap. By default glibc gradually raises its mmap threshold, and
+ * then places such allocations in its heap and zeroes them. So this fixes the threshold. It also limits the number of
+ * heaps, which is one per thread by default. It uses `mallopt` because glibc ignores the equivalent environment
+ * variables for a binary with file capabilities.
  */
 function tuneMalloc(koffi: typeof import('koffi')): void {
   try {
     const mallopt: Call = koffi.load(null).func('int mallopt(int, int)');
     mallopt(M_MMAP_THRESHOLD, MMAP_FROM_BYTES);
     mallopt(M_ARENA_MAX, ARENAS_MAX);
-    // V8's compilers free megabytes in the middle of a heap, but glibc only releases the top of a heap automatically.
-    // This timer fires only in the main thread.
+    // Periodically return freed memory to the kernel. V8's compilers free megabytes in the middle of a heap, and by
+    // itself glibc releases only the top of a heap. This timer fires only in the main thread.
     const trim: Call = koffi.load(null).func('int malloc_trim(size_t)');
     setInterval(() => trim(0), TRIM_EVERY_MS).unref();
   } catch {
@@ -265,7 +266,7 @@ function bindCalls(koffi: typeof import('koffi')) {
       length.writeUInt32LE(into.length);
       return raw.getsockopt(fd, level, option, into, length) < 0 ? undefined : length.readUInt32LE();
     },
-    /** Here and below, `address` is a sockaddr (sockaddr.ts). */
+    /** `address` is a sockaddr (sockaddr.ts), as it is in all of these calls. */
     bind(fd: number, address: Uint8Array): void {
       must('bind', raw.bind(fd, address, address.length));
     },
@@ -318,7 +319,7 @@ function bindCalls(koffi: typeof import('koffi')) {
     recv: (fd: number, at: number, size: number): number => raw.recv(fd, at, size, 0),
     /** Returns 1 if a byte is available, without consuming it, or 0 at the end of the stream. */
     peek: (fd: number): number => raw.peek(fd, int, 1, MSG_PEEK),
-    /** Here and below, `headers` is the address of `count` mmsghdr structures (batch.ts). */
+    /** `headers` is the memory address of `count` mmsghdr structures (batch.ts). The same goes for `sendmmsg`. */
     recvmmsg: (fd: number, headers: number, count: number): number => raw.recvmmsg(fd, headers, count, MSG_DONTWAIT, 0),
     sendmmsg: (fd: number, headers: number, count: number): number =>
       raw.sendmmsg(fd, headers, count, MSG_DONTWAIT_NOSIGNAL),

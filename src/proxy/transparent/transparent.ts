@@ -48,11 +48,14 @@ const APP_CHECKS_SKIPPED_WHILE_UP = 4;
  * check for each frame.
  */
 const CLOSED_FRESH_MS = 20;
-/** The interval of the periodic check while the fence drains. It is short, because shutdown waits for it. */
+/**
+ * While the fence drains, how often it checks whether the app has exited and its last frames have been forwarded. The
+ * interval is short, because it delays shutdown.
+ */
 const DRAIN_CHECK_MS = 200;
 /**
- * How long the fence keeps forwarding an app's last frames after the app has exited. The time that those frames may
- * wait for a peer lookup is added to this.
+ * How long the fence keeps forwarding an app's last frames after the app has exited. The deadline is extended by the
+ * longest time that a frame may wait for a peer lookup.
  */
 const FLUSH_MS = 1_000;
 
@@ -179,8 +182,9 @@ export function createTransparentPath(
       }
       stopAppChecks = every(SYSTEM_CLOCK, APP_CHECK_MS, appTick);
       void checkApp();
-      // Skip the rest in a gateway. A gateway watches its pods' gossip ports in other code. It does not read the bypass
-      // counters (kernel/bypass.ts), because each read starts a child process.
+      // The remaining checks do not run in a gateway. A gateway detects other programs on its pods' gossip ports
+      // separately. It does not read the kernel's counters of dropped packets (kernel/bypass.ts), because each read
+      // starts a child process.
       if (network !== OWN_NETWORK) return;
       bypass = watchBypass(port);
       const own = await loadSyscalls();
@@ -359,9 +363,9 @@ export function engineEvents(
       const message = `the engine thread died (${why}), so the process is exiting`;
       close();
       context.onFault({ code: 'worker_died', message });
-      // The process must exit so that it is restarted. Until the restart, the kernel fallback (the nftables rules for a
-      // fence that is down) handles gossip. The exception is deliberately uncaught: the ringfence command flushes its
-      // log and exits with 1, and any other program that runs this code exits too.
+      // Throw an uncaught exception, so that the process exits and is restarted. The ringfence command then flushes its
+      // log and exits with 1, and any other program that runs this code exits too. Until the restart, the kernel
+      // fallback (the nftables rules for a fence that is down) handles gossip.
       setImmediate(() => {
         throw new Error(message);
       });

@@ -55,7 +55,7 @@ export const FENCE_PROBLEMS = [
 ] as const;
 export type FenceProblem = (typeof FENCE_PROBLEMS)[number];
 
-/** A fence of this ring that guards an unused port: the app has never opened that gossip port (idle.ts). */
+/** A fence of this ring whose app has never opened the gossip port that the fence guards (idle.ts). */
 export interface UnusedFence {
   readonly stage: Stage;
   readonly starting: boolean;
@@ -70,8 +70,8 @@ export type FenceReport =
       readonly stage: Stage;
       readonly starting: boolean;
       /**
-       * Set if our own fence has changed stage since it received this response. The other fence may have changed stage
-       * too, so reports do not show `stage` as current.
+       * Set if the local fence has changed stage since it received this response. The member's fence may have changed
+       * stage too, so `stage` is no longer shown as its current stage.
        */
       readonly isOutdated?: true;
     }
@@ -174,8 +174,8 @@ export interface EvidenceSources {
   /** The addresses that DNS lists, in the format of formatAddress. */
   readonly listed: readonly string[];
   /**
-   * The addresses in `listed` that do not need to have a member. Such an address counts as listed only while gossip
-   * reports an alive or suspect member at it.
+   * The addresses in `listed` at which it is no problem if gossip has no member. Such an address is treated as listed
+   * only while gossip reports an alive or suspect member at it.
    */
   readonly optional?: ReadonlySet<string> | undefined;
   /**
@@ -218,8 +218,9 @@ export function gatherEvidence(sources: EvidenceSources): Evidence[] {
   const inUse = new Set(others.filter(isAliveOrSuspect).map(({ address }) => address));
   const isExpected = (address: string) => !sources.optional?.has(address) || inUse.has(address);
   const listed = new Set(sources.listed.filter((address) => !local.has(address) && isExpected(address)));
-  // An isolated app may take a minute to complete its first push/pull, so full member tables can be far apart. A member
-  // in the last full table therefore keeps counting until the next table arrives.
+  // Members that gossip has not mentioned within the window are normally left out. But full member tables can be
+  // further apart than the window: an isolated app may take a minute to complete its first push/pull. So a member of
+  // the last full table is kept until the next table arrives.
   const sinceMs = tableMs > 0 ? Math.min(nowMs - windowMs, tableMs) : nowMs - windowMs;
   const recent = others.filter((member) => member.lastSeenMs >= sinceMs && !isPermanentlyGone(member, listed, sources));
   const staying = recent.filter(({ state }) => state !== 'left');
@@ -343,8 +344,8 @@ function goneAddresses(members: readonly MemberView[]): Map<string, number> {
 }
 
 /**
- * An address that sent our cluster label, and later sent unlabelled frames because its fence was restarted or rolled
- * back. Such an address causes a warning, but is cut off only at `enforce`.
+ * An address that sent our cluster label and later sent unlabelled frames, for example because its fence was restarted
+ * or rolled back. It causes a warning. Only `enforce` would cut it off.
  */
 export interface LabelRegression {
   /** Undefined if gossip lists no member at the address, or several. */
@@ -386,8 +387,8 @@ function namesByAddress(
 }
 
 /**
- * How long members keep gossiping to a dead member. A destination counts as stale only if a frame was sent to it within
- * this time.
+ * How long members keep gossiping to a dead member. An address that has left DNS is reported as a stale destination
+ * only if the app sent to it within this time.
  */
 const GOSSIP_TO_DEAD_MS = 30_000;
 
@@ -440,7 +441,8 @@ export function createStaleDestinationTracker(windowMs: number): StaleDestinatio
     sentTo(records, evidence, nowMs) {
       const sent = new Map<string, number>();
       for (const { address, lastSentMs } of records) {
-        // The engine thread may have sent a frame after `nowMs`.
+        // The engine thread records sends concurrently, so `lastSentMs` can be later than `nowMs`. Such a send counts
+        // as recent.
         const goesOn =
           nowMs - lastSentMs <= GOSSIP_TO_DEAD_MS && lastSentMs > (left.get(address) ?? Number.POSITIVE_INFINITY);
         if (goesOn) sent.set(address, Math.max(lastSentMs, sent.get(address) ?? 0));

@@ -12,14 +12,15 @@ import type { Situation } from './situation.ts';
 export function needsFreshAnswers({ to, readiness: verdict }: Step, situation: Situation, lifeMs: number): boolean {
   const isOld = (atMs = situation.nowMs): boolean => situation.nowMs - atMs > lifeMs;
   const { evidence, stage, idle = [] } = situation;
-  // Another fence may have advanced since it last responded. If our fence then steps down, the other fence would be two
-  // stages above ours.
+  // A member's fence may have advanced since it last responded. A step down could then leave the local fence two stages
+  // below it. A step down to `label` is exempt, because no stage is two above `label`.
   if (!isBelow(stage, to))
     return (
       to !== stage && to !== 'label' && evidence.some(({ fence }) => fence?.outcome === 'fence' && isOld(fence.atMs))
     );
   if (verdict !== 'safe') return false;
-  // Since its last response, an idle pod may have lost its fence or started to gossip.
+  // An idle pod is one that does not gossip, so it blocks no step. But since its fence last responded, the pod may have
+  // lost that fence or started to gossip.
   if (idle.some(({ fence }) => isOld(fence?.atMs))) return true;
   // A member that answered a labelled ping long ago may be dropping such pings by now. That would block the steps to
   // both `label` and `enforce`.

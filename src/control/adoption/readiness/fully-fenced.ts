@@ -38,8 +38,8 @@ export function autoWaitMs(situation: Situation, settleMs: number): number {
 }
 
 /**
- * Returns a start time for each address. The fence at that address has reported `label` or `enforce` ever since that
- * time. `before` is the previous result.
+ * Returns, for each member address, since when the fence at that address has continuously reported `label` or
+ * `enforce`. Addresses of other fences are omitted. `before` is the previous result.
  */
 export function labellingSince(
   before: ReadonlyMap<string, number> | undefined,

@@ -23,8 +23,9 @@ export function isJoinObsolete(join: IndirectJoin, { admission, local, tableMs, 
   const rows = rowsOf(join, evidence);
   if (local.has(address) || (admission.hasRules && admission.admits(address)) || isOtherRing(rows)) return true;
   if (direction === 'outbound') return admission.services.some((service) => service.address === address);
-  // If the member has a fence, that fence sends the join directly to a pod, so it does not go through the NAT of the
-  // ring's Services.
+  // The member joined through an address that no member has, such as a Service's. If the member has a fence, that fence
+  // sends future joins to the ring's Services directly to a pod. They then avoid the Service's NAT, and arrive from the
+  // member's own address.
   if (admission.services.length > 0 && rows.some(({ fence }) => fence?.outcome === 'fence')) return true;
   return tableMs > 0 && rows.every(({ state }) => state === 'left');
 }

@@ -33,7 +33,7 @@ export interface KernelPathFacts {
   readonly isDskit: boolean;
   readonly isAppUp: boolean;
   readonly hasSecondLabel: boolean;
-  /** Whether `auto` or the ring's spec asks for a higher stage. */
+  /** Whether the fence is waiting to advance, because `auto` is on or the GossipRing's spec asks for a higher stage. */
   readonly isAdvancing: boolean;
   /** Whether a merge alarm or warning is active, or quarantine has a foreign instance to remove. */
   readonly hasMergeFindings: boolean;

@@ -44,8 +44,10 @@ export function marksOf(situation: Situation, stage: Stage = situation.stage): M
   );
   const missing = members.filter(({ address }) => marks.unmarked.has(address));
   const needsFence = labelModes.sends === 'none' && wireLabelMode(stage, labelModes.wire) === 'own';
-  // A foreign pod may reuse a member's address. An app that verifies the cluster label itself rejects that pod without
-  // the kernel's help. With `whenDown: open`, the kernel does not use DSCP marks to block anyone.
+  // While the fence is down, only the kernel fallback can block a foreign pod that reuses a member's address, and it
+  // needs DSCP marks for that. The kernel's help is unnecessary if the app verifies the cluster label itself and no
+  // other ring shares that label. With `whenDown: open` the kernel blocks nobody, so neither `gossip` nor `new_owner`
+  // applies.
   const needsKernel = labelModes.takes !== 'own' || situation.isLabelShared === true;
   const applies: Record<MarkLoss, boolean> = {
     gossip: !needsFence && needsKernel && marks.whenDown === undefined,
@@ -68,8 +70,9 @@ function reachesApp({ ownMs, unlabelled, admitted }: Evidence, { stage }: Situat
 }
 
 /**
- * At some stage the fences start to add the label to the gossip that they send. If the step to `to` starts that,
- * returns the members that the ring would then lose while a fence is down.
+ * Returns the members with which gossip would stop during a fence outage after the step to `to`, but not before it.
+ * This concerns the step at which the fences start to add a label that the apps do not support, and the members whose
+ * DSCP marks do not arrive.
  */
 export function exposedByStep(to: Stage, situation: Situation): readonly Evidence[] {
   const isExposed = (marks: Marks | undefined): marks is Marks => marks?.losses.includes('labelled_gossip') === true;

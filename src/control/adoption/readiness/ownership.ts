@@ -76,7 +76,10 @@ function ownerOf(
   return { is: 'unknown', why: shown.ambiguous ? 'shared_address' : 'unproven' };
 }
 
-/** Returns a classifier that applies the evidence about an alive member to its dskit instances too. */
+/**
+ * Returns a function that classifies members and dskit instances. The evidence is about members, so an instance takes
+ * the evidence of the alive member that has the same address and a matching name.
+ */
 export function ownershipLookup(
   signsOf: (name: string, address: string | undefined) => GossipSigns,
   evidence: readonly Evidence[],
@@ -99,8 +102,9 @@ export function hasForeignFence(shown: Pick<Evidence, 'fence'> | undefined): boo
 }
 
 /**
- * Whether the member is foreign. A stage change is meant to block foreign members. A pod of another ring counts only if
- * quarantined.ts has marked it for removal.
+ * Whether the member belongs to another ring, so that cutting it off is no objection to a stage change. That needs
+ * proof from its label or its fence, or quarantine must have marked it for removal. Having the name and address of
+ * another ring's pod is not enough by itself.
  */
 export function isForeignMember(row: Evidence): boolean {
   const standing = ownershipOf(row, row);

@@ -58,7 +58,10 @@ export const OBJECTION_CODES = [
   'fence_behind',
   /** Stepping down: the member's fence is at a stage that would cut us off. */
   'fence_ahead',
-  /** Stepping down: the member sends our label and has no reachable fence, so it may not accept unlabelled frames. */
+  /**
+   * Stepping down: the member sends our label and has no reachable fence. Its app may therefore require the label, and
+   * drop the unlabelled frames that we would send at the lower stage.
+   */
   'bare_labelled',
   /**
    * This fence has not queried the admin port at the member's address yet, or the response does not prove that the
@@ -174,8 +177,8 @@ export function readiness(to: Stage, situation: Situation): Step {
 }
 
 /**
- * Evaluates a step for a fence with an app that does not gossip. Such a step cannot cut off any member, so the fence
- * only has to stay within one stage of its ring.
+ * Evaluates a step for a fence whose app does not gossip. Such a step cannot cut off any member, so the fence only has
+ * to stay within one stage of the ring's other fences (`ringStages`).
  */
 function stepOfUnusedFence(to: Stage, ringStages: readonly Stage[]): Step {
   const far = ringStages.find((stage) => !isWithinOneStage(stage, to));
@@ -194,7 +197,10 @@ function stepOfUnusedFence(to: Stage, ringStages: readonly Stage[]): Step {
   return { to, readiness: verdictOf(against), against, againstTotal: against.length, notes: [] };
 }
 
-/** An idle pod may start to gossip at any time, so the ring must not get two stages ahead of the pod's fence. */
+/**
+ * Returns the objections for idle pods, which are listed as members but do not gossip. Such a pod may start to gossip
+ * at any time, so the ring must not get two stages ahead of the pod's fence.
+ */
 function idleObjections(to: Stage, { idle = [] }: Situation): Objection[] {
   return idle.flatMap((row) => {
     const fence = unusedFenceOf(row);
@@ -660,7 +666,8 @@ function noLabelSeenObjection(row: Evidence, situation: Situation): Objection {
     );
   }
   const objection = objectionTo(row, 'not_heard', false, `${text}${fenceSuffix(row, nowMs)}`);
-  // If the member's fence has just begun to add the label, the member's next frame will carry it.
+  // If the member's fence has just begun to add the label, a labelled frame should arrive by the next push/pull, so the
+  // objection is expected to clear by then.
   const labellingSinceMs = situation.labellingSinceMs?.get(row.address);
   return labellingSinceMs === undefined ? objection : endingAt(labellingSinceMs + PUSH_PULL_MS, objection, situation);
 }
@@ -691,8 +698,9 @@ function checkStepDown(to: Stage, row: Evidence, situation: Situation): Objectio
     const text = `its fence is at ${fence.stage}, more than one stage above ${to}`;
     return objectionTo(row, 'fence_ahead', cuts, withAge(text, fence, nowMs));
   }
-  // In two cases, neither fence drops the other's frames: the step ends at `label`, or the ring's gossip carries the
-  // label at every stage (`wire: own`).
+  // The stage of the member's fence is unknown. That does not matter if the local fence still sends the label after the
+  // step, because fences at every stage then accept its frames as before. This holds if the step ends at `label`, or if
+  // the ring's gossip carries the label at every stage (`wire: own`).
   if (to === 'label' || labelModes.wire === 'own') return undefined;
   return fence?.outcome === 'none' ? checkUnfencedStepDown(row, situation) : checkFenceVerified(row);
 }
@@ -705,8 +713,8 @@ function checkUnfencedStepDown(row: Evidence, situation: Situation): Objection |
   const { stage, labelModes, windowMs } = situation;
   if (row.fenced)
     return objectionTo(row, 'fence_unknown', false, 'cannot verify its fence: its admin API cannot be reached');
-  // At `accept` the fence adds no label yet, and an app that accepts both labelled and unlabelled frames loses nothing
-  // at `observe`.
+  // In this case the step, from `accept` to `observe`, does not affect the member. The local fence adds no label at
+  // either stage, and the local app accepts both labelled and unlabelled frames without the fence's help.
   if (stage === 'accept' && labelModes.takes === 'any') return undefined;
   if (isWithinWindow(row.ownMs, situation)) {
     const text =
@@ -751,9 +759,9 @@ export function removable(situation: Situation): Removable {
     return no('another ring may use the same cluster label, and only the fences keep the two apart');
   if (labelModes.takes === 'none') return no('the app does not accept the cluster label itself (app.takes)');
   if (stage !== 'enforce' && labelModes.wire !== 'own') return no(`the fence is at ${stage}, and not at enforce yet`);
-  // Running without a fence has the same conditions as a step from `accept` to `enforce`: the member sends our label,
-  // and accepts only our label. The other fences may be removed too, so the check does not assume that every member has
-  // a fence.
+  // Without a fence, the app sends our label and accepts only our label. That is safe under the same conditions as a
+  // step from `accept` to `enforce`, so evaluate that step. The other members' fences may be removed too, so the
+  // shorter wait for a fully fenced ring is turned off (`admitsOnlyPods: false`).
   const bare = { ...situation, stage: 'accept', rejected: [], joins: [], admitsOnlyPods: false } as const;
   const { against, againstTotal } = readiness('enforce', bare);
   const [first] = against;

@@ -126,12 +126,13 @@ export interface RejectedFrames extends Pick<RejectedFrameReport, 'direction' | 
   readonly sizes?: DatagramSizes;
 }
 
-/** The maximum number of rows that are stored. It equals the capacity of the member table. */
+/** The maximum number of `RejectedFrames` entries that are stored. It equals the capacity of the member table. */
 export const REJECTED_ROWS_MAX = 10_000;
 
 /**
- * Stores rejections for memory.window. Only a member's row can evict another member's row, so a flood of foreign frames
- * cannot displace what is known about members.
+ * Stores rejections for memory.window, in one row for each peer address, direction and reason. When the table is full,
+ * a row about a member is evicted only for another row about a member. A flood of foreign frames therefore cannot
+ * displace what is known about members.
  */
 export class RejectionMemory {
   readonly #table = new BoundedTable<RejectedFrames>(REJECTED_ROWS_MAX);
@@ -201,8 +202,8 @@ export interface TrafficSources {
 }
 
 /**
- * The longest time between evaluating a member's join and seeing that member in gossip. It equals memberlist's
- * TCPTimeout.
+ * A member's join reaches the fence before gossip lists that member. This is the longest expected gap between the two,
+ * so frames from up to this long before the member appeared still count as its own. It equals memberlist's TCPTimeout.
  */
 const JOIN_MS = 10_000;
 
@@ -236,14 +237,16 @@ function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, pol
   const state: FrameState =
     MALFORMED_REASONS.find((malformed) => malformed === reason) ??
     (labelState === 'opaque' ? 'opaque' : labelState === 'own' || labelsNow ? 'own' : 'none');
-  // The shield (the exploit filter) only sees frames that passed the label and peer checks. `hold_limit` is handled
-  // here too, because streams are buffered for the shield.
+  // The shield (the exploit filter) only sees frames that passed the label and peer checks, so those checks need not be
+  // repeated for its rejections. `hold_limit` counts as one of them, because it limits the streams that are buffered
+  // for the shield.
   if (reason === 'hold_limit' || SHIELD_REASONS.some((one) => one === reason)) {
-    // If a raised limit is still too low, the next push/pull will record a new rejection.
+    // The rejection still counts if the shield is on and its limit has not been raised. Any increase clears it: if the
+    // new limit is still too low, the next push/pull records a new rejection.
     return policy.shield && limitOf(reason, policy.shieldLimits) <= frames.limit;
   }
-  // The app dialled this address. Since the rejection, the gateway has learned that the address belongs to one of the
-  // ring's Services.
+  // The app dialled this address, and the gateway has since learned that it belongs to one of the ring's Services.
+  // Connections to those Services are not rejected.
   if (direction === 'outbound' && admission.services.some((service) => service.address === address)) return false;
   const view = {
     admitted: admission.admits(address),
@@ -255,8 +258,9 @@ function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, pol
 }
 
 /**
- * Returns a function that finds which alive member of ours the rejected frames belong to. The function first tries the
- * member name that frames from the same address contained, and then the address itself.
+ * Returns a function that finds which alive member of ours the rejected frames belong to. A member can send from an
+ * address that it does not advertise. So the function first looks for a member that has named itself in frames from
+ * that address, and then for the member that advertises the address.
  */
 function createOwnerLookup(sources: TrafficSources): (frames: RejectedFrames) => RejectedTraffic['member'] | undefined {
   const { evidence, members, nowMs, windowMs } = sources;

@@ -31,8 +31,8 @@ export interface RememberSources {
   readonly before: ReadonlyMap<string, RememberedAddress>;
   readonly evidence: readonly Pick<Evidence, 'address' | 'name' | 'port' | 'state' | 'admitted' | 'foreignLabel'>[];
   /**
-   * Whether data received since startup shows that the address is allowed. Stored entries do not count, because an
-   * entry must not renew itself.
+   * Whether data received since startup shows that the address is allowed. Being allowed by a stored entry does not
+   * count: the entry would then keep renewing itself and never expire.
    */
   isCertain(address: string): boolean;
   isShared(address: string): boolean;
@@ -49,7 +49,7 @@ export function updateRemembered(ring: RememberSources): Map<string, RememberedA
   // first.
   const aliveFirst = [...ring.evidence].sort((a, b) => Number(isAliveOrSuspect(b)) - Number(isAliveOrSuspect(a)));
   for (const { address, name, port, state, admitted, foreignLabel } of aliveFirst) {
-    // An address from gossip can contain arbitrary bytes.
+    // An address from gossip can contain arbitrary bytes, so only addresses in canonical form are stored.
     if (foreignLabel !== undefined || state === 'left' || canonicalAddress(address) !== address) continue;
     if (admitted && ring.isCertain(address)) certain.add(address);
     const named = members.get(address) ?? [];

@@ -29,8 +29,8 @@ export interface Situation {
   /** The listed pods that do not gossip (idle.ts). They are not part of `evidence`. */
   readonly idle?: readonly Evidence[];
   /**
-   * The stages of the ring's other fences, counting only those with an app that gossips. Set only if this fence's own
-   * gossip port is unused.
+   * Set only if the local app does not use its gossip port. The local fence then follows the ring: these are the stages
+   * of the ring's fences whose apps do gossip.
    */
   readonly followedStages?: readonly Stage[] | undefined;
   readonly rejected: readonly RejectedTraffic[];
@@ -67,7 +67,7 @@ export interface Situation {
    */
   readonly admitsOnlyPods?: boolean;
   /**
-   * A start time for each address. The fence at that address has reported `label` or `enforce` ever since that time
+   * For each member address, since when the fence at that address has continuously reported `label` or `enforce`
    * (fully-fenced.ts).
    */
   readonly labellingSinceMs?: ReadonlyMap<string, number>;
@@ -101,7 +101,10 @@ export function hasOtherLabel({ appLabel }: Pick<Situation, 'appLabel'>): boolea
   return appLabel?.labelState === 'foreign';
 }
 
-/** Whether the fence's view of the members still matches its app's. */
+/**
+ * Whether the fence knows the app's current members: it has seen a full member table within memory.window, and the app
+ * does not gossip with a foreign label.
+ */
 export function knowsMembers(situation: Situation): boolean {
   return isWithinWindow(situation.tableMs, situation) && !hasOtherLabel(situation);
 }

@@ -19,10 +19,12 @@ interface ListedRing {
 const isV6 = (address: string) => address.includes(':');
 
 /**
- * Returns the spare addresses. DNS does not show which A and AAAA records belong together. If no member gossips in one
- * address family, the addresses of that unused family count as spare under two conditions. First, DNS lists our own
- * host in both families. Second, the unused family has no more addresses than the used one. If the unused family has
- * more, one of them may belong to a single-stack member, so no further address becomes spare.
+ * Returns the spare addresses: those that dual-stack members are listed with, but do not gossip at. The API server says
+ * which addresses belong to one pod. DNS does not say which A and AAAA records belong together, so for DNS this is
+ * inferred. If all members gossip in one address family, the addresses of the other family count as spare under two
+ * conditions. First, DNS lists our own host in both families. Second, the unused family has no more addresses than the
+ * used one. If it has more, one of them may belong to a single-stack member, so only the addresses that were already
+ * spare stay spare.
  */
 export function spareAddresses({ listed, hosts, members, local, before }: ListedRing): ReadonlySet<string> {
   if (listed.every(isV6) || !listed.some(isV6)) return new Set();

@@ -43,7 +43,7 @@ export function quotedLabel(label: Uint8Array): string {
   return `label "${escapeBytes(label)}"`;
 }
 
-/** Why a member's fence is unknown. Each text follows "cannot verify its fence: ". */
+/** The reasons why a member's fence is unknown. Each text is printed after "cannot verify its fence: ". */
 export const FENCE_PROBLEM_TEXTS = {
   timeout: 'its admin API timed out',
   unreachable: 'its admin API cannot be reached',

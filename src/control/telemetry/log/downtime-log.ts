@@ -11,13 +11,13 @@ import type { Log } from './log.ts';
  */
 export const GATHER_MS = { quiet: 2_000, max: 30_000 } as const;
 /**
- * Downtime of at least this length is logged as a warning. A fence regularly renews a lease in the kernel to show that
- * it is running (lease.ts). If it repeatedly fails to renew the lease, it reports its downtime at an interval of the
- * same length (REPORT_EVERY_MS in lease.ts).
+ * Downtime of at least this length is logged as a warning. It equals REPORT_EVERY_MS in lease.ts, the interval at which
+ * a fence reports ongoing downtime while it keeps failing to renew its lease in the kernel (the sign that it is
+ * running).
  */
 export const WARN_FROM_MS = 10_000;
 
-/** Returns the function that receives each report. */
+/** Returns the function that a fence calls to report its downtime. */
 export function createDowntimeLog(
   log: Pick<Log, 'info' | 'warn'>,
   clock: Clock,

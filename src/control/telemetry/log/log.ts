@@ -188,12 +188,15 @@ function createFaultLog(logger: Pick<Logger, 'warn'>): FaultLog {
  */
 export const SAMPLED_KEYS_MAX = 4_096;
 
-/** How many first rejections, and how many summaries, are logged per interval. The rest are aggregated. */
+/**
+ * The limit on rejection lines per interval. It applies separately to the lines for a peer's first rejection and to the
+ * summaries of repeats. Rejections beyond it are aggregated by fence and reason.
+ */
 export const SAMPLED_LINES_MAX = 100;
 
 /**
- * Each fence may log at least this many first rejections, and this many summaries, per interval. This holds even if
- * other fences have used up SAMPLED_LINES_MAX.
+ * Each fence may log at least this many first rejections of a peer, and this many summaries of repeats, per interval.
+ * This holds even if other fences have used up SAMPLED_LINES_MAX.
  */
 const FENCE_LINES_MIN = 3;
 
@@ -220,7 +223,7 @@ interface SampleLine {
   readonly rejection: Rejection | undefined;
   readonly reason: Rejection['reason'];
   readonly wouldRejectAt: Rejection['wouldRejectAt'] | undefined;
-  /** The number of rejections since the previous line for the same key. */
+  /** The number of rejections since the previous line for the same fence, reason and peer. */
   readonly count: number;
   readonly first: boolean;
 }

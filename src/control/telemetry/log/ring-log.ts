@@ -17,7 +17,7 @@ import type { Log } from './log.ts';
  */
 export const FINDING_LINES_MAX = 5;
 
-/** The current findings of a fence. */
+/** A fence's current merge findings: alarms for confirmed merges, and warnings for suspected ones. */
 export interface MergeFindings {
   alarms(nowMs: number): readonly MergeAlarm[];
   warnings(nowMs: number): readonly MergeWarning[];
@@ -83,7 +83,8 @@ export function createMergeLog(log: Levels, ringOf = (fence: string) => fence): 
           others.map(({ warnings }) => warnings),
         ),
       );
-      // This line has no `finding` field, because users count merged members by that field.
+      // Log once per ring how to separate the rings. This line has no `finding` field, because users count merged
+      // members by the lines that have one.
       if (now.isMerged && ![before, ...others].some((one) => one?.isMerged)) log.error({ fence }, PART_RINGS_TEXT);
     },
   };
@@ -111,7 +112,10 @@ interface Changes<Item> {
   readonly gone: number;
 }
 
-/** Returns the findings that a fence has gained and lost. Ignores any finding that is also in `others`. */
+/**
+ * Returns the findings that a fence has gained and lost since `before`. `others` holds the findings of the ring's other
+ * fences. A finding that one of them has is ignored, because it is neither new nor gone for the ring.
+ */
 function compare<Item>(
   now: ReadonlyMap<string, Item>,
   before: typeof now | undefined,

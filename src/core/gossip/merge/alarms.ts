@@ -15,8 +15,9 @@ import {
 export const OWN_TUPLE_MS = 60 * 60_000;
 
 /**
- * The warm-up is the period after the fence starts. It lasts two push/pull intervals, so that the fence sees our app's
- * full member table. PushPullInterval is 30 s (memberlist config.go).
+ * The length of the warm-up after the fence starts, during which it is still learning which members are ours. It is two
+ * push/pull intervals, so that the fence sees our app's full member table. PushPullInterval is 30 s (memberlist
+ * config.go).
  */
 export const WARM_UP_MS = 60_000;
 
@@ -139,8 +140,9 @@ export class MergeWatch {
       const alarm = this.#alarms.get(key);
       if (alarm === undefined) return;
       alarm.lastOwnMs = known.lastMs;
-      // The fence does not read frames in order of arrival. A table may introduce the member, and the app may then
-      // repeat the alive message in a packet. The fence may read that packet before the table.
+      // Make the alarm name the earliest frame that mentioned the member. The fence does not read frames in order of
+      // arrival: a member table may introduce the member, but the fence may first read the packet in which the app
+      // passes on the news.
       if (atMs < alarm.broughtBy.atMs) Object.assign(alarm, { atMs, broughtBy });
       return;
     }
@@ -175,8 +177,8 @@ export class MergeWatch {
   }
 
   /**
-   * Records that the member's fence reports the member as ours. If a fence had earlier proved the member foreign, this
-   * revokes that proof. Other kinds of proof stay valid.
+   * Call this when the fence in front of the member reports that the member belongs to our ring. If an earlier report
+   * from a fence had proved the member foreign, this revokes that proof and its alarm. Other kinds of proof stay valid.
    */
   clearFenceProof(tuple: Tuple): void {
     const key = tupleKey(tuple);
@@ -240,8 +242,8 @@ export class MergeWatch {
   }
 
   #accuse(key: string, own: OwnTuple, sighting: KeptSighting): void {
-    // The member's alarm may still be active although our gossip has forgotten the member. The reason is that the
-    // foreign table remembers the member for longer.
+    // The member may already have an alarm, even if it had expired from our own gossip. An alarm lasts until the member
+    // has also expired from the foreign table, which keeps members for longer.
     const standing = this.#alarms.get(key);
     if (own.own || standing === undefined) this.#changes++;
     own.own = false;
@@ -273,8 +275,9 @@ interface Informed {
 }
 
 /**
- * Tracks which other clusters know our members. Such a cluster may mention a new member of ours before our own gossip
- * does. So a mention by such a cluster proves nothing until the mention is older than PROPAGATION_MS.
+ * Tracks which other clusters know our members. Normally a member is foreign if another cluster mentions it before our
+ * own gossip does. But a cluster that knows our members may hear of a new member of ours first. So its mention counts
+ * as evidence only if our own gossip took more than PROPAGATION_MS longer to mention the member.
  */
 class InformedClusters {
   readonly #labels = new BoundedTable<Informed>(LABELS_MAX);

@@ -118,9 +118,8 @@ export class ForeignMembers {
   }
 
   /**
-   * Records a report that the fence at `address` made at `atMs`. The report says that this fence guards the member
-   * `name`, and that the member belongs to the cluster with `label`. If `label` is undefined, the member belongs to our
-   * cluster.
+   * Records what the peer's fence at `address` reported at `atMs`: that its app is the member `name`, and that this
+   * member belongs to the cluster with `label`. If `label` is undefined, the member belongs to our cluster.
    */
   guarded(name: string, address: string, label: Uint8Array | undefined, atMs: number): void {
     const { members, merge, addressRules } = this.#options;
@@ -154,8 +153,8 @@ export class ForeignMembers {
     for (const { name, address, label, own } of this.tuples(nowMs)) {
       const member = members.get(name);
       const isMember = member?.address === address;
-      // During the warm-up, the fence does not know all of our members yet. Another cluster's gossip may mention some
-      // of those members.
+      // During the warm-up, skip a member that our own gossip has not listed. The fence does not know all of our
+      // members yet, so it may be one of ours that another cluster's gossip mentions.
       if (own || (!isMember && merge.warmingUp(nowMs))) continue;
       if (isMember && this.labelOf(member, nowMs) !== undefined) labels.set(`${address} ${name}`, label);
       if (!ours.has(address)) for (const id of instanceIds(name)) labels.set(`${address} ${id}`, label);

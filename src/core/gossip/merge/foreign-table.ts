@@ -139,7 +139,7 @@ export class ForeignTable {
       return true;
     }
     known.lastMs = Math.max(known.lastMs, atMs);
-    // Frames are not read in order of arrival.
+    // Frames are not read in order of arrival, so this mention may be earlier than the one recorded as the first.
     if (atMs < known.firstMs) Object.assign(known, { firstMs: atMs, broughtBy, label: Uint8Array.from(label) });
     known.spokeMs = Math.max(known.spokeMs, spokeMs);
     if (share === this.#streams) this.#keep(known);
@@ -167,8 +167,8 @@ export class ForeignTable {
   }
 
   /**
-   * Records that our own gossip also mentions the member. Such a member's entry is worth keeping, even if the entry
-   * came from a packet.
+   * Records that our own gossip also mentions the member. That makes the entry worth keeping, so it moves to the part
+   * of the table that a flood of spoofed packets cannot evict from.
    */
   touch(key: string, atMs: number): void {
     const known = this.#rows.get(key);
@@ -181,7 +181,10 @@ export class ForeignTable {
     for (const row of this.#rows.values()) if (nowMs - row.lastMs > FOREIGN_TUPLE_MS) this.#remove(row);
   }
 
-  /** Marks a row as recently used, and moves it to the share for entries that came over TCP. */
+  /**
+   * Marks an entry as recently used. If it came from a packet, also moves it to the part of the table for TCP, where
+   * spoofed packets cannot evict it.
+   */
   #keep(row: Row): void {
     if (row.sender.share === this.#streams) {
       row.sender.rows.set(row.key, row);

@@ -1,16 +1,16 @@
 /**
- * One fence's view of the pods of other rings. A member that has both the name and an address of one of these pods is
- * treated as foreign. An address alone proves nothing, because the API server lists stale addresses for a while after a
- * power cut. The fence keeps no copy of the pods, and looks up each name in the PodDirectory.
+ * One fence's view of the pods of other rings, which it looks up by name in the PodDirectory. A pod belongs to another
+ * ring if gateways found it as a member of that ring, or if it is behind a gossip Service and shares no Service with
+ * our pods.
+ *
+ * A member or hash ring instance is foreign, and is stripped from gossip, if it has both the name and an address
+ * (current or previous) of such a pod. An address alone proves nothing, because the API server lists stale addresses
+ * for a while after a power cut.
  *
  * There is one false positive. If one of our pods gets the current or previous address of another ring's pod with the
- * same name, it is stripped too, until the API server lists its new address or it sends our label. If that takes more
- * than 10 s, the fences report it to their apps as having left (identity/foreign-removal.ts). The apps accept it again
- * when it refutes that.
- *
- * The gateway strips other rings' members and hash ring instances from gossip. It strips an entry if both its name and
- * its address match a pod of another ring. The pod's previous address also counts. A pod belongs to another ring if
- * gateways found it as a member of that ring, or if it is behind a gossip Service and shares no Service with your pods.
+ * same name, our pod is stripped too, until the API server lists its new address or it sends our label. If that takes
+ * more than 10 s, the fences tell their apps that the member has left (identity/foreign-removal.ts). The apps accept
+ * the member again when it refutes that.
  */
 import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../policy/admission.ts';
 import type { PodDirectory } from './pod-directory.ts';
@@ -21,7 +21,7 @@ export interface PodScope {
   readonly ring: string;
   /**
    * Whether the stage is `observe`. At that stage, a pod may be a real member even if the gateway's selector does not
-   * match it. Such a pod must block the step to the next stage, and must not count as foreign.
+   * match it. So it must not count as foreign. It must block the step to the next stage instead.
    */
   readonly isObserving: boolean;
   /** The configured CIDRs. A CIDR allows members without knowing their names. */
@@ -56,7 +56,7 @@ export interface OtherPods {
    * allowlisted or has sent our label.
    */
   isExempt(name: string, address: string | undefined): boolean;
-  /** Whether the name looks foreign at any address (unconfirmed-pods.ts). */
+  /** Whether the name alone suggests another ring's pod, whatever address gossip gives for it (unconfirmed-pods.ts). */
   looksForeign(name: string): boolean;
 }
 
@@ -88,18 +88,19 @@ export function otherPodsOf(directory: PodDirectory, scope: PodScope, ownLabelMs
   const placesOf = (name: string): { readonly address: string; readonly isExempt: boolean }[] => {
     const pods = directory.named(name);
     const ours = pods.filter(({ rings }) => rings.includes(ring));
-    // Two Helm releases of one chart have pods with the same names. The other release's pod may take over an address
-    // from our pod. Our ring may then still list our pod's instance at that address.
+    // Ignore the addresses of our own pods with this name. Two Helm releases of one chart have pods with the same
+    // names, and the other release's pod may take over an address from ours. An instance with that name and address may
+    // then still be our own.
     const doubted = ours.flatMap(({ addresses }) => addresses.map(({ address }) => address));
     return pods
       .filter((pod) => directory.isOutside(ring, pod) && pod.listing !== 'unlisted' && (pod.isSelected || !isObserving))
       .flatMap(({ addresses }) => addresses.filter(({ address }) => !doubted.includes(address)))
       .map(({ address, sinceMs }) => {
-        // If our label arrived from the address before the pod got that address, the address's previous owner sent the
-        // label.
+        // Our label counts only if it arrived after the pod got the address. An earlier label came from the address's
+        // previous owner.
         const looksOurs = isListed(address) || ownLabelMs(address) > sinceMs;
-        // One of our pods may have this address under a different name. In that case, our pod is the reason why the
-        // address is listed and sends our label.
+        // An address that is listed or sends our label normally exempts the member from stripping. It does not if one
+        // of our pods has the address under a different name, because that pod explains both signs.
         const isExplained = ours.length === 0 && directory.hasAddress(ring, address);
         return { address, isExempt: isInCidrs(address) || (looksOurs && !isExplained) };
       });

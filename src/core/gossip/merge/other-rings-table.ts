@@ -37,14 +37,14 @@ export function foreignMembersInTable(
   if (foreigners.length === 0 || rows.length < 2) return [];
   const first = firstAtEndpoints(members);
   const isFirst = (member: Member) => first.get(endpointOfMember(member)) === member;
-  // DNS may still list a dead member's address after another member has reused it, so a new name at a listed address is
-  // not necessarily ours. However, our own apps also restart at the same address under a new name. Member tables list
-  // the old name for REAPED_MS. After that time, the new name counts as ours.
+  // Whether a member counts as ours. Being allowlisted is not enough if the address had another member before, because
+  // DNS may still list the address for that dead member. But our own apps also restart at the same address under a new
+  // name. So the new name does count as ours after REAPED_MS, when member tables no longer list the old one.
   const isOurs = (member: Member) => member.admitted && (isFirst(member) || atMs - member.addressSinceMs > REAPED_MS);
   if (rows.some(isOurs) || !foreigners.some(isFirst)) return [];
-  // New members of ours may know only our app so far, so their table would look foreign. That cannot explain the table
-  // if the app dialled the address of an established member. That member should have responded, and its table would
-  // list our other members.
+  // Require that our app dialled the address of an established member of ours. Otherwise the table may come from new
+  // members of ours that know only our app so far. The established member would have listed our other members, so a
+  // table without them comes from another ring.
   const dialled = first.get(endpointKey(peer.address, peer.port));
   if (dialled === undefined || !isOurs(dialled)) return [];
   const endpoints = new Set(rows.map(endpointOfMember));

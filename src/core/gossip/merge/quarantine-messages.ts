@@ -56,9 +56,9 @@ interface Work extends KvWork {
 const UNTOUCHED: ReadonlySet<number | undefined> = new Set([MESSAGE_TYPE.ackResp, MESSAGE_TYPE.nackResp]);
 
 /**
- * Another pod may reuse a member's address. These message types must not reach such a pod. Alive and user messages
- * would reveal our ring to it. An indirect ping specifies no receiver, so any member obeys it. The pod would ping one
- * of our members and reply to the sender, and both packets would carry the broadcasts of the pod's own ring.
+ * The message types that must not reach a pod that has taken over a member's address. Alive and user messages would
+ * reveal our ring to that pod. An indirect ping does not name its receiver, so the pod would obey it: it would ping one
+ * of our members and reply to the sender, and both packets would carry the broadcasts of the pod's own ring into ours.
  */
 export const FOR_MEMBERS_ONLY: ReadonlySet<number | undefined> = new Set([
   MESSAGE_TYPE.alive,
@@ -67,8 +67,8 @@ export const FOR_MEMBERS_ONLY: ReadonlySet<number | undefined> = new Set([
 ]);
 
 /**
- * `broadcasts` are the messages in FOR_MEMBERS_ONLY. `vital` is the rest: probes, their responses, and suspect and dead
- * messages.
+ * Which messages of a packet to keep. `broadcasts` are the types in FOR_MEMBERS_ONLY. `vital` is the rest: probes,
+ * their responses, and suspect and dead messages.
  */
 export type PacketPart = 'all' | 'vital' | 'broadcasts';
 

@@ -49,8 +49,9 @@ export interface QuarantineScope {
   /** The pods of other rings. Quarantine always strips the members that run in these pods. */
   readonly pods: OtherPods;
   /**
-   * If set, quarantine also strips members and instances that have foreign-looking names (unconfirmed-pods.ts). The
-   * names in this list are exempt. The array is replaced only when its content changes.
+   * If set, quarantine also strips members and instances that are named after another ring's pod, even at an address
+   * that is not listed for that pod (unconfirmed-pods.ts). The names in this list are exempt. The array is replaced
+   * only when its content changes.
    */
   readonly passingNames?: readonly string[] | undefined;
   /**
@@ -77,8 +78,9 @@ export interface QuarantineRules {
    */
   readonly pods?: PodScope;
   /**
-   * If set, quarantine strips names that look foreign, except for the names in this list. If the name is the only
-   * reason to strip a member, the fence never tells the app that the member has left.
+   * If set, quarantine also strips members and instances that are named after another ring's pod, whatever their
+   * address, except for the names in this list. If the name is the only reason to strip a member, the fence never tells
+   * the app that the member has left.
    */
   readonly passingNames?: readonly string[];
   /** The members that the fence reports to its app as having left. */
@@ -106,8 +108,8 @@ export interface QuarantineSet {
   /** Whether a foreign member has the address and port. This distinguishes members that share an address. */
   foreignEndpoint(address: string, port: number): boolean;
   /**
-   * Whether the report that the member has left came only from the fence. The app must not spread that report. If the
-   * report reached the member's own ring, it would split that ring.
+   * Whether the fence has told its app that this foreign member has left, although the member never announced that. The
+   * app must not spread that news: if it reached the member's own ring, it would split that ring.
    */
   isDeclaredLeft(name: string): boolean;
   /** Like isDeclaredLeft, for a row of a member table. The app keeps such rows in its table for a while. */
@@ -259,7 +261,8 @@ export class TableWriter {
   constructor(source: FrameSource, set: QuarantineSet) {
     this.#source = source;
     this.#set = set;
-    // A response carries no label of its own.
+    // A peer that sent our label is one of ours. A response does not show that, because it only inherits the label
+    // state of our own request.
     this.#showsOwnWriter = source.labelState === 'own' && !source.answer;
   }
 
@@ -269,8 +272,10 @@ export class TableWriter {
     const isAlive = State === NODE_STATE.alive;
     // If the peer dialled, its source port does not identify it.
     const isAtPeer = addressText(Addr) === peer.address && (!answer || Port === peer.port);
-    // Any alive row may be the writer's, except in a response. A restarted app may join through a load balancer. The
-    // response must still tell the app that it was declared dead, so that the app can refute the claim.
+    // If the peer dialled us, perhaps through NAT, any alive row may be the writer's. In a response, only the row at
+    // the peer's address counts. A restarted app may join through a load balancer, and if that response were taken for
+    // a foreign member's, it would lose the row that says the app is dead. The app needs that row in order to refute
+    // it.
     const mayBeWriter = isAtPeer || (isAlive && !answer);
     if (this.#set.foreignAlive(Name, Addr, Port)) this.#showsForeignWriter ||= mayBeWriter;
     else this.#showsOwnWriter = isAlive && isAtPeer;
@@ -300,8 +305,8 @@ export function stripsInstance({ id, address, state }: RingInstance, set: Quaran
 const RULES_AGE_MS = 1_000;
 
 /**
- * The maximum age of the cache once a member has changed between ours and foreign. Without this delay, a flood of new
- * names would rebuild the rules for every message.
+ * Used instead of RULES_AGE_MS once a member has changed between ours and foreign. The rules are not rebuilt
+ * immediately, because a flood of new names would then rebuild them for every message.
  */
 const CHANGED_AGE_MS = 100;
 
@@ -329,9 +334,9 @@ interface RuledTables {
 }
 
 /**
- * Returns a function that gives the current rules. The function returns the same object until the rules change. During
- * the warm-up after the fence starts, gossip alone never makes a member foreign, because the fence cannot know which
- * cluster mentioned the member first (MergeWatch).
+ * Returns a function that gives the current quarantine rules. The function returns the same object until the rules
+ * change. Gossip shows a member to be foreign if another cluster mentioned it before ours did. A fence that has just
+ * started cannot know that order, so during its warm-up, gossip alone never puts a member in quarantine.
  */
 export function trackQuarantineRules(
   identityRules: () => IdentityRules,
@@ -349,8 +354,9 @@ export function trackQuarantineRules(
   let madeAt = -1;
 
   /**
-   * If a member breaks both the address rule and the name rule, `outside` is 'address'. An address that DNS does not
-   * list is no reason to strip a member, so check the name again.
+   * Whether the member violates an identity rule that quarantine acts on. Missing from DNS is no reason to strip a
+   * member, but a disallowed name is. `outside` is 'address' if a member breaks both rules, so the name must be checked
+   * again here.
    */
   const strips = ({ outside, name }: Member): boolean =>
     outside === 'address' && known.dns !== undefined ? outsideName(name) : outside !== undefined;

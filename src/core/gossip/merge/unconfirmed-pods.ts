@@ -8,7 +8,11 @@ import { BoundedTable } from '../bounded.ts';
 import { instanceIds } from '../gossip.ts';
 import { NO_OTHER_PODS, type OtherPods } from './other-pods.ts';
 
-/** How long the API server has to confirm an address. A dskit instance counts as unhealthy after twice this time. */
+/**
+ * How long quarantine strips an entry that is named after another ring's pod, while it waits for the API server to list
+ * the entry's address for that pod. The entry may be ours, so this is half the time after which a dskit instance counts
+ * as unhealthy.
+ */
 export const CONFIRM_WITHIN_MS = 30_000;
 /** If gossip does not repeat a name for this long, the name is forgotten and has to wait for confirmation again. */
 export const FORGET_AFTER_MS = 60 * 60_000;

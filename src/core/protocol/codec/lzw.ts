@@ -187,7 +187,7 @@ export function decodeLzw(bytes: Uint8Array, maxBytes: number): Parsed<Uint8Arra
  */
 export function createLzwDecoder(maxBytes: number): LzwDecoder {
   const state = new State();
-  // Most streams are a ping or a small table, so the first piece is small.
+  // Most streams hold only a ping or a small push/pull, so the output buffer starts small.
   state.out = new Uint8Array(FIRST_PIECE_BYTES);
   let emitted = 0;
   let reason: CodecReason | undefined;

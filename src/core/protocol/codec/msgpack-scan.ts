@@ -2,9 +2,9 @@
  * Locates the fields of memberlist's msgpack structs without decoding them. The functions take and return offsets, and
  * allocate no objects.
  *
- * The checks that use this scanner must see everything that any memberlist release would see. It therefore accepts
- * whatever go-msgpack 0.5.3 (memberlist up to v0.5.0) or go-msgpack v2 accepts, and reports encodings that they accept
- * but never produce.
+ * The exploit checks that use this scanner must see every field that any memberlist release would read. It therefore
+ * accepts whatever go-msgpack 0.5.3 (memberlist up to v0.5.0) or go-msgpack v2 accepts. It also reports the encodings
+ * that those libraries accept but never produce.
  */
 import { MSGPACK_DEPTH_MAX, MSGPACK_ENTRIES_MAX } from '../limits.ts';
 import { FAMILY, type FieldKind, type Head, readHead, type Schema } from './msgpack.ts';
@@ -45,8 +45,8 @@ export const SCAN = {
 export type FieldVisitor<C> = (field: number, bytes: Uint8Array, at: number, end: number, context: C) => number;
 
 /**
- * A declared length up to this value never causes SCAN.claim. Such a length fits in two bytes, and allocating that much
- * memory is harmless.
+ * A length or count up to this value is not reported as SCAN.claim, even if it exceeds the input. It fits in two bytes,
+ * so the memory that go-msgpack would allocate for it is harmless.
  */
 const CLAIM_FREE = 0xffff;
 
@@ -229,9 +229,9 @@ export function skipField(field: ScanField, bytes: Uint8Array, at: number, end: 
 function skipLong({ kind, isAddedLater }: ScanField, bytes: Uint8Array, at: number, end: number): number {
   const byte = bytes[at] as number;
   if (kind === 'text') {
-    // Older memberlist releases do not know this field, and skip its value as a one-byte number. Newer releases read
-    // the same byte as the start of a string of 64 bytes or more. The two would then parse the rest of the struct
-    // differently.
+    // The field was added in a later memberlist release. Older releases skip it as unknown, and read a first byte of
+    // 0xe0 or more as a one-byte number. Newer releases read that byte as the start of a string of 64 bytes or more.
+    // The two would then parse the rest of the struct differently.
     if (isAddedLater && byte >= 0xe0) return SCAN.disguised;
     const next = skipKey(bytes, at, end);
     return next === SCAN.invalid && isAddedLater ? skipValue(bytes, at, end) : next;
@@ -287,7 +287,7 @@ export interface ScanPlan {
   readonly sizes: Uint8Array;
   /** A bit mask of the field positions that are passed to visitors. */
   readonly shown: number;
-  /** The names of all fields, NAME_ROOM_BYTES each. */
+  /** The names of all fields in order, each padded to NAME_ROOM_BYTES. */
   readonly names: Uint8Array;
   /**
    * A lookup table from a name's length and last letter (slotOf) to the position of the only matching field, or
@@ -304,8 +304,8 @@ const FIELDS_MAX = 31;
 const NO_FIELD = 0xff;
 
 /**
- * Length and last letter are enough to identify a field. In memberlist's structs, two field names of equal length
- * always end in different letters, as SourceAddr and SourcePort do.
+ * Returns a field name's index in `ScanPlan.slots`, from its length and last letter. These two are enough: within a
+ * memberlist struct, names of equal length always end in different letters, as SourceAddr and SourcePort do.
  */
 function slotOf(length: number, last: number): number {
   return (length << 5) | (last & 0x1f);
@@ -313,8 +313,9 @@ function slotOf(length: number, last: number): number {
 
 /**
  * Prepares `schema` for scanning. Visitors are called for the fields in `watched`, or for all fields by default. The
- * `omitEmpty` fields are those that memberlist added later (Source* in v0.2.0). Throws a RangeError if the schema does
- * not fit into a plan, which is a programming error.
+ * schema's `omitEmpty` fields are marked `isAddedLater`, because they are exactly the ones that the oldest releases
+ * lack (Source*, added in v0.2.0). Throws a RangeError if the schema does not fit into a plan, which is a programming
+ * error.
  */
 export function scanPlan({ fields, omitEmpty }: Schema, watched?: ReadonlySet<string>): ScanPlan {
   const names = Object.keys(fields);

@@ -317,7 +317,8 @@ export function encodeStruct<S extends Schema>(fields: Fields<S>, schema: S): Ui
   const written = Object.entries(schema.fields)
     .filter(([name]) => schema.omitEmpty?.has(name) !== true || !isZero(values[name]))
     .sort(([a], [b]) => (a < b ? -1 : 1));
-  // memberlist's structs have at most nine fields; a fixmap holds fifteen.
+  // The one-byte fixmap head is always enough: it holds up to fifteen entries, and memberlist's structs have at most
+  // nine fields.
   const parts: Uint8Array[] = [Uint8Array.of(0x80 | written.length)];
   for (const [name, kind] of written) {
     parts.push(encodeRaw(encodeText(name)), encodeValue(name, kind, values[name]));

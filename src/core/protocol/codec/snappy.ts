@@ -2,9 +2,10 @@
  * Snappy's block format. Grafana's memberlist fork uses it for messages, and dskit uses it for the values of hash ring
  * keys.
  *
- * The decoder matches golang/snappy `Decode` exactly, because any difference from the app's parser would allow a
- * bypass. snappyjs is used only for encoding. Its decoder accepts truncated copies and output of a different length
- * than declared, and it refuses short literals whose length is in the long form.
+ * The decoder matches golang/snappy `Decode` exactly, because any difference would let a sender show the fence
+ * different content from what the app reads. The snappyjs package is used only for encoding, because its decoder does
+ * differ: it accepts truncated copies and output of a different length than declared, and it refuses short literals
+ * whose length is in the long form.
  */
 import { compress } from 'snappyjs';
 import { failed, type Parsed } from '../reason.ts';
@@ -22,7 +23,8 @@ export function decodeSnappy(block: Uint8Array, maxBytes: number): Parsed<Uint8A
   const length = readLength(block);
   if (!length.ok) return length;
   if (length.value.bytes > maxBytes) return failed('expanded_limit', 0);
-  // Without this check, a few bytes could make us allocate megabytes, thousands of times per packet.
+  // Refuse a declared length that a block of this size cannot expand to. Otherwise a few bytes could make us allocate
+  // megabytes, thousands of times per packet.
   if (length.value.bytes > EXPANSION_MAX * block.length) return failed('snappy_corrupt', 0);
   const out = new Uint8Array(length.value.bytes);
   let from = length.value.at;

@@ -27,8 +27,8 @@ const WIDE_ENCODINGS = [
   { encoding: 'utf-16be', width: 2, littleEndian: false },
 ] as const;
 /**
- * The characters for bytes 0x80 to 0x9f, where Windows-1252 differs from Latin-1. Some versions of Node.js decode
- * Windows-1252 as Latin-1.
+ * The characters for bytes 0x80 to 0x9f, where Windows-1252 differs from Latin-1. They are mapped here because some
+ * versions of Node.js decode Windows-1252 as plain Latin-1.
  */
 const WINDOWS_1252_EXTRAS = '€\x81‚ƒ„…†‡ˆ‰Š‹Œ\x8dŽ\x8f\x90‘’“”•–—˜™š›œ\x9džŸ';
 

@@ -20,7 +20,9 @@ import { openToolShell } from './tool-shell.ts';
 /** Detects whether another program, such as a service mesh, intercepts connections on the gossip ports. */
 export type PortInterceptionWatch = Pick<PortWatch, 'isTaken' | 'close'>;
 
-/** The methods that change rules reject with a StartError. */
+/**
+ * Access to one pod's network namespace. The methods that change nftables rules reject with a StartError if they fail.
+ */
 export interface PodKernel {
   readonly network: Network;
   watchPorts(ports: readonly number[]): PortInterceptionWatch;

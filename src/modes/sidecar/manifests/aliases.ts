@@ -25,8 +25,8 @@ export function copyAliases({ text, document }: Source, paths: readonly Path[]):
   visit(document, {
     Alias(_, alias, ancestors) {
       if (!touched.has(alias) && !touched.has(alias.resolve(document))) return;
-      // A comment extends to the end of its line. So inside a flow collection, the text after the alias must move to a
-      // new line.
+      // The copy is followed by a YAML comment that records the original alias, and a comment extends to the end of its
+      // line. So inside a flow collection, the text after the alias must move to a new line.
       const rest = ancestors.some(isFlow) ? lineEndOf(text) + paddingOf(text, ancestors) : '';
       const copy = `${flowText(document, alias)} ${ORIGINAL_VALUE_COMMENT}*${alias.source}${rest}`;
       splices.push({ from: startOf(alias), to: endOf(alias), text: copy });

@@ -6,8 +6,8 @@ import { type Document, parseDocument, visit } from 'yaml';
 import { splitList } from './list-parts.ts';
 
 /**
- * The size limit of a document. Parsing needs up to 100 times the document's size in memory, unless the document can be
- * parsed in parts. Only a Kubernetes List can reach this limit, because the API server limits a single object to 3 MiB.
+ * The size limit of one YAML or JSON document. It bounds memory use, because parsing a document whole needs up to 100
+ * times its size. Only a Kubernetes List can reach this limit, since the API server limits a single object to 3 MiB.
  */
 export const DOCUMENT_MAX_CHARACTERS = 8 * 1024 * 1024;
 export const DOCUMENTS_MAX = 20_000;
@@ -129,7 +129,8 @@ function countLines(text: string): number {
 
 function splitYaml(text: string): string[] {
   const pieces = text.split(/(?<=\n)(?=\ufeff?---(?:\s|$))/, DOCUMENTS_MAX + 2);
-  // A directive belongs to the document after it.
+  // A YAML directive (`%YAML`, `%TAG`) comes before the `---` of the document that it applies to, so join the two
+  // pieces again.
   return /^%(YAML|TAG) /m.test(pieces[0] ?? '') ? [pieces.slice(0, 2).join(''), ...pieces.slice(2)] : pieces;
 }
 

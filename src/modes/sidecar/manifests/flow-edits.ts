@@ -1,4 +1,7 @@
-/** Edits of JSON and of YAML in flow style. Added text is JSON, and is indented if its neighbours are. */
+/**
+ * Text edits for JSON and for flow-style YAML (`[...]`, `{...}`). New entries are written as JSON. They get their own
+ * indented lines if the existing entries have them.
+ */
 import { isCollection, type YAMLMap, type YAMLSeq } from 'yaml';
 import { isEmpty } from '../changes.ts';
 import { endOf, insertion, isFlow, removal, type Source, type Splice, startOf } from './source.ts';

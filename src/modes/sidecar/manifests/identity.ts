@@ -35,8 +35,8 @@ export function identifyRings(
 ): (cluster: string) => DetectedIdentity {
   const all = workloads.filter(({ object }) => !controllerOf(object));
   const members = all.filter(({ target }) => !whyNotMember(target));
-  // Helm charts set the namespace on only some objects. Assume that the objects without a namespace go into the same
-  // one.
+  // Helm charts set the namespace on only some objects. If the members name exactly one namespace between them, assume
+  // that the members without a namespace are installed there too.
   const named = new Set(members.flatMap(({ object }) => object.namespace ?? []));
   const [defaultNamespace = UNKNOWN_NAMESPACE] = named.size === 1 ? named : [];
   const keyOf = (cluster: string) => cluster.replaceAll(UNKNOWN_NAMESPACE, () => defaultNamespace);
@@ -76,9 +76,9 @@ function identify(
 }
 
 /**
- * Returns the label selectors for a member. The ring's name may be derived from Kubernetes labels. A selector on those
- * labels is preferred, because it also matches members that are not in the input. If there are no such labels, or if
- * they also match a workload in `others`, the selector of the member's own workload is used instead.
+ * Returns the label selectors with which fences find this member's pods. If the ring's name is derived from pod labels,
+ * a selector on those labels is preferred, because it also matches members that are not in the input. Otherwise, or if
+ * it would also match a workload outside the ring (`others`), the selector of the member's own workload is used.
  */
 function selectorsFor(member: MemberWorkload, others: readonly Workload[]): string[] {
   const { target, object } = member;

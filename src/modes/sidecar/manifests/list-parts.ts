@@ -39,7 +39,7 @@ export function splitList(text: string): ListParts | undefined {
   const isJson = opener === '{';
   const end = rest.search(RegExp(`\\r?\\n(?:$|(?!${indent}(?:${isJson ? '[{}]' : '- '}|[ \\t])|[ \\t]*[#\\r\\n]))`));
   if (end < 0 || head.length + rest.length - end > PART_CHARACTERS) return undefined;
-  // The items alternate with the gaps between them.
+  // The pattern captures the separator, so the result alternates: item, separator, item, and so on.
   const pieces = rest.slice(0, end).split(RegExp(`(${isJson ? ',' : ''}\\r?\\n)(?=${indent}\\${opener})`));
   const parts: { text: string; gap: string; items: number }[] = [];
   for (let i = 0; i < pieces.length; i += 2) {

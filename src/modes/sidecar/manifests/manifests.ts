@@ -30,7 +30,10 @@ export interface WorkloadOutcome {
   /** The workload's pod or pod template in the output. */
   readonly pod: unknown;
   readonly sidecar?: Patched;
-  /** The reason for the action. This text and each warning continue a sentence that starts with the workload's name. */
+  /**
+   * The reason for the action. It has no subject ("has no injected sidecar"), because it is printed after the
+   * workload's name. So is each warning.
+   */
   readonly why?: string | undefined;
   readonly warnings?: readonly string[];
 }
@@ -73,7 +76,10 @@ export function rewriteManifests(files: readonly ManifestFile[], options: Manife
   return { text: files.at(-1)?.text.endsWith('\n') ? text : text.replace(/\r?\n$/, ''), outcomes, missed, roles };
 }
 
-/** Several files become one YAML stream, in which every document needs its `---`. */
+/**
+ * Parses a file into documents. If there are several input files, the output joins them into one YAML stream, so a
+ * document that has no `---` separator is given one.
+ */
 function documentsOf({ name, text }: ManifestFile, isOneOfSeveral: boolean): Manifest[] {
   const lineEnd = lineEndOf(text);
   return readManifests(text.endsWith('\n') ? text : text + lineEnd, name).map((manifest) => {

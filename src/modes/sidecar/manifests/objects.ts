@@ -31,8 +31,8 @@ export const POD_PATHS: ReadonlyMap<string, Path> = new Map([
 ]);
 
 /**
- * Returns the Kubernetes objects in a value. A List comes before its items in the result. A typed list, such as
- * PodList, implies the type of its items, and `implied` holds that type.
+ * Returns the Kubernetes objects in a value. For a List, these are the List itself and then its items. The items of a
+ * typed list such as PodList may omit `apiVersion` and `kind`, so `implied` passes those down from the list.
  */
 export function objectsIn(value: unknown, document: number, path: Path = [], implied: Fields = {}): KubernetesObject[] {
   const { apiVersion, kind, metadata, items } = { ...implied, ...fieldsOf(value) };

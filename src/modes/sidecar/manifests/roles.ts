@@ -1,4 +1,4 @@
-/** The Role and RoleBinding that `admit.pods` needs. */
+/** The Role and RoleBinding that let a sidecar watch pods, which it must do if its allowlist uses `admit.pods`. */
 
 import { valueAt } from '../../../inputs/config/file/fields.ts';
 import { textOf } from '../../../inputs/kubernetes/pod.ts';

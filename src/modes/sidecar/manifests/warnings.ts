@@ -1,6 +1,6 @@
 /**
- * Warnings that depend on the whole input instead of a single pod. Each warning continues a sentence that starts with
- * the workload's name.
+ * Warnings that depend on the whole input instead of a single pod. A warning has no subject ("has annotations
+ * that..."), because it is printed after the workload's name.
  */
 
 import { STAGES } from '../../../core/policy/stage.ts';
@@ -78,9 +78,10 @@ export function missedMembers(workloads: readonly Workload[], objects: readonly 
 }
 
 /**
- * Warns about known apps and likely siblings that get no sidecar. A sibling is a pod that is in the same Helm release
- * as the members, but lacks the member label. A gateway can check whether a sibling listens on the gossip port. A
- * manifest shows only whether the sibling runs the same image as the members.
+ * Warns about workloads that get no sidecar but probably gossip. One kind is a known app that forms a second ring in
+ * its Helm release. The other is a sibling: a workload in the same release as the members, but without the member
+ * label. A manifest cannot show whether a sibling listens on the gossip port, so it is reported if it runs the same
+ * image as the members.
  */
 function unfencedSiblingWarnings(workloads: readonly Workload[]): string[] {
   const keysOf = ({ target }: Workload) => {
@@ -113,8 +114,9 @@ function hasMemberTemplate(value: unknown): boolean {
 }
 
 /**
- * Warns about workloads that list the same port as a member's gossip port, but under an unrecognised port name. A Helm
- * release that puts MEMBER_LABEL on its members is skipped, because a listed port proves nothing in such a release.
+ * Warns about workloads that are not recognised as members, but declare the port number on which members gossip. A Helm
+ * release that marks its members with MEMBER_LABEL is skipped, because there the label decides which pods are members,
+ * whatever ports they declare.
  */
 function unnamedPortWarnings(workloads: readonly Workload[]): string[] {
   const rings = workloads.filter(({ target }) => !whyNotMember(target)).map(({ target }) => membershipsOf(target));
@@ -159,8 +161,9 @@ function highStage({ original, target: { values } }: Workload): string | undefin
 }
 
 /**
- * Warns about an unsafe change of stage. A stage that is set in the configuration skips all safety checks. During a
- * rollout, fences at the old stage and fences at the new stage must gossip with each other.
+ * Warns about a change of stage that could cut members off. During a rollout, old and new pods must gossip with each
+ * other, which works only if their fences are at most one stage apart. Nothing else checks this, because an explicitly
+ * configured stage skips all safety checks.
  */
 function stageJump({ original, target: { values } }: Workload): string | undefined {
   const [fence] = configuredFences(original);
@@ -177,9 +180,9 @@ function stageJump({ original, target: { values } }: Workload): string | undefin
 }
 
 /**
- * Warns if the new sidecar would lose settings that the existing sidecar has. The settings in question declare the
- * app's transport, and whether traffic carries a cluster label. An earlier run of `ringfence inject` may have read them
- * from a Namespace that is missing from the current input.
+ * Warns if the new sidecar lacks a `sends`, `takes`, `wire` or `transport` setting that the existing sidecar has. These
+ * settings declare which traffic carries a cluster label, and which transport the app uses. They can get lost if an
+ * earlier run of `ringfence inject` read them from a Namespace that is missing from the current input.
  */
 function lostLabelModes({ original }: Workload, pod: unknown): string | undefined {
   const [before, after] = [original, pod].map((one) => configuredFences(one)[0]);
@@ -194,7 +197,7 @@ function changedClusterLabel({ original }: Workload, pod: unknown): string | und
   const [previous = [], current = []] = [original, pod].map((one) =>
     configuredFences(one).map((fence) => textOf(valueAt(fence, ['cluster']))),
   );
-  // Adding a ring does not change the existing cluster labels.
+  // Only the existing fences are compared, so a fence that is added for another ring does not count as a change.
   if (current.length === 0 || previous.every((label, i) => label === current[i])) return undefined;
   const before = previous.join(', ');
   const after = current.join(', ');

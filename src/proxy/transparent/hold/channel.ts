@@ -16,9 +16,9 @@ export interface HoldChannel {
   /** Sends a command, and returns whether the rules acknowledged it. */
   give(order: number, number?: number): boolean;
   /**
-   * Sends a command about a member. Call this only after the nftables rules have acknowledged another command, which
-   * proves that they include the kernel fallback. Rules without the kernel fallback would mistake this datagram for
-   * gossip, and redirect it to the fence.
+   * Sends a command about a member, as a datagram addressed to that member. Call this only after `give` has returned
+   * true, which proves that the installed nftables rules include the kernel fallback. Rules without the kernel fallback
+   * would mistake the datagram for gossip, and redirect it to the fence.
    */
   giveAbout(order: number, address: string): boolean;
   /** Reads a number that is stored in the kernel. Returns 0 if it was never written. */

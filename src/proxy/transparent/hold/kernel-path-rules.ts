@@ -59,8 +59,9 @@ export function kernelPathRules({ port, gossipPorts, ringTag }: HeldFence, sends
       `numgen inc mod ${SAMPLE_EVERY} 0 return`,
       ...FAMILIES.map(({ ip, v }) => `${ip} daddr @members${v}_${port} ${ip} daddr @tagged${v}_${port} ${pass}`),
     ]),
-    // Nothing adds or strips the cluster label on this path. So the two apps must agree: both set the label themselves,
-    // or neither does.
+    // Lets an inbound connection from a member bypass the fence. Nothing then adds or strips the cluster label, so the
+    // two apps must agree: both set the label themselves, or neither does. The DSCP mark on the SYN shows whether the
+    // peer's app sets it.
     chain(`kernel_in_${port}`, [
       ...fromMember(DSCP.plain, pathTag, () => `${FACT} @unlabelled_${port} ${pass}`),
       ...fromMember(DSCP.labelled, pathTag, () => `${FACT} != @unlabelled_${port} ${pass}`),
@@ -69,11 +70,12 @@ export function kernelPathRules({ port, gossipPorts, ringTag }: HeldFence, sends
       `${FACT} != @kernel_path_${port} ct mark != ${kernelPathMark(port)} return`,
       ...fromMember(ANY_DSCP, pathTag, (ip, v) => `update @tagged${v}_${port} { ${ip} saddr } return`),
       ...FAMILIES.map(({ ip, v }) => `delete @tagged${v}_${port} { ${ip} saddr }`),
-      // If a member has just closed its kernel path, let this last connection through. A reset would delay gossip to
-      // that member by a second each time its path closes.
+      // A SYN-ACK with the plain ring tag comes from a member that has just closed its kernel path. Let this last
+      // connection through, because a reset would delay gossip to that member by a second each time its path closes.
       ...fromMember(ANY_DSCP, ringTag, () => 'return'),
-      // The SYN-ACK does not identify a member, so the address may have been reassigned. The app never sees this
-      // SYN-ACK, so it retransmits its SYN, which then goes to the fence.
+      // The SYN bypassed the fence, but the SYN-ACK does not identify a member, so the address may have been
+      // reassigned. Reject the SYN-ACK. The app never sees it and retransmits its SYN, which now goes to the fence
+      // because the address was removed from `tagged`.
       `${isOnPath} reject with tcp reset`,
     ]),
     chain(`kernel_pass_${port}`, [

@@ -6,7 +6,10 @@ import type { HoldChannel } from './channel.ts';
 import { KERNEL_PATH_MS, ORDER } from './messages.ts';
 
 const RENEW_EVERY_MS = KERNEL_PATH_MS / 2;
-/** Reading the count takes 33 system calls, so it is read infrequently. */
+/**
+ * How often the kernel's count of connections that bypassed the fence is read. Each read takes 33 system calls, so it
+ * is done infrequently.
+ */
 export const COUNT_EVERY_MS = 5_000;
 
 /** Returns a function that the caller must call several times a second, passing whether the path should be open. */
@@ -18,8 +21,9 @@ export function driveKernelPath(
   let open: { renewedMs: number; countedMs: number; count: number } | undefined;
 
   /**
-   * The kernel's counter restarts when the rules are reinstalled. The command that reads the counter also increments
-   * it.
+   * Reports the connections that have bypassed the fence since the kernel's counter was at `before`, and returns the
+   * value to pass next time. That value is one higher than the reading, because the command that reads the counter also
+   * increments it. A reading below `before` means that the rules were reinstalled, and nothing is reported.
    */
   const takeCount = (before: number): number => {
     channel.give(ORDER.countInKernel);

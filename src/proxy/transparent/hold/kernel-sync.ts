@@ -60,7 +60,8 @@ export function createKernelSync(
   };
   const beginRound = () => {
     const twice = unmarkedBefore && round.unmarked.filter((address) => unmarkedBefore?.has(address));
-    // A ring at `observe` sends no marks, so a round at that stage proves nothing.
+    // Keep this round's list of members without DSCP marks, to compare it with the next round's. Discard it at
+    // `observe`, where members send no marks anyway.
     unmarkedBefore = round.steps > 0 && sentRules?.policy.stage !== 'observe' ? new Set(round.unmarked) : undefined;
     if (twice !== undefined && twice.join() !== reported) onUnmarked(twice);
     reported = twice?.join();
@@ -73,7 +74,8 @@ export function createKernelSync(
       if (order !== undefined && !channel.giveAbout(order, address)) round.unmarked.push(address);
     }
     if (++round.steps < STEPS_PER_ROUND) return;
-    // During a gateway update, the old process may have set different flags.
+    // Resend the flags in every round, because during a gateway update the old gateway process may have overwritten
+    // them.
     sendFacts(rules);
     beginRound();
   };
@@ -98,8 +100,9 @@ export function createKernelSync(
 }
 
 /**
- * Returns the value of each flag. `observing` comes last, so that when a fence leaves `observe`, the kernel starts
- * passing members before it stops passing all traffic.
+ * Returns the values of the kernel fallback's flags, in the order in which they must be sent. `observing`, which passes
+ * all traffic, comes last. So when a fence leaves `observe`, the rules that pass members are active before that flag is
+ * cleared.
  */
 function factsOf(
   { policy }: FenceRules,
@@ -109,15 +112,15 @@ function factsOf(
   const { stage, sends, takes, wire, appLabel, takesAny, isLabelShared } = policy;
   const { whenDown, dscpMarks, opensAtObserve } = settings;
   const translates = stage !== 'observe' && (wireLabelMode(stage, wire) !== sends || appLabel !== undefined);
-  // Suppose that the fence adds or strips the cluster label. Frames that bypass the fence would have a missing or
-  // unexpected label, and would be lost. So the kernel lets frames bypass such a fence only if DSCP marks can signal
-  // the peers to omit the label.
+  // Whether the kernel may pass gossip while the fence is down. The kernel cannot add or strip the cluster label, so if
+  // the fence does that (`translates`), frames would arrive with a missing or unexpected label and be lost. The
+  // exception is an app that sends no label, because DSCP marks can signal its peers to omit the label too.
   const canPass = !translates || (sends === 'none' && dscpMarks);
   const holds = stage !== 'observe' && whenDown !== 'closed' && canPass;
   const sendsMarks = holds && dscpMarks;
   const lacksLabel = sendsMarks && sends === 'none';
-  // A foreign process may take over a member's address. An app that verifies the cluster label rejects that process
-  // without help from the fence.
+  // Whether the app verifies the cluster label itself, and so rejects a foreign process that takes over a member's
+  // address. If so, the kernel fallback can trust members' addresses by default (`trusting`).
   const appRefuses = takes === 'own' && !takesAny && !isLabelShared;
   return [
     ['trusting', whenDown !== 'closed' && (whenDown !== undefined || appRefuses)],

@@ -19,11 +19,15 @@ import { factOrder, LEASE_MS, type Note, ORDER, writeOrder } from './messages.ts
  */
 export const RENEW_EVERY_MS = 200;
 /**
- * The lease shows the kernel that the fence is running, and packets are lost each time it expires. So after a stall
- * that outlasts the lease, the fence resumes renewing only once this much time has passed without another such stall.
+ * Each time the lease expires, some packets are lost before the kernel fallback takes over. So after a stall that
+ * outlasts the lease, the fence leaves gossip to the fallback, and resumes renewing only once this much time has passed
+ * without another such stall.
  */
 export const STEADY_MS = 3_000;
-/** A fence that stalls repeatedly stays without its lease. It reports that ongoing absence at this interval. */
+/**
+ * A fence that stalls repeatedly does not renew its lease (see STEADY_MS). It reports the ongoing period without a
+ * lease at this interval.
+ */
 const REPORT_EVERY_MS = 10_000;
 /**
  * A new process measures the time since the previous process last renewed the lease. This is the shortest such gap that
@@ -87,8 +91,8 @@ export function keepLease(options: LeaseOptions): () => void {
   let hasLapsed = true;
 
   /**
-   * Sends a command that requires the `greeted` flag, and sets that flag first if it is missing. Returns false if the
-   * rules lack the kernel fallback.
+   * Sends a command that the nftables rules acknowledge only if their `greeted` flag is set. Newly installed rules lack
+   * that flag, so on failure this sets it and retries. Returns false if the rules lack the kernel fallback.
    */
   const giveGreeted = (order: number, number?: number): boolean => {
     if (channel.give(order, number)) return true;
@@ -107,7 +111,8 @@ export function keepLease(options: LeaseOptions): () => void {
     hasLapsed ||= !isSteady || lateMs === nowMs;
     const aheadMs = wallAheadMs(options);
     const seconds = secondsOf(nowMs + aheadMs);
-    // After an expiry, do not overwrite `lastRenewal` yet, because `readAbsence` must read it first.
+    // Once a second, the renewal also stores its time in the kernel as `lastRenewal`. Skip that if the lease has
+    // expired, because `readAbsence` still needs the old value to measure the gap.
     const isTaken =
       hasLapsed || secondsOf(nowMs) === secondsOf(accountedMs ?? 0)
         ? giveGreeted(isSteady ? ORDER.renew : ORDER.testGreeted)

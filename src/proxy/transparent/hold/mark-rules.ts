@@ -48,8 +48,8 @@ export const DSCP = {
   /** The sender's fence is down, and its app cannot set the label. */
   away: '0x2f',
   /**
-   * The packet comes from a fence that is running without its lease. The receiver must not conclude that this fence has
-   * recovered.
+   * The sender's fence forwarded the packet although its lease has expired, for example after a stall. The receiver
+   * must not conclude that the sender's fence has recovered.
    */
   late: '0x0f',
 } as const;
@@ -59,12 +59,14 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
   const is = (fact: string) => `${FACT} @${fact}_${port}`;
   const ofFamily = ({ ip, v }: Family) => {
     const note = (verb: string, name: string) => `${verb} @${name}${v}_${port} { ${ip} saddr }`;
-    // Clear the connection mark, so that no later SYN-ACK can complete the connection.
+    // Drops the handshake of a connection that bypasses the fence, if the address used to send DSCP marks and so may
+    // have been reassigned. Also clears the conntrack mark, so that no later SYN-ACK can complete the connection.
     const newOwner = `ct mark ${heldMark(port)} ${is('holding')} ${ip} saddr @marking${v}_${port} ct mark set 0x0 drop`;
     return [
       chain(`marked${v}_${port}`, [
-        // A fence at `observe` answers marked packets with the mark `plain`. So `plain` must not count as a request for
-        // marks in return.
+        // `needing_marks` lists the members that must keep receiving DSCP marks if the local fence is lowered to
+        // `observe`. It then sends them `plain`. So receiving `plain` must not add the sender to the set, or two fences
+        // at `observe` would keep each other marking forever.
         `${ip} dscp ${DSCP.plain} ${note('delete', 'needing_marks')}`,
         `${ip} dscp != ${DSCP.plain} ${note('update', 'needing_marks')}`,
         // The sender's app sets the cluster label, and the local app cannot. The two apps cannot talk directly, so
@@ -131,7 +133,8 @@ export function markingChains({ fences, uid, sendsDscp, marks }: HoldOptions): r
         `${FACT} != @lease_${port} tcp flags ack ${ip} dscp set ${DSCP.away} return`,
         `meta skuid ${uid} return`,
         `meta mark ${markText(marks.asPeer)}-${markText(marks.fence)} return`,
-        // The kernel sends the SYN-ACK for the fence's listener without a uid, so the uid rule above does not match it.
+        // Skip TCP connections that do not bypass the fence. This catches the SYN-ACKs of the fence's own listener,
+        // which the kernel sends without a uid, so that the uid rule above misses them.
         `meta l4proto tcp ct mark != ${heldMark(port)} return`,
         `${ip} dscp set ${DSCP.direct} ${FACT} != @lease_${port} ${ip} dscp set ${DSCP.away}`,
       ]),

@@ -43,8 +43,9 @@ export const SAMPLE_EVERY = 16;
 
 export const ORDER = {
   /**
-   * Renews the lease. The rules acknowledge this command only if the `greeted` flag is set. That is how the fence
-   * notices that the rules were reinstalled, or that an earlier Ringfence release has used them.
+   * Renews the lease. The rules acknowledge this command only if the `greeted` flag is set. That flag is missing after
+   * the rules were reinstalled or used by an earlier Ringfence release, so an unacknowledged renewal tells the fence to
+   * resend its flags and members.
    */
   renew: 1,
   /**
@@ -60,8 +61,8 @@ export const ORDER = {
    */
   doubtMember: 4,
   /**
-   * These two commands store how many frames the rules have passed or dropped while the fence was down. The fence then
-   * reads the number from `count` (NOTES).
+   * These two commands copy a kernel counter into the stored number `count` (NOTES), where the fence can read it. The
+   * counters are the frames that the rules passed, and dropped, while the fence was down.
    */
   countPassed: 5,
   countDropped: 6,
@@ -99,9 +100,10 @@ export const FACTS = [
   /** `unlabelled` is set, and the fence adds the cluster label to the app's outbound traffic. */
   'translating',
   /**
-   * The fence's stage was lowered to `observe`. A member at a higher stage still expects DSCP marks from this address,
-   * and its kernel fallback would take missing marks for a reassigned address. So the rules keep sending marks to a
-   * member, but only if that member's marks have shown a higher stage within the last minute.
+   * The local fence's stage was lowered to `observe`, where it normally sends no DSCP marks. But a member at a higher
+   * stage still expects them, and its kernel fallback would conclude from missing marks that this address was
+   * reassigned. So the rules keep marking packets to each member whose own marks have shown a higher stage within the
+   * last minute.
    */
   'answeringMarks',
 ] as const;

@@ -12,9 +12,10 @@ const HOLD_MISSING: Fault = {
 };
 
 /**
- * Returns a function that warns at most once. Call it after each successful self-test, with the time at which the test
- * began. The fence detects the fallback by renewing its lease, and newly installed rules have not received a renewal
- * yet. So the function warns only if the fallback was also missing at an earlier test.
+ * Returns a function that warns, at most once, if the kernel fallback is missing. Call it after each successful
+ * self-test, with the time at which the test began. `hasHold` only becomes true at the first lease renewal after the
+ * rules are installed, so one false result proves nothing. The function therefore warns only if the fallback has been
+ * missing since an earlier test.
  */
 export function watchForMissingHold(
   hasHold: () => boolean,

@@ -32,8 +32,8 @@ export function orderChains(port: number): readonly string[] {
     const hasNoMarks = `${ip} daddr != @marking${v}_${port}`;
     return [
       on(ORDER.addMember, change('update', 'members')),
-      // The kernel forgets after a while that a member sends DSCP marks. In a large ring, two members may exchange no
-      // traffic for longer than that, so refresh the entry.
+      // The set `marking` lists the members that send DSCP marks, and its entries expire after MEMBER_TIMEOUT. In a
+      // large ring, two members may exchange no traffic for longer than that, so refresh an existing entry.
       on(ORDER.addMember, `${ip} daddr @marking${v}_${port} ${change('update', 'marking')}`),
       on(ORDER.doubtMember, `${hasNoMarks} ${change('delete', 'members')}`),
       ...[ORDER.addMember, ORDER.doubtMember].map((order) => on(order, `${hasNoMarks} meta mark set 0x0 accept`)),

@@ -52,9 +52,9 @@ export const MEMBER_TIMEOUT = '15m';
  */
 export const FACT = 'meta mark & 0';
 /**
- * Returns the nft condition that the kernel path is open and the fence has its lease (lease.ts). A stalled fence loses
- * its lease, and its peers then depend on the DSCP marks of the kernel fallback. So without the lease, the fallback
- * must apply instead of the kernel path.
+ * Returns the nft condition for using the kernel path, on which connections bypass a running fence: the path is open,
+ * and the fence's lease has not expired (lease.ts). Without the lease, the kernel fallback must handle the connection
+ * instead, because the peers of a stalled fence depend on the fallback's DSCP marks.
  */
 export const isKernelPathOpen = (port: number): string => `${FACT} @kernel_path_${port} ${FACT} @lease_${port}`;
 

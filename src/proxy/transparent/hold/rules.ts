@@ -32,8 +32,8 @@ import {
 } from './rule-parts.ts';
 
 /**
- * The conntrack mark of a connection from an unknown peer to a dead fence. The connection gets no further than the
- * app's SYN-ACK.
+ * The conntrack mark for a connection from an unknown peer while the fence is dead, such as a kubelet probe. The rules
+ * let the app answer its SYN, but drop the final ACK.
  */
 const PROBED = heldMark(0);
 
@@ -145,8 +145,8 @@ export function holdRules(options: HoldOptions): HoldRules {
       ...each(({ port, gossipPorts }) => `tcp dport ${gossipPorts} ${IS_SYN} jump hold_out_${port}`),
     ],
     outputUdp: [
-      // A datagram with this mark is a gateway's self-test. In a pod with its own user namespace, the rules cannot
-      // recognise the gateway by its uid.
+      // Skip the kernel fallback for a gateway's self-test datagrams, which already have the `toFence` mark. The mark
+      // is needed because in a pod with its own user namespace, the rules cannot recognise the gateway by its uid.
       `meta mark ${toFence} return`,
       ...each(({ port }) => `udp sport ${port} jump hold_out_${port}`),
       ...each(({ port, gossipPorts }) => `udp sport != ${port} udp dport ${gossipPorts} jump hold_out_${port}`),
@@ -194,8 +194,8 @@ function setsOf(port: number): readonly string[] {
     ...addresses('members', MEMBER_TIMEOUT),
     ...addresses('marking', MEMBER_TIMEOUT),
     ...addresses('away_peers', AWAY_TIMEOUT),
-    // A network may start to drop packets that have a DSCP mark. Lowering the stage to `observe` should fix that too,
-    // and the marks stop only when these entries expire. So they expire quickly.
+    // The members that still get DSCP marks after the stage is lowered to `observe`. The entries expire quickly,
+    // because someone may have lowered the stage to stop the marks, on a network that drops marked packets.
     ...addresses('needing_marks', AWAY_TIMEOUT),
     set(`draining_${port}`, 'mark', expiring(DRAIN_TIMEOUT)),
     ...kernelPathSets(port),
@@ -232,8 +232,9 @@ function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): reado
     ),
     chain(`hold_in_${port}`, [
       `${is('lease')} goto from_away_${port}`,
-      // The app would close a connection that has a cluster label, so such a connection waits for the local fence. The
-      // SYN-ACK carries a DSCP mark, which makes the peer's later connections bypass the peer's fence.
+      // The local fence is down and the local app uses no cluster label, so the app would close a connection that the
+      // peer's fence has labelled. Leave that connection to wait for the local fence. Its SYN-ACK carries the `away`
+      // DSCP mark, which makes the peer's later connections bypass the peer's fence and arrive unlabelled.
       ...both(({ ip, v }) => [
         `${is('unlabelled')} meta l4proto tcp ${ip} dscp { ${DSCP.translated}, ${DSCP.late} } ${ip} saddr @members${v}_${port} return`,
       ]),
@@ -249,8 +250,8 @@ function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): reado
         `${ip} dscp != ${ANY_DSCP} ${FACT} != @trusting_${port} return`,
         `update @members${v}_${port} { ${ip} saddr }`,
       ]),
-      // The app would drop a labelled datagram, so reject it. The ICMP error carries the DSCP mark that makes the
-      // sender's kernel omit the label.
+      // The local app uses no cluster label and would drop a labelled datagram, so reject it. The ICMP error carries
+      // the `away` DSCP mark, which makes the sender's later datagrams bypass the sender's fence and arrive unlabelled.
       `${is('unlabelled')} meta l4proto udp ${field(0, 1)} ${LABEL_TYPE} reject with icmpx admin-prohibited`,
       `goto held_${port}`,
     ]),
@@ -283,13 +284,13 @@ function directChains(port: number): readonly string[] {
 function noSocketChains(port: number): readonly string[] {
   return [
     chain(`no_socket_${port}`, [
-      // These rules conclude that the fence is dead. A truncated packet must not trigger them, so each rule reads the
-      // last field of the TCP or UDP header.
+      // If a new connection or a datagram finds no socket, the fence is dead. But tproxy also fails for a truncated
+      // header, so each rule reads the last field of the TCP or UDP header to make sure that it is complete.
       `${IS_SYN} tcp urgptr 0-65535 ct state new goto dead_${port}`,
       `udp checksum 0-65535 iif "lo" goto dead_${port}`,
       `udp checksum 0-65535 udp dport ${port} goto dead_${port}`,
-      // At `observe`, a connection that predates the rules continues. At higher stages it is reset, so that its peer
-      // reconnects.
+      // These two rules handle a TCP connection that ends at the app itself, because it predates the rules. At
+      // `observe` it continues. At higher stages it is reset, so that the peer reconnects through the fence.
       `iif != "lo" meta l4proto tcp ${FACT} @observing_${port} goto direct_${port}`,
       `iif != "lo" ct mark != ${PROBED} meta l4proto tcp ${FACT} @greeted_${port} reject with tcp reset`,
     ]),

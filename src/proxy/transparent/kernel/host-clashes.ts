@@ -28,9 +28,9 @@ function firstRival(rules: readonly IpRule[]): IpRule | undefined {
  * Returns the preference that puts Ringfence's routing rule before all competing rules, or undefined if the rule is
  * already ahead of them.
  *
- * Programs such as wg-quick add rules without a preference, and each such rule gets the number just below the lowest
- * one in use. Those rules keep their order only while free numbers remain. So this function returns the highest number
- * that works.
+ * It returns the highest such number, to leave the lower ones free. Programs such as wg-quick add rules without a
+ * preference, and each gets the number just below the lowest one in use. Their rules would lose their order if no
+ * numbers were left.
  */
 export function preferenceToTake(rules: readonly IpRule[]): number | undefined {
   const rival = firstRival(rules)?.priority ?? MAIN_PREFERENCE;

@@ -37,8 +37,9 @@ export function hostHooks(fences: readonly HostFence[], uid: number, hold: HoldR
     ...fromApps.map((fromApp) => `${TCP_OR_UDP} ${fromApp}`),
     `tcp dport ${all} ${hasOurMark}`,
   ];
-  // wg-quick and other programs replace an arriving packet's mark with the mark of its connection, so accept several
-  // marks here. That is safe: a packet with a remote destination reaches lo only if it was marked for the fence.
+  // Matches the app's outbound packets after they have been routed to lo. They left with the `toFence` mark, but
+  // wg-quick and other programs replace an arriving packet's mark with its connection's mark, so accept several marks.
+  // That is safe, because a packet with a remote destination reaches lo only if it was marked for the fence.
   const isFromApp = `iif "lo" meta mark { 0x0, ${toFence}, ${asPeer} } fib daddr type != local`;
   const errors = fences.flatMap(({ port }) =>
     Object.entries(QUOTED_PORT_AT).map(([icmp, at]) => `${icmp} type destination-unreachable @th,${at},16 ${port}`),
@@ -51,7 +52,8 @@ export function hostHooks(fences: readonly HostFence[], uid: number, hold: HoldR
       // A new connection may reuse the ports of a closed one, and would inherit the old conntrack mark. So clear the
       // mark at the SYN.
       `tcp dport ${all} ${IS_SYN} ${hasOurMark} ct mark set 0x0`,
-      // The last segments of the app's connection have no uid, so mark the connection at its SYN.
+      // The app's connections are recognised by its uid, but their last segments have no uid. So set a conntrack mark
+      // at the SYN, by which those segments can be recognised.
       ...fromApps.map((fromApp) => `${IS_SYN} ${fromApp} ct mark set ${toFence}`),
       // Another program's rule may copy connection marks to packet marks, which clears the mark that the fence's socket
       // set. So set the mark again.

@@ -62,7 +62,10 @@ export interface InterceptResult {
   readonly limit?: string | undefined;
   /** On a host, a conflict with another program that has appeared since the rules were first installed. */
   readonly clash?: string | undefined;
-  /** Whether the member may already depend on the rules, in which case a conflict is only a warning. */
+  /**
+   * Whether the member may already depend on the rules. If so, a conflict with another program on the host is only a
+   * warning, and the rules are installed anyway.
+   */
   readonly isNeeded?: boolean;
 }
 
@@ -99,7 +102,8 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
     if (!wasInstalled) limit = await installTables(options, podAddresses(state, layout), place);
     else if (stages !== '') await run(place, 'nft', ['-f', '-'], stages);
   } catch (error) {
-    // Keep the routes if a table may need them: either an earlier table, or one that nft installed despite timing out.
+    // Roll back the routes only if no nftables table can depend on them. A table may exist from an earlier
+    // installation, or because nft installed it despite timing out.
     if ((error as StartError).code === 'kernel_lacks' && !hasOwnTable(state))
       await removeRules(options.fences, place, { layout });
     throw error;
@@ -210,7 +214,8 @@ function isInstalled(options: InterceptOptions, { ruleset }: HostState): boolean
 }
 
 /**
- * Installs the table, with as much of the kernel fallback as the kernel supports. Resolves to InterceptResult.limit.
+ * Installs the table, with as much of the kernel fallback as the kernel supports. Resolves to a description of what had
+ * to be left out, or to undefined if nothing was.
  */
 async function installTables(
   options: InterceptOptions,
@@ -402,8 +407,8 @@ function failure(
     return new StartError('tool_missing', `${tool} is not installed, and interception needs it`);
   }
   const { why } = result;
-  // Decide by the tool's error message, not by this process's capabilities. A file capability may give the tool
-  // CAP_NET_ADMIN even though this process lacks it.
+  // Detect a missing CAP_NET_ADMIN from the tool's error message, not from this process's capabilities. A file
+  // capability may give it to the tool even though this process lacks it.
   if (isRefused(why)) return new StartError('no_net_admin', NET_ADMIN_MISSING);
   const missing = command === 'ip' ? missingForIp(why) : missingForNft(why, input);
   if (missing !== undefined) return new StartError('kernel_lacks', missing);
@@ -416,7 +421,8 @@ async function readLegacy(place: RulesPlace, save: string): Promise<{ rules?: st
     return { rules: await run(place, save, []) };
   } catch (error) {
     const { code, message } = error as StartError;
-    // Unlike nft, legacy iptables queries the kernel through a raw socket.
+    // Unlike nft, legacy iptables queries the kernel through a raw socket, so a permission error means that NET_RAW is
+    // missing.
     if (code === 'no_net_admin') return { why: `${save} needs root with NET_RAW` };
     return { why: code === 'tool_missing' ? `${save} (iptables) is not installed` : message };
   }

@@ -15,7 +15,10 @@ import { HOST_LAYOUT, markTexts, POD_LAYOUT } from './layout.ts';
 import { IS_PROBE, IS_TAKEN } from './port-watch-rules.ts';
 import { countAndDrop, gossipPorts, type Ports, TCP_OR_UDP } from './ports.ts';
 
-/** The start of the comment on a fence's rules. The fence's name follows it. */
+/**
+ * The prefix of the nftables comment that records which fence a rule belongs to. The full comment is `ringfence
+ * fence=NAME`.
+ */
 export const COMMENT_PREFIX = 'ringfence fence=';
 
 export interface InterceptedFence extends Ports {
@@ -137,7 +140,9 @@ function outboundTcpChain(options: Interception): string {
     ...returnIfPortTaken(options),
     ...hold.outputTcp,
     `tcp dport ${ports} meta mark set ${toFence}`,
-    // Anything else from the gossip port belongs to a connection that predates the rules, or has lost its mark.
+    // Any other segment that the app sends from its gossip port belongs to a connection that bypasses the fence,
+    // because it predates the rules or has lost its conntrack mark. Except at `observe`, redirect it to the fence
+    // instead of letting it out.
     ...fences.map(
       ({ port }) => `tcp sport ${port} meta skuid != ${uid} ${hold.unlessObserving(port)}meta mark set ${toFence}`,
     ),
@@ -172,8 +177,8 @@ function leakedChain({ fences, hold }: Interception): string {
 }
 
 /**
- * Returns rules that apply the right fence's action to a packet from the app. They identify the fence by the source
- * port, or else by the destination port.
+ * Returns rules that determine which of the namespace's fences an outbound packet belongs to, and apply `actionOf` that
+ * fence. They match the source port first, and then the destination port.
  */
 function byFence(
   fences: readonly InterceptedFence[],

@@ -22,8 +22,9 @@ export interface Marks {
    */
   readonly fence: number;
   /**
-   * The mark of the fence's commands to the kernel fallback (hold/messages.ts), except for commands about a member. If
-   * the installed rules lack the fallback, they do not redirect datagrams with this mark to the fence.
+   * The mark of the fence's commands to the kernel fallback (hold/messages.ts). It differs from `toFence`, so that
+   * rules without the fallback do not redirect a command to the fence as if it were gossip. Commands about a member are
+   * the exception, and use `toFence`.
    */
   readonly toRules: number;
 }

@@ -43,8 +43,9 @@ function modulesFor(rules: string): readonly string[] {
 }
 
 /**
- * Returns the kernel modules to report as missing. A failed rule may need several modules. If one of those modules is
- * already known to be missing, the rule's other modules are not reported.
+ * Returns the kernel modules to report as missing. A failed rule that needs only one module proves that this module is
+ * missing. A failed rule that needs several is explained if one of them is proven missing. Otherwise all of its modules
+ * are reported.
  */
 function modulesToBlame(refusedRules: readonly string[]): readonly string[] {
   const needs = refusedRules.map(modulesFor);

@@ -1,6 +1,7 @@
 /**
- * The nftables sets of a pod's own addresses. pod-hooks.ts explains why they exist, and adds missing addresses. An
- * address stays in its set until the rules are replaced. `intercept --print` leaves the sets empty.
+ * The nftables sets of a pod's own addresses. Many node images lack the FIB modules, so the rules use these sets to
+ * decide whether a destination is local. The rules add missing addresses themselves (pod-hooks.ts), and an address
+ * stays until the rules are replaced. `intercept --print` leaves the sets empty.
  */
 import { FAMILIES } from '../hold/rule-parts.ts';
 

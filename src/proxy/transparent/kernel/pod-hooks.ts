@@ -59,8 +59,9 @@ function inboundHooks({ fences, marksSockets, isTrial }: PodHookOptions): readon
   const own = ownPorts(fences);
   const toFence = markText(POD_LAYOUT.marks.toFence);
   const trialLimit = isTrial ? ['iif != "lo" return'] : [];
-  // Only a gateway's rule test (proof.ts) dials the app from the proxy port. Working rules mark the app's reply for the
-  // fence. Drop an unmarked reply, because otherwise the test would pass with broken rules.
+  // A gateway's rule test (proof.ts) dials the app from the proxy port, to check that the rules mark the app's reply
+  // for the fence. A reply that gets here was not marked, so drop it to make the test fail. No other traffic matches
+  // this rule.
   const proxyPorts = portSet(fences.map(({ proxyPort }) => proxyPort));
   const unmarkedAnswers = marksSockets ? [`tcp sport ${own} tcp dport ${proxyPorts} drop`] : [];
   return [
@@ -75,7 +76,8 @@ function inboundHooks({ fences, marksSockets, isTrial }: PodHookOptions): readon
     chain('from_lo', [`meta mark ${toFence} goto from_app`, ...unmarkedAnswers]),
     chain('from_network', [
       ...FAMILIES.map(({ ip, v }) => `${ip} daddr @own${v} goto from_peer`),
-      // Either the pod forwards this packet, or `pod_delivered` drops it. Another program's mark is not overwritten.
+      // The destination is not a known address of the pod. Mark the packet, so that `pod_delivered` can drop it if it
+      // turns out to be local and not forwarded. Do not overwrite another program's mark.
       `meta mark 0x0 meta mark set ${markText(UNKNOWN_ADDRESS_MARK)}`,
     ]),
   ];
@@ -136,8 +138,9 @@ function unknownAddressGuard(fences: readonly Ports[], hold: HoldRules): readonl
       ...isInboundGossip(fences).map((isGossip) => `${isGossip} goto check_address`),
     ]),
     chain('check_address', [
-      // Check both the packet mark and the address set, because either can mislead. Another program may have cleared
-      // the mark, and another CPU may have added the address since `from_network` ran.
+      // Detect gossip that skipped the fence because `from_network` did not know its destination. Check both the packet
+      // mark and the address set, because either can mislead: another program may have cleared the mark, and another
+      // CPU may have added the address in the meantime.
       `meta mark ${markText(UNKNOWN_ADDRESS_MARK)} goto unknown_address`,
       ...FAMILIES.map(({ ip, v }) => `${ip} daddr @own${v} return`),
       'goto unknown_address',

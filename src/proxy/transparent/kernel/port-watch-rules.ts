@@ -24,9 +24,9 @@ export const QUESTION = { isTaken: 'rf:taken', isFree: 'rf:free?', hasExited: 'r
 /** The interval between probes. */
 export const PROBE_EVERY_MS = 5_000;
 /**
- * How long the port counts as intercepted after another program has intercepted real gossip. That program's rule may
- * match on the app's user or on an interface, and probes do not trigger such a rule. Only real gossip does, so the
- * result must last from one push/pull to the next.
+ * How long the port counts as intercepted after another program has intercepted real gossip. If that program's rule
+ * matches on the app's user or on an interface, the periodic probes do not trigger it. Real gossip is then the only
+ * evidence, so the result must last from one push/pull to the next.
  */
 const GOSSIP_TIMEOUT = '5m';
 
@@ -82,12 +82,13 @@ export function portWatchChains(fences: readonly Ports[], isHost: boolean): stri
       isLocal.map((condition) => `${condition} goto redirected`),
     ),
     chain('redirected', [`${IS_PROBE} goto probe_was_taken`, 'goto gossip_was_taken']),
-    // A probe has detected the interception, so later probes will also detect its end, sooner than GOSSIP_TIMEOUT
-    // would. So clear `gossip_taken`.
+    // Probes can see this interception, so they will also see it end. Clear `gossip_taken`, which would otherwise keep
+    // the port marked as intercepted for up to GOSSIP_TIMEOUT after that.
     chain('probe_was_taken', [`update @probe_taken { ${FACT} }`, `delete @gossip_taken { ${FACT} }`, 'drop']),
     chain('gossip_was_taken', [
-      // This is the first SYN to reveal the interception, and the rules have already redirected it to the fence. Drop
-      // it, so that the sender retransmits it after a second.
+      // This SYN is the first to reveal the interception, so Ringfence's rules had not stopped redirecting TCP yet and
+      // have sent it to the fence. Drop it. The sender retransmits it after a second, and it then goes only to the
+      // other program.
       `${isFree} update @gossip_taken { ${FACT} } drop`,
       `${FACT} != @probe_taken update @gossip_taken { ${FACT} }`,
     ]),

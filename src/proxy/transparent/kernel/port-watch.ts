@@ -96,8 +96,9 @@ export class PortWatch {
   }
 
   /**
-   * Whether Ringfence's rules are installed. Without the rules, a probe would leave the namespace. Ringfence's rules
-   * drop exactly one of these two queries, whereas another program's firewall drops both or neither.
+   * Whether Ringfence's rules are installed. Without them, a probe would leave the namespace. The rules answer yes to a
+   * query by dropping it, so they drop exactly one of these two opposite queries. Another program's firewall drops both
+   * or neither.
    */
   #hasRules(): boolean {
     return this.#ask(QUESTION.isTaken) !== this.#ask(QUESTION.isFree);
@@ -137,8 +138,8 @@ export class PortWatch {
     try {
       this.#arrivals ??= this.#calls.packetSocket();
     } catch {
-      // A sandbox may forbid packet sockets. In a pod, the first connection from a peer reveals the interception
-      // anyway.
+      // A sandbox may forbid packet sockets, so skip the inbound probe. In a pod, the first connection from a peer
+      // reveals the interception anyway.
       return;
     }
     arriveOnLoopback(this.#calls, this.#arrivals, syn);

@@ -26,8 +26,8 @@ import { IPPROTO_TCP, sendSynProbe } from './syn-probe.ts';
 const POLLS_MAX = 15;
 const POLL_MS = 20;
 /**
- * The test reports traffic with other pods as blocked only if it is blocked for this many members, or for all members
- * of a smaller ring. A firewall rule for one address must not disable the fence.
+ * The test probes at least this many other members, or all members of a smaller ring. Traffic with other pods counts as
+ * blocked only if it is blocked for all of them, because a firewall rule for one address must not disable the fence.
  */
 const PEERS_MAX = 4;
 
@@ -76,7 +76,10 @@ export async function proveRules(options: ProofOptions): Promise<string | undefi
   return addresses.flatMap(({ family }) => inFamily(family, problems.get(family)))[0];
 }
 
-/** Whether the proxy port has more listeners than this fence has opened. */
+/**
+ * Whether another gateway process is serving this pod too. That is the case if the proxy port has more listeners than
+ * this fence has opened.
+ */
 export function hasSecondGateway({
   calls,
   families,
@@ -94,7 +97,7 @@ function refuseUnclearTest(options: ProofOptions): void {
 
 /**
  * Checks the routes to a neighbour and to a distant host. The app's marked traffic must be routed to lo, and the
- * fence's traffic must take the same route as unmarked traffic.
+ * fence's traffic must take the same route as unmarked traffic. Routes are compared by their MTU.
  */
 function routeProblem(calls: Syscalls, { family, bytes }: OwnAddress): string | undefined {
   const mtuTo = (address: Uint8Array, mark: number) => mtuOf(calls, family, sockaddr(address, 1), mark);
@@ -148,9 +151,10 @@ function sendProbes(
     return fd;
   };
   const portOf = (fd: number): number => boundAddress(calls, fd).port;
-  /** The stream socket only reserves a free source port. */
+  /** Sends a SYN from a raw socket. The stream socket in the default argument only reserves a free source port. */
   const sendSyn = (mark: number, sourcePort = portOf(open(SOCK_STREAM, 0))): Probe['hasArrived'] => {
-    // If the app is not listening yet, the kernel's reset takes the same path back as the app's reply would.
+    // For probes to the app, a reset counts as a reply too. If the app is not listening yet, the kernel's reset takes
+    // the same path back as the app's reply would.
     const mayBeRefused = mark !== calls.marks.toFence;
     return sendSynProbe(calls, open(SOCK_RAW, mark), { family, address: bytes, sourcePort, port, mayBeRefused });
   };
@@ -166,8 +170,9 @@ function sendProbes(
     ["the fence's TCP connections are blocked", sendSyn(calls.marks.fence)],
   ];
   if (tcpSource !== 'pod') {
-    // The rules must mark the app's replies to a peer's address for the fence. They treat a reply to the proxy port the
-    // same way, and drop it if it is unmarked. So a probe from the proxy port tests that marking.
+    // The fence dials the app from a peer's address, so the rules must mark the app's replies to send them back to the
+    // fence. A probe from the proxy port tests this: the rules mark the reply to it in the same way, and drop that
+    // reply if it is unmarked (pod-hooks.ts).
     probes.push(["the app's TCP replies do not reach the fence", sendSyn(calls.marks.asPeer, proxyPort)]);
   }
   const peers = members

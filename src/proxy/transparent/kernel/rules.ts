@@ -47,8 +47,8 @@ export interface FencePorts extends Ports {
    */
   readonly fence: string;
   /**
-   * With `open`, the rules pass all traffic while the fence is down, regardless of the flags that the fence has set in
-   * the kernel (hold/messages.ts). The other values take effect through those flags.
+   * What the rules do while the fence is down. Only `open` is built into the rules, and passes all traffic. For the
+   * other values, the running fence sets flags in the kernel (hold/messages.ts).
    */
   readonly whenDown?: HoldSettings['whenDown'];
   /**
@@ -224,8 +224,9 @@ export function signatureOf(options: InterceptOptions): string {
 }
 
 /**
- * Returns an nftables file to apply if the rules are already installed. It clears the `observing` flag of each fence
- * that does not start at `observe`. The file is empty if there is no such fence.
+ * Returns the nftables file to apply when identical rules are already installed and are kept. Their `observing` flag
+ * passes all traffic while a fence is down, so the file clears it for each fence that no longer starts at `observe`.
+ * The file is empty if there is no such fence.
  */
 export function renderStages({ fences }: InterceptOptions): string {
   return fences.flatMap(({ port, isObserving }) => (isObserving ? [] : endObserving(`inet ${TABLE}`, port))).join('\n');

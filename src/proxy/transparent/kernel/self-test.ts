@@ -24,9 +24,9 @@ const MARK = new TextEncoder().encode('selftest');
 /** This many leading bytes of a nonce are the same in all tests of one fence. */
 const FENCE_BYTES = 16;
 /**
- * During a gateway handover, this process may receive the other process's test datagrams, and resends them. If the
- * other process has exited, they would circulate forever. So this process resends at most this many between two of its
- * own tests.
+ * During a gateway handover, the old and the new process share the proxy port, so each may receive the other's test
+ * datagrams and must resend them. If the other process has exited, its datagrams would circulate forever. So this
+ * process resends at most this many between two of its own tests.
  */
 export const RESENDS_MAX = 64;
 
@@ -100,8 +100,8 @@ export function sendSelfTest(calls: Syscalls, family: 4 | 6, port: number, nonce
   let fd = -1;
   try {
     const reference = mtuOf(calls, family, sockaddr(parseAddress(LOOPBACK[family]) as Uint8Array, port), 0);
-    // No other link has the MTU of lo, so the MTU shows whether marked traffic is routed there. The test datagram
-    // cannot show that, because its socket is bound to lo.
+    // Check that marked traffic is routed to lo, by comparing the route's MTU with that of lo, which no other link has.
+    // The test datagram cannot check this, because its socket is bound to lo whatever the routing rules say.
     if (mtuOf(calls, family, to, calls.marks.toFence) !== reference)
       return `the routing rule for fwmark ${markText(calls.marks.toFence)} is missing`;
     fd = calls.socket(family, SOCK_DGRAM);
@@ -124,8 +124,8 @@ export function sendSelfTest(calls: Syscalls, family: 4 | 6, port: number, nonce
 export function mtuOf(calls: Syscalls, family: 4 | 6, to: Uint8Array, mark: number): number | undefined {
   const fd = calls.socket(family, SOCK_DGRAM);
   try {
-    // On a local route, the kernel also uses the destination as the source address. This destination is not one of the
-    // namespace's own addresses, so IPv4 refuses it as a source without IP_TRANSPARENT.
+    // If the mark routes `to` to lo, the kernel also uses `to` as the source address. It is not one of the namespace's
+    // own addresses, so IPv4 would refuse the connect without IP_TRANSPARENT.
     setTransparent(calls, fd, family);
     markSocket(calls, fd, mark);
     return calls.connect(fd, to) < 0 ? undefined : routeMtu(calls, fd, family);

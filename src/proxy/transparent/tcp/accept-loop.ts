@@ -52,7 +52,8 @@ export function acceptStreams(io: RawIo, fd: number, events: AcceptEvents): { cl
       if (code === undefined) return;
       // Any other error concerns a single connection that closed before it was accepted.
       if (!EXHAUSTED.has(code)) continue;
-      // epoll would report the listener again immediately, so stop watching it for a while.
+      // File descriptors or memory have run out. The connection is still queued, so epoll would report the listener
+      // again immediately. Stop watching it for a while, to avoid a busy loop.
       loop.change(fd, 0);
       loop.timers.set(EXHAUSTED_WAIT_MS, () => {
         if (!closed) loop.change(fd, EPOLLIN);

@@ -62,8 +62,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   #endNear = false;
   #isDeferred = false;
   /**
-   * These two flags record the work that `later` has to do: the first write of a dialling socket, and a read. `later`
-   * also closes a destroyed socket.
+   * The work that is deferred to `later`. `#firstWrites` means that a socket that is still connecting should try its
+   * first write, and `#reads` means that the socket should read.
    */
   #firstWrites: boolean;
   #reads = false;
@@ -209,8 +209,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   }
 
   /**
-   * If both ends are on one machine, the connection is already established when `connect` returns, although `connect`
-   * does not report that. So try to write immediately.
+   * Tries to write without waiting for epoll to report the connection. If both ends are on one machine, the connection
+   * is already established when `connect` returns, although `connect` does not report that.
    */
   #firstWrite(): void {
     this.#firstWrites = false;
@@ -251,7 +251,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     this.#reads = false;
     if (this.#wantsRead()) this.#read();
     else if (this.#fault !== undefined) this.#reportFailure();
-    // After the end of the stream, only a write may still need epoll.
+    // Register with epoll to wait for more data, unless the stream has ended. A write that has to wait registers the
+    // socket itself.
     if (!this.readableEnded) this.#watch(0);
   }
 
@@ -397,7 +398,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   /** Sends the FIN. Call it only after the kernel has accepted all written bytes. */
   #finish(): void {
     this.writableFinished = true;
-    // Closing sends the FIN as well.
+    // If the other side has finished too, close the socket, which also sends the FIN.
     if (this.readableEnded) this.destroy();
     else if (this.#io.calls.shutdown(this.fd) < 0) this.#breakWriting(this.#io.failure() ?? 'ENOTCONN');
   }

@@ -46,7 +46,7 @@ export function openRawStreams({ thread, start, context, status }: WorkerFence, 
   try {
     for (const family of start.families) {
       const fd = openStreamSocket(calls, family, start.proxyPort);
-      // The client always sends first, so wait for its first bytes.
+      // In gossip the client always sends first, so have the kernel delay `accept` until its first bytes arrive.
       calls.handshakeWithData(fd);
       const faults = createTokenBucket(FAULT_BURST, FAULTS_PER_SECOND);
       const onFault = ({ message }: Error) => {
@@ -82,8 +82,8 @@ export function createConnectionHandler<S extends Resettable>(
   const { proxyPort, tcpSource, local, diallers, streams } = options;
   /**
    * The number of open streams from each peer endpoint, keyed by `address port`. The fence dials the app from the
-   * peer's address, so the fence must avoid the ports that the peer is using. A count reaches two if the peer reuses a
-   * port before the app's side of the previous stream has closed.
+   * peer's address, so it must avoid the source ports that the peer is using. It is a count because the peer may reuse
+   * a port before the app's side of the previous stream has closed.
    */
   const portsInUse = new Map<string, number>();
   /** Marks a port as in use, and returns a function that releases it. */

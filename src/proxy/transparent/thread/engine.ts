@@ -42,8 +42,8 @@ export function createLinuxEngine(): LinuxEngine {
   const copyPods = (pods: PodDirectory, to: EngineThread): void => {
     copying?.stop();
     to.post({ type: 'pods', changes: { changed: [...pods.all()], forgotten: [] } });
-    // The fences watch the pods too, and may send the thread a quarantine exemption for a new pod. That exemption must
-    // arrive before the pod does, so defer this message with a microtask.
+    // Send pod changes to the thread in a microtask, after the other watchers have run. The fences watch the pods too,
+    // and may exempt a new pod from quarantine. The thread must receive that exemption before it learns of the pod.
     copying = { to, stop: pods.watch((changes) => queueMicrotask(() => to.post({ type: 'pods', changes }))) };
   };
 
@@ -137,8 +137,8 @@ export class EngineFence {
   #stopping = false;
   #dead = false;
   /**
-   * The sequence number of the last peer lookup that the engine thread has requested. `answered` sends it along, so
-   * that a result does not count for later requests.
+   * The sequence number of the last peer lookup that the engine thread has requested. `answered` sends it back, so that
+   * the engine thread does not take the reply as the answer to a request that it made later.
    */
   #asked = 0;
   #revision = 0;
@@ -199,8 +199,9 @@ export class EngineFence {
    * Tests the kernel rules: for each IP family, a test datagram must come back to the fence. Concurrent calls share one
    * test.
    *
-   * Only the engine thread can determine that a datagram was lost. So the promise stays pending while that thread gets
-   * no CPU, and never resolves once the fence is closed.
+   * The main thread never times the test out itself, because only the engine thread can tell a lost datagram from an
+   * unread one. So the promise stays pending while that thread gets no CPU, and never resolves once the fence is
+   * closed.
    */
   selfTest(families: readonly Family[]): Promise<RuleProblems> {
     this.#testing ??= this.#test(families).finally(() => {
@@ -350,9 +351,9 @@ const START_TIMEOUT_MS = 15_000;
 const STOP_TIMEOUT_MS = 1_000;
 
 /**
- * The maximum size of the thread's young generation in V8, which is three times the size of a semi-space. It grows this
- * large only when there are streams. A stream's sockets live for a whole exchange. With a young generation as small as
- * the main thread's, the garbage collector would copy them repeatedly.
+ * The maximum size of the engine thread's young generation in V8 (three semi-spaces). It is larger than the main
+ * thread's, because a stream's socket objects live for a whole exchange, and in a small young generation the garbage
+ * collector would copy them repeatedly. It grows to this size only when there are streams.
  */
 const YOUNG_MB = 12;
 
@@ -395,8 +396,8 @@ export function startThread(events: ThreadEvents): EngineThread {
     worker.once('exit', () => {
       const died = state === 'up';
       state = 'ending';
-      // The main thread closes this descriptor. If the engine thread closed it, the number could be reused while `post`
-      // still writes to it.
+      // Close the eventfd here, in the main thread. If the engine thread closed it, its number could be reused for
+      // another file while `post` still writes to it.
       if (wakeFd !== undefined) closeSync(wakeFd);
       settle(failed(`failed to start: ${why}`));
       resolve();

@@ -72,7 +72,10 @@ export type FromFence =
   | { readonly type: 'ready' }
   | { readonly type: 'failed'; readonly code: string; readonly message: string }
   | { readonly type: 'rules'; readonly revision: number }
-  /** A frame is waiting for a lookup of this peer. `question` is a sequence number that starts at 1. */
+  /**
+   * Asks the main thread to look up this peer, because a frame is waiting for the result. `question` is the request's
+   * sequence number, which starts at 1.
+   */
   | { readonly type: 'unclear_peer'; readonly peer: UnclearPeer; readonly question: number }
   | { readonly type: 'rejection'; readonly rejection: Rejection }
   | { readonly type: 'failed_dial'; readonly dial: FailedDial }
@@ -80,7 +83,7 @@ export type FromFence =
   | { readonly type: 'absence'; readonly absence: Absence }
   | { readonly type: 'unmarked'; readonly addresses: readonly string[] }
   | { readonly type: 'fault'; readonly fault: Fault }
-  /** Queued frames of this fence or another one should be inspected soon. */
+  /** Asks the main thread to read the inspection queues soon. One such message covers the queues of all fences. */
   | { readonly type: 'inspect' }
   /** The members' streams show that they now encrypt with this key from PayloadRules.keys. */
   | { readonly type: 'ring_key'; readonly key: Uint8Array }
@@ -148,7 +151,7 @@ type StatusKey = (typeof STATUS)[keyof typeof STATUS];
 const STATUS_COUNT = 8;
 const STATUS_BYTES = STATUS_COUNT * Int32Array.BYTES_PER_ELEMENT;
 
-/** The values of a flag. */
+/** How a flag (`appUp`, `appSeals`) is stored in the shared status. */
 const UNKNOWN = 0;
 const NO = 1;
 const YES = 2;

@@ -215,8 +215,9 @@ interface WorkerPayload extends PayloadAccess {
 }
 
 /**
- * Without `queues` nothing is inspected. `now` provides the frames' timestamps. `onRingKey` receives the key that the
- * members were seen to encrypt with.
+ * Creates the object through which a fence in the engine thread decrypts, quarantines and inspects frames. Without
+ * `queues`, nothing is inspected. `now` provides the frames' timestamps. `onRingKey` receives the key that the members
+ * were seen to encrypt with.
  */
 export function createWorkerPayload(
   rules: PayloadRules,
@@ -230,8 +231,8 @@ export function createWorkerPayload(
   let quarantine: QuarantineSet | undefined;
   let reseal = false;
   const change = (next: PayloadRules): void => {
-    // The fence records which key is in use against the keyring object. So keep the same object as long as the keys are
-    // unchanged.
+    // The fence's record of which key is in use is tied to the keyring object, and would be lost with a new one. So
+    // replace the keyring only if the keys have changed.
     if (!sameKeys(keys, next.keys)) {
       keys = next.keys;
       keyring = keys.length > 0 ? createKeyring(keys) : undefined;

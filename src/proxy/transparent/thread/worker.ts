@@ -123,8 +123,8 @@ class EngineWorker {
     switch (message.type) {
       case 'rules':
         fence.takeRules(message.rules);
-        // A draining fence needs current counts, and the main thread requests them by resending the rules. So publish
-        // the counts now.
+        // While a fence drains, the main thread needs up-to-date counts of open streams, and requests them by resending
+        // the rules. So publish the counts now.
         sockets.publish();
         fence.post({ type: 'rules', revision: message.revision });
         break;

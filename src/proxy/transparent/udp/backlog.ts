@@ -7,14 +7,20 @@ import type { ReceiveBatch } from './batch.ts';
 const IPV4_ADDRESS_AT = 4;
 const IPV6_ADDRESS_AT = 8;
 
-/** One instance represents each datagram of a batch in turn, so that nothing is allocated per datagram. */
+/**
+ * Presents a datagram of a receive batch to the flood filter. One instance is reused for all datagrams, so that nothing
+ * is allocated per datagram.
+ */
 export class QueuedDatagram implements ReceivedDatagram {
   readonly memory: Buffer;
   payloadAt = 0;
   payloadBytes = 0;
   sourceAt = 0;
   isIpv4 = true;
-  /** No interface has index 0, so the flood filter does not mistake the datagram for one that the app sent. */
+  /**
+   * The flood filter recognises the app's own datagrams by the index of the interface on which they arrived. No
+   * interface has index 0, so the filter treats this datagram as one from the network.
+   */
   readonly interfaceIndex = 0;
   readonly #received: ReceiveBatch;
 

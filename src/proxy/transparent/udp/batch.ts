@@ -44,7 +44,7 @@ const CONTROLS_AT = NAMES_AT + BATCH_SIZE * NAME_BYTES;
 const CONTROLS_END = CONTROLS_AT + BATCH_SIZE * CONTROL_BYTES;
 const PAYLOADS_AT = CONTROLS_END + HEADROOM_BYTES;
 
-/** The same offsets, as indexes of 32-bit words. */
+/** Sizes and offsets of a batch's mmsghdr, iovec and sockaddr structures, in 32-bit words. */
 const HEADER_WORDS = MMSGHDR_BYTES / 4;
 const NAMELEN_WORD = 2;
 const CONTROLLEN_WORD = 10;
@@ -149,8 +149,8 @@ export class SendBatch extends Batch {
   /** Datagrams added since the last flush. */
   count = 0;
   /**
-   * The memory address of the receive batch, split into two halves. With the split, functions pass each other only
-   * small integers, which V8 does not have to allocate.
+   * The memory address of the receive batch, as its low and high 32 bits. With the address stored here, callers of
+   * `add` pass only small offsets. V8 would have to allocate a number as large as a full address.
    */
   readonly #baseLow: number;
   readonly #baseHigh: number;

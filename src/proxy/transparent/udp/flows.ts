@@ -1,6 +1,7 @@
 /**
- * Caches the flows of intercepted datagrams, with their direction, peer and headers. A flow is looked up by the two raw
- * sockaddrs from the kernel, so a datagram of a known flow allocates no string or object.
+ * Caches the direction, peer and headers of each flow, which is the datagrams from one address and port to another. A
+ * flow is looked up by the two raw sockaddrs from the kernel, so a datagram of a known flow allocates no string or
+ * object.
  */
 import { randomFillSync } from 'node:crypto';
 import { formatAddress, isV4Mapped } from '../../../core/protocol/address.ts';
@@ -17,8 +18,8 @@ import { createFlowHeaders, type FlowHeaders } from './headers.ts';
  */
 const FLOWS_MAX = 4_096;
 /**
- * The value of Flow.revision for a flow whose direction is uncertain. Such a flow is not cached, so the direction is
- * determined again for the next datagram.
+ * The value of Flow.revision for a flow whose direction is uncertain, because both or neither of its addresses are
+ * local. Such a flow is not cached, so the direction is determined again for the next datagram.
  */
 const UNCLEAR = -1;
 
@@ -41,8 +42,8 @@ export class Flows {
   }
 
   /**
-   * Whether a datagram to the sockaddr at word `at` is known to be inbound, whatever its sender. This method creates no
-   * flow, so false means only that the direction is not known to be inbound.
+   * Whether the sockaddr at word `at` is the destination of the latest inbound flow, in which case a datagram to it is
+   * inbound whatever its sender. This check creates no flow. False does not mean that the datagram is outbound.
    */
   isInboundTo(words: Int32Array, at: number): boolean {
     const flow = this.#lastInbound;
@@ -111,7 +112,8 @@ export class Flow implements Listed<Flow> {
     this.peer = new CachedPeer(this.remote.address, this.remote.port);
     this.to = destination;
     this.sendTo = destination.words.map((word, k) => (k === 0 ? word & FAMILY_MASK : word));
-    // A datagram to a local address never leaves this host.
+    // A datagram to a local address never leaves this host, so over IPv4 it needs no UDP checksum
+    // (`createFlowHeaders`).
     const stays = inbound && revision !== UNCLEAR;
     const family = isV4Mapped(destination.bytes) ? 4 : 6;
     this.headers = createFlowHeaders(source.bytes, source.port, destination.bytes, destination.port, family, stays);

@@ -48,8 +48,8 @@ export interface FlowHeaders {
 export const MTU_EVERYWHERE = 1_280;
 
 /**
- * Scratch space for a flow's two addresses. Creating a view of a small typed array would move it off the V8 heap, which
- * is costly during a flood of new flows.
+ * Scratch space for a flow's two addresses, with a DataView for computing their checksum. All flows share it, because
+ * creating a view of a small typed array moves the array off the V8 heap, which is costly during a flood of new flows.
  */
 const ADDRESS_WORDS = new Int32Array(8);
 const ADDRESSES = new DataView(ADDRESS_WORDS.buffer);

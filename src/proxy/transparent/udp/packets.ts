@@ -28,8 +28,8 @@ export interface OpenPackets {
    */
   selfTest(nonce: Uint8Array): void;
   /**
-   * Reads the pending datagrams, then posts a `self_test` message for each IP family. If a result for a family was
-   * already posted, that earlier result counts.
+   * Ends an overdue self-test. Reads the pending datagrams, in case the test's datagram is among them, and then posts a
+   * `self_test` result for each IP family. The main thread uses only the first result for each family.
    */
   endSelfTest(nonce: Uint8Array): void;
   stop(): void;
@@ -147,7 +147,10 @@ export class PacketPath implements SenderEvents {
   /** Datagrams sent since the last report to the counters. */
   #inbound = 0;
   #outbound = 0;
-  /** The datagram that is being evaluated, for `#keep`. Using fields avoids allocating a closure for each datagram. */
+  /**
+   * The datagram that is being evaluated, in case `#keep` has to copy it while it waits for a peer lookup. Using fields
+   * avoids allocating a closure for each datagram.
+   */
   #current = 0;
   #currentFlow: Flow | undefined;
   #currentSender: Sender | undefined;
@@ -227,13 +230,14 @@ export class PacketPath implements SenderEvents {
         continue;
       }
       this.#take(i, sender, this.#arrivedMs);
-      // A rejection may have activated the flood guard.
+      // Rejecting that datagram may have activated the flood guard. If so, apply its filter to the rest of the batch.
       filter = flood.backlogFilter(fd, false) ?? filter;
     }
   }
 
   /**
-   * The filter applies only to datagrams from the network. A datagram that may come from the app is evaluated as usual.
+   * Whether the flood filter drops datagram `i` of the batch. The filter applies only to datagrams that are known to
+   * come from the network, so it never drops one from the app.
    */
   #isDroppedBy(filter: Uint32Array, i: number): boolean {
     const { received } = this.#options;
@@ -265,8 +269,8 @@ export class PacketPath implements SenderEvents {
   }
 
   /**
-   * Sends the gate's output from the memory of the datagram at `payloadAt`. The label header is written in front of the
-   * body.
+   * Sends the datagram as the gate has rewritten it. If the gate produced a new body, that is first copied over the
+   * original at `payloadAt`. Any label header is written in front of the body.
    */
   #send(flow: Flow, gate: PacketGate, payloadAt: number, sender: Sender, nowMs: number): void {
     const { memory } = this.#options.received;
