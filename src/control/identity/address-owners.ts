@@ -138,14 +138,14 @@ export function createForeignMemberWatch({
       }),
     );
   };
-  const probeOwner = async (): Promise<void> => {
+  const probeMembers = async (): Promise<void> => {
     await Promise.all([pingSuspects(), fleet.queryNewMembers(members())]);
     for (const { member, address, label, atMs } of fleet.guarded())
       foreignMembers.guarded(member, address, label, atMs);
   };
   let running: Promise<void> | undefined;
   return () => {
-    running ??= probeOwner().finally(() => {
+    running ??= probeMembers().finally(() => {
       running = undefined;
     });
     return running;

@@ -196,10 +196,10 @@ async function join(
     // refute. Send it only to the accused member: if the rest of that member's half received it, they could declare the
     // member dead before it has refuted it.
     const accused = [
-      ...forApp.map((row) => ({ row, charges: accusations(here.rows, row) })),
-      ...forPeer.map((row) => ({ row, charges: accusations(there.rows, row) })),
-    ].filter(({ row, charges: accusingRows }) => accusingRows.length > 0 && row.Port === port);
-    await inLanes(accused, READ_AT_ONCE, async ({ row, charges: accusingRows }) => {
+      ...forApp.map((row) => ({ row, accusingRows: accusations(here.rows, row) })),
+      ...forPeer.map((row) => ({ row, accusingRows: accusations(there.rows, row) })),
+    ].filter(({ row, accusingRows }) => accusingRows.length > 0 && row.Port === port);
+    await inLanes(accused, READ_AT_ONCE, async ({ row, accusingRows }) => {
       const { address } = tupleOf(row.Name, row);
       if (clock.now() < endMs) await (options.isLocal(address) ? toApp(accusingRows) : toPeer(address, accusingRows));
     });

@@ -532,10 +532,10 @@ function fenceOf(
   name: string | undefined,
 ): { readonly fence: AnsweredFence } | NoFenceOfMember {
   const ours = fences.filter((fence) => isOfRing(fence, ring));
-  const [queryStages] = ours;
-  if (queryStages === undefined) return { problem: 'other_cluster' };
+  const [first] = ours;
+  if (first === undefined) return { problem: 'other_cluster' };
   if (ours.every(({ isUnused }) => isUnused))
-    return { problem: 'member_unknown', unused: { stage: queryStages.stage, starting: queryStages.starting } };
+    return { problem: 'member_unknown', unused: { stage: first.stage, starting: first.starting } };
   const [fence, ...more] = ours.filter(({ member }) => member !== null && member === name);
   if (fence === undefined) {
     const mayBe = name === undefined || ours.some(({ member }) => member === null);

@@ -95,11 +95,11 @@ export function newCommandSince(
 }
 
 /**
- * Whether the `--fleet` command that lowered the stage according to `records` has since been withdrawn by `last`, the
+ * Whether the `--fleet` command that lowered the stage according to `record` has since been withdrawn by `last`, the
  * ring's latest `--fleet` command.
  */
-export function isWithdrawn(records: FleetStepFields | undefined, last: FleetStep | undefined): boolean {
-  return records?.fleetStep !== undefined && last !== undefined && last.kind !== 'down';
+export function isWithdrawn(record: FleetStepFields | undefined, last: FleetStep | undefined): boolean {
+  return record?.fleetStep !== undefined && last !== undefined && last.kind !== 'down';
 }
 
 /**
