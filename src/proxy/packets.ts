@@ -480,7 +480,7 @@ export class PacketPayload {
   }
 
   /**
-   * Returns the payload to send for a passing packet at `accept` or higher. The result is the original memory if
+   * Returns the payload to send for an allowed packet at `accept` or higher. The result is the same buffer if
    * nothing changed. The result is undefined if quarantine removed everything. The fence must not send an empty packet,
    * because that crashes older versions of memberlist. `labelled` is true if a label header will precede the payload.
    */

@@ -41,7 +41,8 @@ interface SenderOptions {
 
 /**
  * Creates the Sender for a captured frame. Every frame is described as inbound from a peer, because a capture has no
- * local app. Every frame also counts as accepted, because each cluster label gets its own ring.
+ * local app. The analysis keeps a separate ring for each cluster label, so no frame is foreign to its ring, and every
+ * frame counts as accepted.
  */
 export function createSender({ from, label, transport, kind, moment }: SenderOptions): Sender {
   const name = from === undefined ? NOBODY : formatEndpoint(from);

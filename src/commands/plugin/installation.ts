@@ -81,7 +81,7 @@ async function searchLikelyNamespaces(cluster: Cluster): Promise<readonly Pod[]>
   const pods = lists.flatMap((list) => (list === 'forbidden' ? [] : list));
   if (pods.length > 0) return pods;
   throw failure(
-    `you lack the RBAC permission list on pods across the cluster, and no gateway is visible in namespace ${namespaces.join(' or ')}. Pass the gateways' namespace with -n`,
+    `you lack the RBAC permission to list pods across the cluster, and no gateway is visible in namespace ${namespaces.join(' or ')}. Pass the gateways' namespace with -n`,
   );
 }
 

@@ -57,7 +57,10 @@ export function highestOrder(orders: readonly (StepOrder | undefined)[]): StepOr
   };
 }
 
-/** Returns the order of a new `--fleet` command: `proposed`, raised if necessary so that it comes after `last`. */
+/**
+ * Returns the sequence number and timestamp for a new `--fleet` command. Both are at least those of `proposed`, and
+ * higher than those of `last`.
+ */
 export function orderAfter(last: StepOrder, proposed: Partial<StepOrder> = {}): StepOrder {
   const above = (known: number, wanted = 0) => Math.min(Math.max(known + 1, wanted), Number.MAX_SAFE_INTEGER);
   return { sequence: above(last.sequence, proposed.sequence), atMs: above(last.atMs, proposed.atMs) };

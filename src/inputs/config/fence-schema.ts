@@ -209,7 +209,7 @@ const limits = z
       '60s',
       1_000,
       HOUR_MS,
-      "How long after startup all members count as this ring's, to avoid false merge alarms",
+      'For this long after startup, the fence treats every member as its own, to avoid false merge alarms',
     ),
     inspectBytesPerSecond: z
       .int()

@@ -155,7 +155,7 @@ function noteInspection({ admit, limits, quarantine }: FenceFile, stage: string,
   }
   if (quarantine && (admit.dns.length > 0 || admit.pods !== undefined)) {
     const why = `${admit.dns.length > 0 ? 'DNS' : 'the API server'} lags behind the ring, so admit.names is the only part of the allowlist that quarantine uses`;
-    note('info', `does not remove members because of their address: ${why}`, 'quarantine');
+    note('info', `ignores the members' addresses: ${why}`, 'quarantine');
   }
   if (quarantine && stage === 'observe')
     note('warn', 'has no effect at observe, which does not modify gossip', 'quarantine');

@@ -49,9 +49,11 @@ export const SIDECAR_ANNOTATIONS = {
     .refine((text) => selectors.safeParse(text).success, { error: 'must be on, off or a label selector' })
     .transform((text) => onOrOff.safeParse(text).data ?? text)
     .describe(
-      "`admit.pods.selector`. `on` selects by the pod labels used in the ring's name. `off` never queries the API server.",
+      "A selector for the ring's pods (`admit.pods.selector`). The value `on` derives it from the pod labels in the ring's name template. The value `off` never queries the API server.",
     ),
-  'app-port': ports.describe('Enables listen mode: the port that the app binds for each advertised `port`.'),
+  'app-port': ports.describe(
+    'The port that the app listens on, if the fence should take over the gossip port without nftables rules (listen mode). List one for each ring.',
+  ),
   'admin-port': wholeNumber(65_535).describe('The admin API port, identical across the ring. Default: 9746.'),
   uid: wholeNumber(2 ** 31 - 1).describe("The fence's user ID. Default: 7946."),
   'config-map': objectName.describe('A ConfigMap whose `ringfence.yaml` replaces the generated configuration.'),

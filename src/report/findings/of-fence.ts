@@ -95,7 +95,7 @@ function warningsOf(fence: FenceState, { gateway }: FenceSurroundings): Candidat
   const left = {
     dns: 'was removed from DNS',
     pods: 'was last listed as a pod of the ring',
-    both: 'was last in DNS or the pod list',
+    both: 'was last listed in DNS or the pod list',
   }[listingOf(config.sources)];
   const met = fence.inspection.gossip?.lastMet;
   return [

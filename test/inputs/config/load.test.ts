@@ -174,7 +174,7 @@ t.test('what deserves a warning', async (t) => {
     {},
   );
   matches(t, both.notes, [
-    { level: 'info', text: /quarantine: does not remove members because of their address/ },
+    { level: 'info', text: /quarantine: ignores the members' addresses/ },
     { level: 'info', text: /admit\.dns: one match is enough/ },
   ]);
   const reseal = 'encryption: { keyFiles: [/k], reseal: on }';

@@ -67,8 +67,8 @@ export interface LeaseOptions {
   wallNow(): number;
   rules(): FenceRules;
   /**
-   * Whether gossip is blocked from passing through the fence. The fence then lets its lease expire, so that the kernel
-   * fallback forwards the members' gossip.
+   * Whether a fault prevents gossip from getting through the fence. The fence then lets its kernel lease expire, so
+   * that the kernel fallback forwards the members' gossip.
    */
   isBlocked(): boolean;
   /** Called at each renewal, with whether the installed rules include the kernel fallback. */

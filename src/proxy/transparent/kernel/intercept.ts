@@ -181,8 +181,9 @@ function hostClashIn(state: HostState, { fences }: InterceptOptions): string | u
 /**
  * Removes exactly what `installRules` created for these fences. Idempotent. Rejects with a StartError.
  *
- * Only the nftables table identifies its owner, so routes without a table may belong to another installation that is
- * still in progress. With `needsTable`, the function therefore removes nothing unless the table exists.
+ * An installation consists of policy routes and an nftables table, and only the table records which fences own it. If
+ * the table is missing, the routes may belong to another process that is still installing its rules. With `needsTable`,
+ * the function therefore removes nothing unless the table exists.
  */
 export async function removeRules(
   fences: readonly Pick<FencePorts, 'fence'>[],
