@@ -97,7 +97,10 @@ t.test('every member of each ring once', async (t) => {
   const names = async (...args: string[]) => {
     const { stdout } = await call('status', '--verbose', '--fleet', ...args);
     return stdout
-      .replace(/^3 fences in 2 rings on 1 node\nOther nodes were not queried: run this command in a gateway's pod.*/, '')
+      .replace(
+        /^3 fences in 2 rings on 1 node\nOther nodes were not queried: run this command in a gateway's pod.*/,
+        '',
+      )
       .split('\n')
       .map((line) => /^\S.*|^ {2}\S+(?= +10\.)/.exec(line)?.[0].trim())
       .filter(Boolean);
