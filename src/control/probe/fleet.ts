@@ -540,7 +540,7 @@ function fenceOf(
   if (fence === undefined) {
     const mayBe = name === undefined || ours.some(({ member }) => member === null);
     const problem = mayBe ? 'member_unknown' : 'other_member';
-    const { member, advertises } = queryStages;
+    const { member, advertises } = first;
     if (ours.length > 1 || !member) return { problem };
     return { problem, member, ...(advertises !== undefined && { advertises }) };
   }
