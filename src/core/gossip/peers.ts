@@ -241,7 +241,7 @@ export class PeerHandle {
     this.#port = port === 0 ? this.#evidence : new RecordRef(address, port);
   }
 
-  /** Returns the MEMORY bits for the address. */
+  /** Returns what is remembered about the address, as a combination of the `MEMORY` flags. */
   memory(nowMs: number): number {
     const records = this.#records;
     const place = this.#evidence;

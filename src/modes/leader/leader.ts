@@ -71,8 +71,8 @@ const GATEWAY_PROBLEMS_MAX = 3;
 /** The number of GossipRings that are written concurrently. */
 const WRITE_CONCURRENCY = 4;
 /**
- * How long each round may spend on the GossipRings of one namespace. The GossipRings that a round has no time for go
- * first in the next round.
+ * How long each round may spend on the GossipRings of one namespace. If the time runs out, the next round starts with
+ * the GossipRings that were skipped.
  */
 const NAMESPACE_BUDGET_MS = 2_000;
 /** The backoff for a GossipRing after a failed write. */

@@ -192,8 +192,8 @@ function closeGap(
 }
 
 /**
- * Returns the previously decided step, unless the target stage now contradicts it. `closesGap` is dropped, because gaps
- * are evaluated again in every round.
+ * Returns the previously decided step, unless the target stage now contradicts it. `closesGap` is dropped, because
+ * every round checks again whether the ring's fences are two stages apart.
  */
 function pendingStep(step: Step | undefined, target: TargetStage | undefined): Step | undefined {
   if (step === undefined) return undefined;
