@@ -112,10 +112,10 @@ t.test('a wrong value is refused by its name', { skip }, async (t) => {
   refused({ fullnameOverride: 'A b' }, 'fullnameOverride');
   refused({ enabled: false }, 'enabled=false');
   const [{ env, volumeMounts }] = gatewayPod({}).spec.containers;
-  for (const { name } of env) refused({ extraEnv: [{ name }] }, `a variable "${name}" already`);
+  for (const { name } of env) refused({ extraEnv: [{ name }] }, `already has a variable "${name}"`);
   for (const { name, mountPath } of volumeMounts) {
-    refused({ extraVolumes: [{ name }] }, `a volume "${name}" already`);
-    refused({ extraVolumeMounts: [{ name, mountPath }] }, `a mount at "${mountPath}" already`);
+    refused({ extraVolumes: [{ name }] }, `already has a volume "${name}"`);
+    refused({ extraVolumeMounts: [{ name, mountPath }] }, `already has a mount at "${mountPath}"`);
   }
 });
 
