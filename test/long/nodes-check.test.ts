@@ -157,7 +157,7 @@ t.test('ringfence check', { skip }, async (t) => {
     t.comment(`NOTE: ${(await ringOf())?.findings[0]?.text}`);
     await untilListed(cluster, HEALTHY, 3);
     const { mergedWith, findings = [] } = (await ringOf()) ?? {};
-    matches(t, [mergedWith, findings], [['bare.rings'], [{ text: /2 instances of .*bare.*bare-0 at .*bare-1 at / }]]);
+    matches(t, [mergedWith, findings], [['bare.rings'], [{ text: /2 instances from .*bare.*bare-0 at .*bare-1 at / }]]);
     t.equal(await cluster.run('sh', '-ec', findings[0]?.commands?.join('\n') ?? ''), 'forgotten\nforgotten\n');
     await untilVerdict('well');
   });
@@ -202,7 +202,7 @@ t.test('ringfence check', { skip }, async (t) => {
     t.comment(`NOTE: 500 pods took ${seconds} s and ${Math.round(peakMb)} MB`);
     t.ok(peakMb < 300, `within 300 MB: ${peakMb} MB`);
     t.ok(seconds < 60, `within a minute: ${seconds} s`);
-    matches(t, output, /^Asked \d+ of 500 pods$/m);
+    matches(t, output, /^Queried \d+ of 500 pods$/m);
     matches(t, report().rings, [
       { ring: 'ring-2.many', verdict: 'unknown', members: 100, read: 0 },
       { ring: 'ring-1.many', verdict: 'well', members: 400, read: 400 },
