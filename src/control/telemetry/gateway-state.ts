@@ -84,7 +84,7 @@ export interface ApiServerState {
 }
 
 /**
- * The leader (one elected gateway) combines all rings in the cluster into one report. This is that report, or the
+ * The leader among the gateways combines all rings in the cluster into one report. This is that report, or the
  * escaped reason why there is no leader.
  */
 export type ClusterState =

@@ -80,7 +80,7 @@ export interface FenceConfig {
   /** Whether the fence advances through the stages automatically. */
   readonly auto: boolean;
   /**
-   * Gateways only: the target stage configured for the whole ring. The leader (the elected gateway) moves the fence to
+   * Gateways only: the target stage configured for the whole ring. The leader among the gateways moves the fence to
    * this stage. Without a leader, the fence advances by itself whenever the next step is safe.
    */
   readonly goal?: Stage;

@@ -117,7 +117,7 @@ export class Slots<C extends { progress(): Progress }> {
 function yields(holder: Holder, progress: Progress, newcomer: Holder): boolean {
   const lead = rankOf(newcomer) - rankOf(holder);
   if (lead > 0 || (lead === 0 && progress !== PROGRESS.passing)) return true;
-  // A newcomer that does not outrank the holder may still evict it, if only the holder has more than USUAL_STREAMS
+  // A newcomer without a higher priority may still evict the holder, if only the holder has more than USUAL_STREAMS
   // connections. Otherwise a few trusted peers could use up all slots and lock out a new member, which is unknown until
   // the fence has read its label. An unknown newcomer may evict only an idle connection in this way.
   return holdsMany(holder) && !holdsMany(newcomer) && (progress === PROGRESS.idle || newcomer.trust !== TRUST.unknown);
