@@ -398,7 +398,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member is cut off: Ringfence is blocking its gossip with its own ring."
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Ringfence is blocking gossip between a member and its own ring."
           description: Run `ringfence status` for the details. Apply the command or setting in the finding's message.
           runbook_url: docs/oncall/findings.md#ringfencemembercutoff
       - alert: RingfenceWrongAddress
@@ -462,7 +462,7 @@ groups:
           severity: critical
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Several members use the same instance ID, and keep overwriting each other's hash ring entry."
-          description: Run `ringfence status` for the details. Check that they all belong to this cluster, and give each its own instance ID. The default is the host name.
+          description: Run `ringfence status` for the details. Check that they all belong to this cluster, and give each member its own instance ID (by default, its host name).
           runbook_url: docs/oncall/findings.md#ringfenceduplicateinstanceid
       - alert: RingfencePartitionWithoutOwner
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"partition_without_owner"})
@@ -498,7 +498,7 @@ groups:
           severity: warning
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member is repeatedly marked suspect and then recovers, because pings or acks are lost or late."
-          description: Run `ringfence status` for the details. Check the member and the peers that suspect it for a one-way firewall or NetworkPolicy, packet loss, CPU throttling and restarts.
+          description: Run `ringfence status` for the details. Check both the member and the peers that suspect it. Look for a one-way firewall or NetworkPolicy, packet loss, CPU throttling and restarts.
           runbook_url: docs/oncall/findings.md#ringfencememberflapping
       - alert: RingfenceSeveralRings
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"several_rings"})
@@ -506,7 +506,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The pods with this ring name may form several rings, which the fences do not isolate."
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The pods with this ring name may form several rings. The fences do not isolate those rings from each other."
           description: Run `ringfence status` for the details. Give each ring a unique name with the annotation `ringfence.dev/cluster`.
           runbook_url: docs/oncall/findings.md#ringfenceseveralrings
       - alert: RingfenceNotGossip
@@ -515,8 +515,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The app uses another protocol on the fenced port, such as Alloy's gossip over HTTP/2."
-          description: Run `ringfence status` for the details. Fence the app's memberlist port instead. If the app does not use memberlist, remove the fence, because accept and higher stages reject this traffic.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The traffic on the fenced port is not memberlist gossip. For example, Alloy gossips over HTTP/2."
+          description: Run `ringfence status` for the details. Move the fence to the app's memberlist port. If the app does not use memberlist, remove the fence, because a fence at accept or higher rejects this traffic.
           runbook_url: docs/oncall/findings.md#ringfencenotgossip
       - alert: RingfenceMembersUnknown
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"members_unknown"})
@@ -543,7 +543,7 @@ groups:
           severity: info
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Members advertise a NAT or host port address that is not on the allowlist."
-          description: Run `ringfence status` for the details. To reach accept, add the addresses that the members advertise and send from to admit.cidrs. If members advertise their node's address, the allowlist cannot tell them from other pods on that node. Stages above accept cannot be confirmed as safe. For full protection, configure each member to advertise the address that DNS or Kubernetes lists for it.
+          description: Run `ringfence status` for the details. To reach accept, add the members' advertised addresses and source addresses to admit.cidrs. If a member advertises its node's address, the allowlist cannot distinguish that member from other pods on the node. Ringfence cannot confirm that it is safe to advance beyond accept. For full protection, configure each member to advertise the address that DNS or Kubernetes lists for it.
           runbook_url: docs/oncall/findings.md#ringfencemembersbehindnat
       - alert: RingfenceIsolationUnproven
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_identity_rules|still_looking|members_unproven|members_missing|instances_without_member|pods_unreported"})
@@ -569,7 +569,7 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The process runs no fences, and knows of no rings on other nodes."
+          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}This process runs no fences, and knows of no rings on other nodes."
           description: Run `ringfence gateway --dry-run` to list the pods that gateways select.
           runbook_url: docs/oncall/findings.md#ringfencenothingfenced
       - alert: RingfenceRingStalled
@@ -579,7 +579,7 @@ groups:
           severity: warning
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"spec_refused\" }}The GossipRing's spec is invalid.{{ end }}{{ if eq $labels.code \"kernel_unsupported\" }}A node's kernel lacks a module that the nftables rules need. Pods on that node have no fence, so the ring cannot advance.{{ end }}{{ if eq $labels.code \"held_down\" }}Someone manually lowered the ring below its configured stage.{{ end }}"
-          description: Run `ringfence status` for the details. {{ if eq $labels.code "spec_refused" }}Correct the spec.{{ end }}{{ if eq $labels.code "kernel_unsupported" }}Load the module listed in the finding, or move the pods to nodes with another image.{{ end }}{{ if eq $labels.code "held_down" }}Advance it with `ringfence stage --fleet`, or configure the lower stage.{{ end }}
+          description: Run `ringfence status` for the details. {{ if eq $labels.code "spec_refused" }}Correct the spec.{{ end }}{{ if eq $labels.code "kernel_unsupported" }}Load the module listed in the finding, or move the pods to nodes with a different OS image.{{ end }}{{ if eq $labels.code "held_down" }}Advance it with `ringfence stage --fleet`, or configure the lower stage.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfenceringstalled
       - alert: RingfenceStagesApart
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"stages_apart"})
@@ -596,7 +596,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: `auto` lowered the ring to accept, because a member without a fence was cut off."
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The ring has `stage: auto`. Ringfence lowered it to accept, because a member without a fence was cut off."
           description: Run `ringfence status` for the details. Give every member a fence. The ring then advances automatically.
           runbook_url: docs/oncall/findings.md#ringfenceprotectionreduced
       - alert: RingfenceGatewayPending
@@ -633,7 +633,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The webhook's certificate expires within a week. The API server cannot call the webhook after that."
-          description: Renew the certificate. The webhook replicas load the new files without a restart.
+          description: Renew the certificate. No restart is needed.
           runbook_url: docs/oncall/findings.md#ringfencewebhookcertificateexpires
       - alert: RingfenceKeysUnreadable
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"keys_unreadable"})
@@ -659,8 +659,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "join_vetoed" }}A join failed before both members had fences, and retrying it might merge two rings.{{ end }}{{ if eq $labels.code "join_needs_keys" }}A join failed before both members had fences, and the fence needs the gossip keys to retry it.{{ end }}'
-          description: Run `ringfence status` for the details. {{ if eq $labels.code "join_vetoed" }}If this persists, turn on quarantine, or forget the foreign instance on the app's ring page. If the member or instance is yours, add it to the allowlist.{{ end }}{{ if eq $labels.code "join_needs_keys" }}Give the fence the keys (encryption.keyFiles), or make the app join again.{{ end }}
+          summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "join_vetoed" }}A join between two members failed while one of them had no fence yet. Retrying it might merge two rings.{{ end }}{{ if eq $labels.code "join_needs_keys" }}A join between two members failed while one of them had no fence yet. The fence needs the gossip keys to retry it.{{ end }}'
+          description: Run `ringfence status` for the details. {{ if eq $labels.code "join_vetoed" }}A member or hash ring instance seems foreign. If it is yours, add it to the allowlist. Otherwise, turn on quarantine, or forget the instance on the app's ring page.{{ end }}{{ if eq $labels.code "join_needs_keys" }}Give the fence the keys (encryption.keyFiles), or make the app join again.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfencejoinpending
       - alert: RingfenceNoLeader
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_leader"})
@@ -678,7 +678,7 @@ groups:
           severity: warning
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member exchanged gossip with another ring. If that ring has no fences, it may keep sending its data to your instances."
-          description: Run `ringfence status` for the details. Run `ringfence check`, or open the other app's ring page, and forget your instances in the other ring. `webhook.awaitGateway` prevents a recurrence.
+          description: Run `ringfence status` for the details. Run `ringfence check` to find your instances in the other ring, and forget them on that app's ring page. To prevent a recurrence, set `webhook.awaitGateway`.
           runbook_url: docs/oncall/findings.md#ringfencemetotherring
       - alert: RingfenceStateNearLimit
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"state_near_limit"})
@@ -686,7 +686,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The app's state, such as Alertmanager's silences, is above 75% of a limit. Above the limit, fences at accept or higher reject it, and new members cannot join."
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The app's state, such as Alertmanager's silences, is above 75% of a size limit. Above the limit, new members cannot join at accept or higher."
           description: Run `ringfence status` for the details. Raise `limits.userStateBytes`, or the limit listed in the finding, on every fence.
           runbook_url: docs/oncall/findings.md#ringfencestatenearlimit
       - alert: RingfenceForeignPartitionOwners

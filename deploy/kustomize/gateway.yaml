@@ -90,7 +90,7 @@ spec:
               properties:
                 stage:
                   type: string
-                  description: The ring's target stage. The ring advances one stage at a time, when that is safe on every node. A lower stage applies immediately. auto means enforce.
+                  description: The ring's target stage. The ring advances one stage at a time, when that is safe on every node. If you lower the target, the change applies immediately. Here, `auto` is the same as `enforce`.
                   enum:
                     - observe
                     - accept
@@ -99,7 +99,7 @@ spec:
                     - auto
                 quarantine:
                   type: boolean
-                  description: At accept or higher, remove foreign members from gossip, to undo a merge. Needs inspection. If unset, a gateway removes only pods of other rings, and `false` removes nothing.
+                  description: If `true`, a fence at accept or higher removes foreign members from gossip, to undo a merge. This needs `limits.inspectBytesPerSecond` above 0. If unset, a gateway still removes pods that it knows belong to other rings. If `false`, nothing is removed.
                 shield:
                   type: boolean
                   description: At accept or higher, reject messages that crash or overload memberlist.
@@ -115,7 +115,7 @@ spec:
                   properties:
                     sends:
                       type: string
-                      description: Whether the app sends the cluster label itself (`own`). If unset, a transparent fence detects this setting, and also `takes` and `wire` if unset. Without detection, all three default to `none`.
+                      description: "`own` if the app sends the cluster label itself, or `none` if it does not. If you omit `sends`, a fence in transparent mode detects the value. It then also detects `takes` and `wire`, unless you set them. In all other cases, these three settings default to `none`."
                       enum:
                         - none
                         - own
@@ -128,7 +128,7 @@ spec:
                         - any
                     transport:
                       type: string
-                      description: "`auto` detects native and dskit (Loki, Tempo, Mimir) without TLS. The TLS transports need `tls`."
+                      description: "`auto` detects `native` and `dskit` (Loki, Tempo, Mimir). If the app uses TLS, choose a TLS transport and configure `tls`."
                       enum:
                         - auto
                         - native
@@ -141,14 +141,14 @@ spec:
                   properties:
                     whenDown:
                       type: string
-                      description: "What the kernel allows while the fence is down or unresponsive. Unset: as much as possible without allowing foreign members. `hold`: all known members. `open`: everything. `closed`: nothing."
+                      description: Which gossip the kernel allows while the fence is down or unresponsive. By default, it allows as much as it can while still blocking foreign members. `hold` allows all known members, `open` allows everything, and `closed` allows nothing.
                       enum:
                         - closed
                         - open
                         - hold
                     dscpMarks:
                       type: boolean
-                      description: Set DSCP marks on gossip at `accept` or higher, so that the kernel fallback can detect reused addresses.
+                      description: Set DSCP marks on gossip at `accept` or higher. While the fence is down, the kernel uses the marks to tell a member from another pod or host that reuses its address.
                     kernelPath:
                       type: boolean
                       description: Let most connections between fenced Loki, Tempo or Mimir members bypass the fence while the ring is stable. This saves CPU, but `shield` checks only a sample of connections.
@@ -174,14 +174,14 @@ spec:
                         type: string
                     dns:
                       type: array
-                      description: "Names whose addresses are allowed: A and AAAA, or SRV for _service._tcp names. The prefixes dns+, dnssrv+ and dnssrvnoa+ work, and ports are ignored. An unknown peer triggers a lookup."
+                      description: DNS names whose addresses are allowed. The fence looks up A and AAAA records, or SRV records for _service._tcp names. It accepts the prefixes dns+, dnssrv+ and dnssrvnoa+, and ignores ports. Traffic from an unknown peer triggers a new lookup.
                       maxItems: 64
                       items:
                         type: string
                         maxLength: 253
                     names:
                       type: array
-                      description: Member name patterns (* and ?). If no known member at an address matches, its unlabelled gossip is rejected. Members that match no pattern raise a merge warning and can be quarantined.
+                      description: Member name patterns (* and ?). The fence rejects unlabelled gossip from an address if none of the known members at that address matches a pattern. Members that match no pattern raise a merge warning and can be quarantined.
                       maxItems: 64
                       items:
                         type: string
@@ -229,7 +229,7 @@ spec:
                         type: string
                 ring:
                   type: string
-                  description: The ring's name, escaped. Absent if this object matches no ring.
+                  description: The ring's name, with special characters escaped. Absent if this object matches no ring.
                 namespaces:
                   type: array
                   description: The namespaces where the ring's members run, or last ran. GossipRings and Pending pods in other namespaces are ignored.
@@ -244,19 +244,19 @@ spec:
                   x-kubernetes-preserve-unknown-fields: true
                 label:
                   type: string
-                  description: The cluster label that the ring's apps set, if the fences use it instead of the ring's name.
+                  description: The fences normally use the ring's name as the cluster label. If they use a label that the apps set instead, this field holds that label.
                 secondLabel:
                   type: string
                   description: "While the cluster label changes: the next or previous label, which the fences also accept."
                 isLabelShared:
                   type: boolean
-                  description: Another ring has the same cluster label, so sending the label is not enough for a peer to be allowed.
+                  description: True if another ring has the same cluster label. The fences then do not allow a peer just because it sends the label.
                 needsListing:
                   type: boolean
-                  description: Labelled gossip is allowed only from the ring's pods and the addresses in admit, as long as the gateways' pod list is current.
+                  description: If true, the fences allow labelled gossip only from the ring's pods and the addresses in admit. This applies only while the gateways' pod list is up to date.
                 outsideMembers:
                   type: array
-                  description: Addresses of members that are not on the allowlist. While this list is not empty, any sender with the cluster label is allowed.
+                  description: Addresses of members that are not on the allowlist. While the ring has such members, the fences allow any address that sends the cluster label.
                   items:
                     type: string
                 appLabels:
@@ -272,10 +272,10 @@ spec:
                   description: The most common app name among the ring's pods.
                 release:
                   type: string
-                  description: The Helm release of the gateways that use `namings`.
+                  description: The Helm release of the gateways. Gateways of other releases ignore status.namings.
                 namings:
                   type: object
-                  description: "For each app in the ring, how the ring's name was derived: release, app, table or selector. The method stays the same as long as the app has pods."
+                  description: For each app, how its ring was named. `release` and `selector` mean that the name comes from gateway.cluster; `selector` is used if gateway.selector matches the pods. `app` means that the app's name was added to the default name. `table` means that the name comes from the built-in list of known apps. The value does not change while the app has pods.
                   x-kubernetes-preserve-unknown-fields: true
                 members:
                   type: integer
@@ -340,10 +340,10 @@ spec:
                       type: string
                 verdict:
                   type: string
-                  description: The reason of the Isolated condition.
+                  description: A copy of the reason field of the Isolated condition.
                 findings:
                   type: object
-                  description: The verdict as the web UI and ringfence status show it.
+                  description: The summary of the ring's health that the web UI and `ringfence status` show.
                   required:
                     - kind
                     - head
@@ -406,7 +406,7 @@ spec:
                     type: string
                 gatewayProblems:
                   type: array
-                  description: Gateways that are Pending for lack of capacity, and Helm values that the gateways rejected.
+                  description: "Problems with the gateways: a gateway pod is Pending for lack of capacity, or the gateways rejected a Helm value."
                   items:
                     type: string
                 next:
@@ -437,7 +437,7 @@ spec:
                         type: string
                     objections:
                       type: array
-                      description: "For each entry of `against`: its key, and whether advancing would cut off a member."
+                      description: Details of each problem that `against` lists. `key` identifies the problem. `cuts` is true if advancing would cut off a member.
                       items:
                         type: object
                         required:
@@ -485,7 +485,7 @@ spec:
                   properties:
                     kind:
                       type: string
-                      description: "down: the stage was lowered, and the ring does not advance. up: the command cancelled an earlier lowering. ended: the command no longer applies."
+                      description: The effect of the command. `down` means that it lowered the stage, and stops the ring from advancing. `up` means that it cancelled an earlier `down` command. `ended` means that it no longer applies.
                       enum:
                         - down
                         - up
@@ -499,13 +499,13 @@ spec:
                         - enforce
                     sequence:
                       type: integer
-                      description: "A counter that orders the ring's --fleet commands. 0: no command had a counter."
+                      description: The sequence number of this --fleet command. Later commands have higher numbers. It is 0 if the ring has had no command with a sequence number.
                     atMs:
                       type: integer
                       description: When the command was run, in milliseconds since the epoch.
                 fleetStep:
                   type: object
-                  description: A copy of manualStep for gateways of earlier releases. Set only if the command lowered the stage.
+                  description: A copy of manualStep for gateways of earlier releases. Set only if the last --fleet command lowered the stage.
                   required:
                     - stage
                     - atMs
@@ -529,7 +529,7 @@ spec:
                     - enforce
                 wentBack:
                   type: object
-                  description: The unfenced members that caused auto to lower the ring to accept. Cleared when the ring reaches enforce.
+                  description: Set if the ring was automatically lowered to accept because of members without a fence. Lists those members. Cleared when the ring reaches enforce.
                   required:
                     - members
                   properties:

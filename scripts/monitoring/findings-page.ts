@@ -13,16 +13,7 @@ investigation, and a **note** is informational. \`ringfence status\` shows the a
 <a name="alerts"></a>Each entry gives the finding's level, then its alert with severity and delay. To see which process raised an alert, query
 \`ringfence_finding\`. [Alerts](alerts.md) covers the alerts that have no finding.
 
-Scripts should match codes, because messages can change:
-
-| source | field |
-|---|---|
-| \`/api/v1/overview\` | \`rings[].findings\`, \`rings[].verdict.code\`, \`gateway.findings\` |
-| \`ringfence status --json\` | \`fences[].findings\` |
-| \`ringfence check --json\` | \`rings[].findings\` |
-| GossipRing | \`status.allFindings\` |
-| metrics | \`ringfence_finding{code}\` |
-| log | \`finding\` |`;
+Scripts should [match codes](../reference/api.md#finding-codes), because messages can change.`;
 
 /** Pages with more detail than a finding's remedy. */
 const GUIDES: Readonly<Record<string, readonly FindingCode[]>> = {

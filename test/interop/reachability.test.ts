@@ -125,6 +125,6 @@ t.test("pods advertise their nodes' addresses", { skip }, async (t) => {
   // After this time the listed addresses have answered for long enough to be called a split.
   await new Promise((resolve) => setTimeout(resolve, 45_000));
   t.strictSame(await headlineCodes(gateway), ['members_behind_nat']);
-  matches(t, await headline(t, gateway, 'members_behind_nat'), /pod-0 \(.* and pod-1 \(.*other pods on that node/);
+  matches(t, await headline(t, gateway, 'members_behind_nat'), /pod-0 \(.* and pod-1 \(.*other pods on the node/);
   for (const agent of ring) await agent.waitForMembers(allAlive(ring));
 });

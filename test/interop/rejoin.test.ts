@@ -84,7 +84,7 @@ for (const [name, start] of Object.entries({ serf, dskit })) {
     matches(
       t,
       (await verdict()).text,
-      /^One half has m1 and m2\. These members are running, but are not in that half: \S*m3 .* and \S*m4 /,
+      /^One half of the ring contains m1 and m2\. The following members are running, but are not in that half: \S*m3 .* and \S*m4 /,
     );
     const askedMs = Date.now();
     matches(t, await rejoin(), {

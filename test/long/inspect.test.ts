@@ -190,7 +190,7 @@ function assertMerge(t: Test, report: Report, hosts: readonly Host[], beforeMs: 
     );
   }
   const crossing = of('crosses_labels').map(({ sentence }) => sentence);
-  const wanted = `frames with label "tempo.green" from ${address}:${GOSSIP_PORT} reach ${hosts[0]?.ipv4}:${GOSSIP_PORT}, which sends with label "tempo.blue"`;
+  const wanted = `frames with label "tempo.green" from ${address}:${GOSSIP_PORT} reach ${hosts[0]?.ipv4}:${GOSSIP_PORT} uses label "tempo.blue"`;
   t.ok(crossing.includes(wanted), `who crossed is named: ${crossing.join('; ')}`);
   t.strictSame(of('two_labels'), [], 'no member sends two labels');
 }

@@ -43,7 +43,7 @@ export function table(content: Table): Block {
       return paragraph('  ', joined(cells, '  '))(width);
     };
     return [
-      ...namedCells(shared, 0, '  all with ', width),
+      ...namedCells(shared, 0, '  (all rows) ', width),
       ...line(({ head }) => toned('dim', head)),
       ...content.rows
         .slice(0, content.rowsMax)

@@ -52,7 +52,7 @@ const HASH_RINGS = { moreMs: 10_000, lanes: 8 } as const;
  */
 const SEARCH_MAX_MS = 15_000;
 
-const SEARCH_FAILED = 'The search for members that no selector matches failed, so some may have been missed.';
+const SEARCH_FAILED = 'The search of all pods failed, so this check may have missed members that match no selector.';
 
 /**
  * A pod that has just started briefly lists only itself. A ring that looks split is therefore read again after this

@@ -52,7 +52,7 @@ const CONFIDENCE: Readonly<Record<Evidence, string>> = {
   run: 'is covered by the tests',
   'run on a kernel with the same modules missing':
     'should work, according to tests on another kernel with the same modules missing',
-  'only read': 'should work according to its kernel configuration, but has not been tested',
+  'only read': 'has not been tested, but its kernel configuration suggests that it will work',
 };
 
 const HOW_TO_FIND_OUT =

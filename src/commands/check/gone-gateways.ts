@@ -55,7 +55,7 @@ function judgeRing(
   const highest = status.stages?.at(-1) ?? status.stage;
   const isOpen = highest === 'observe';
   if (gateways === undefined) {
-    const text = `Its GossipRing reports stage ${highest}, but the check could not find out whether its gateways are still running.`;
+    const text = `Its GossipRing reports stage ${highest}, but the check could not find out whether the ring's gateways are still running.`;
     return isOpen || ring === undefined ? undefined : findingOf('protection_unknown', text);
   }
   const own = gateways.filter(({ labels }) => [undefined, labels[RELEASE_LABEL]].includes(status.release));
@@ -64,7 +64,7 @@ function judgeRing(
     const wayOn =
       gateways.length === 0
         ? ''
-        : ` Removing these rules would also remove the rules of another installation that is still running. Reinstall the release ${status.release} instead.`;
+        : ` Reinstall the release ${status.release}. Do not remove the nftables rules. Another Ringfence installation is still running, and its rules would be removed too.`;
     const text = `Its gateways are gone, and its GossipRing is out of date. The pods still have the nftables rules for stage ${highest}, which ${effect}.${wayOn}`;
     return findingOf('gateways_gone', text);
   }

@@ -152,12 +152,12 @@ export function judgeInstances(facts: InstanceFacts): InstanceVerdict {
     awaited.length > 0 &&
       findingOf(
         'instances_without_member',
-        `Its hash rings list instances whose pods have not joined: ${listOf(awaited)}. The last heartbeat was more than ${RESTART_MAX_S / 60} minutes ago, so find out why those pods do not start.`,
+        `Its hash rings list instances whose pods have not joined the ring: ${listOf(awaited)}. These instances have sent no heartbeat for more than ${RESTART_MAX_S / 60} minutes. Find out why those pods do not start.`,
       ),
     unclear.length > 0 &&
       findingOf(
         'instances_without_member',
-        `Its hash rings have ${countIds(unclear, 'instance')} with neither a member nor a pod: ${listOf(unclear)}. The last heartbeat is recent, so check again in a minute.`,
+        `Its hash rings have ${countIds(unclear, 'instance')} for which no member or pod exists: ${listOf(unclear)}. The last heartbeat is recent, so check again in a minute.`,
       ),
     whyUnread !== undefined && findingOf('members_unknown', `Some of its hash rings could not be read: ${whyUnread}.`),
   ];
@@ -172,7 +172,7 @@ function unusedNotes(rings: readonly HashRing[]): readonly string[] {
   const keys = rings.filter(({ isUnused }) => isUnused).map(({ key }) => escapeText(key));
   if (keys.length === 0) return [];
   return [
-    `No component seems to use ${someOf(keys)} any more: no instance has a recent heartbeat or appears on a known ring page. Unused hash rings are harmless.`,
+    `The app no longer seems to use ${someOf(keys)}. No instance has a recent heartbeat, and the check found the instances on none of the app's status pages. Unused hash rings are harmless.`,
   ];
 }
 
@@ -188,7 +188,7 @@ function foreignFinding(foreign: readonly Placed[], owners: string, facts: Insta
   const what = `Its hash rings have ${countIds(foreign, 'instance')} from ${owners}: ${listOf(foreign)}. Foreign instances may receive this ring's data.`;
   if (facts.areMembersWrong) return findingOf('foreign_instances', what);
   const cost =
-    'Data that was already sent is not moved back. Forgotten instances reappear as long as the rings can reach each other.';
+    'Data that was already sent to them is not moved back. If you forget them while the rings can still reach each other, they reappear.';
   return withForgetting(findingOf('foreign_instances', `${what} ${cost}`), foreign, facts);
 }
 
@@ -204,7 +204,7 @@ function wrongAddressFinding(misaddressed: readonly Placed[]): CheckFinding {
 }
 
 function deadFinding(dead: readonly Placed[], facts: InstanceFacts): CheckFinding {
-  const what = `Its hash rings have ${countIds(dead, 'dead instance')}, with neither a member nor a pod: ${listOf(dead)}.`;
+  const what = `Its hash rings have ${countIds(dead, 'dead instance')} for which no member or pod exists: ${listOf(dead)}.`;
   return withForgetting(findingOf('dead_instance', `${what} ${DEAD_INSTANCE_ADVICE}`), dead, facts);
 }
 

@@ -16,6 +16,6 @@ export const JOIN_SETTINGS: Readonly<Record<AppName, Record<'join' | 'advertise'
 /** Returns the message for a ring in which every member lists only itself. */
 export function allAloneText(members: readonly { readonly pod: Pod; readonly app: AppName }[]): string {
   const app = members[0]?.app ?? 'dskit';
-  const harm = app === 'dskit' ? '' : ', so each sends its own notifications';
-  return `Its members have not found each other: ${someOf(members.map(({ pod }) => pod.name))} list only themselves${harm}. Set ${JOIN_SETTINGS[app].join} to the peers' addresses, for example a headless Service with publishNotReadyAddresses, and open the gossip port for TCP and UDP. Then restart the members one by one.`;
+  const harm = app === 'dskit' ? '' : ', so each Alertmanager sends its own alert notifications';
+  return `Its members have not found each other: ${someOf(members.map(({ pod }) => pod.name))} list only themselves as members${harm}. Set ${JOIN_SETTINGS[app].join} to the peers' addresses. For example, use the name of a headless Service with publishNotReadyAddresses. Open the gossip port for TCP and UDP. Then restart the members one by one.`;
 }

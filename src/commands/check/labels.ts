@@ -58,6 +58,6 @@ export function labelFindings(
   if (unread) find('protection_unknown', `The cluster label of ${unread} could not be read.`);
   if (findings.length === 0 || !readers.every(({ pod }) => hasSidecar(pod))) return findings;
   const text =
-    "The apps' own cluster labels may not keep other rings out. To check whether the sidecars protect this ring, run ringfence status --fleet in a sidecar.";
+    "The pods have Ringfence sidecars. On their own, the apps' cluster label settings might let other rings in. To check whether the sidecars protect this ring, run ringfence status --fleet in a sidecar.";
   return [findingOf('protection_unknown', text)];
 }

@@ -54,7 +54,7 @@ export function partitionVerdict(
   const notes = [
     ...groups(inactive, ({ key }) => key).map(
       (same) =>
-        `${unownedText(same)}. That is normal for an inactive partition after a scale-down. However, queries fail until the partition has been inactive for the app's lookback period.`,
+        `${unownedText(same)}. That is normal for an inactive partition after a scale-down. However, the app still queries a partition for a lookback period after it becomes inactive, and those queries fail.`,
     ),
     others.length > 0 &&
       `The check skipped KV keys that hold neither a hash ring nor a partition ring: ${someOf(others)}.`,

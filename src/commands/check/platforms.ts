@@ -61,7 +61,8 @@ const OLDEST_TESTED_KERNEL: Version = [5, 10];
 const SAME_MODULES: Evidence = 'run on a kernel with the same modules missing';
 const CONFIG_COLLECTION = 'nyrahul/linux-kernel-configs 76bbb04';
 const TALOS_CONFIG = 'siderolabs/pkgs: `kernel/build/config-amd64`';
-const TALOS_POD_SECURITY = 'Talos enforces the Pod Security level `baseline` by default, so label the namespace.';
+const TALOS_POD_SECURITY =
+  'Talos enforces the Pod Security level `baseline` by default, so label the namespace as `privileged`.';
 const SIDECAR_OPTION = '[sidecars need an option](sidecars.md#linux-before-517)';
 const SHARES_KERNEL = 'it uses the kernel of the machine or VM that it runs on';
 
@@ -107,7 +108,7 @@ export const PLATFORMS: readonly Platform[] = [
     match: { osImage: /^Container-Optimized OS/ },
     works: 'yes',
     evidence: SAME_MODULES,
-    notes: 'Lacks `nft_fib_*`. No configuration newer than that of Linux 6.1.85 was found.',
+    notes: 'The kernel lacks the `nft_fib_*` modules. No kernel configuration newer than Linux 6.1.85 was found.',
     source: CONFIG_COLLECTION,
   },
   {
@@ -124,7 +125,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'no',
     because: 'it does not run DaemonSets',
     evidence: 'only read',
-    notes: "The chart skips these nodes and runs on the cluster's other nodes.",
+    notes: "The chart schedules gateways only on the cluster's other nodes.",
     source: "other charts' node affinities",
   },
   {
@@ -180,7 +181,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'no',
     because: 'a virtual node cannot run a gateway',
     evidence: 'only read',
-    notes: "This includes AKS virtual nodes. The chart skips these nodes and runs on the cluster's other nodes.",
+    notes: "This includes AKS virtual nodes. The chart schedules gateways only on the cluster's other nodes.",
     source: "other charts' node affinities",
   },
   {
@@ -189,7 +190,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'yes',
     evidence: 'only read',
     notes:
-      'See [the SCCs](#other-cluster-components). On its Linux 5.14, [sidecars may need an option](sidecars.md#linux-before-517).',
+      'See [the SCCs](#other-cluster-components). The kernel is Linux 5.14, so [sidecars may need an option](sidecars.md#linux-before-517).',
     source: `${CONFIG_COLLECTION} (RHEL 9.2)`,
   },
   {
@@ -246,7 +247,7 @@ export const PLATFORMS: readonly Platform[] = [
     match: { kernelVersion: /-linuxkit\b/ },
     works: 'unknown',
     because:
-      "Docker Desktop's kernel configuration is only partly known. Upstream LinuxKit lacks `nft_numgen`, without which no fence starts at `observe`",
+      "Docker Desktop's kernel configuration is only partly known. Upstream LinuxKit lacks `nft_numgen`, which a fence needs to start at `observe`",
     evidence: 'only read',
     source: 'linuxkit/linuxkit 3bf33c3',
   },
@@ -280,7 +281,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'as its host',
     because: SHARES_KERNEL,
     evidence: 'only read',
-    notes: 'Its nodes report Debian or Ubuntu as their image, whatever the kernel is.',
+    notes: 'Its nodes report Debian or Ubuntu as their OS image, but that does not identify the kernel.',
     source: 'published output of `kubectl get nodes -o wide`',
   },
   {

@@ -113,7 +113,8 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
   // At `enforce`, fences reject other rings regardless of the app's own label.
   if (stage !== 'enforce') findings.push(...labelFindings(ring, readers, cluster.ringsWithLabel));
   if (unexplained.length > 0) {
-    const causes = "have just died, run outside this Kubernetes cluster, or lack the ring's pod labels";
+    const causes =
+      "may have just died. Otherwise they run outside this Kubernetes cluster, or lack the ring's pod labels";
     find('outside_rules', `It lists members that match none of its pods: ${someOf(unexplained)}. They ${causes}.`);
   }
   for (const same of groups(unread, ({ why }) => why)) {
@@ -122,12 +123,12 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
   if (podsOf(ring).length === 0)
     find(
       'members_unknown',
-      "None of its pods was found. If gateway.selector was set, pass the gateways' configuration with -c FILE.",
+      'None of its pods was found. If the gateways select pods with gateway.selector, pass their configuration file with -c FILE, so that the check uses the same selector.',
     );
   else if (peersOf(ring).every((peer) => !cluster.readings.has(peerKey(peer))))
     find('members_unknown', 'None of its pods is running.');
   else if (members === 0 && idle < ring.members.length)
-    find('members_unknown', 'None of its running pods gossips, and its other pods are not running.');
+    find('members_unknown', 'Some of its pods are not running. The running pods do not gossip.');
   findings.sort((a, b) => rankOf(a.kind) - rankOf(b.kind));
   return {
     ring: ring.cluster,

@@ -148,7 +148,7 @@ const UNCHECKED_HEAD = 'These pods look like members, and could not be checked:'
 const UNCHECKED_HINT = `To exclude an app that you do not want to fence, annotate its pods with ${ANNOTATION_PREFIX}fence=off, or use --namespace.`;
 
 const STRAYS_HEAD =
-  'These pods declare a gossip port that is not part of any checked ring. They do not affect the result:';
+  'These pods declare a gossip port that is not part of any checked ring. Those ports do not affect the result:';
 
 function findingLines({ text, commands = [] }: CheckFinding): Block[] {
   return [item(text), ...commands.map((line) => ['    ', toned('command', line)])];
@@ -186,8 +186,12 @@ function scopeLines(rings: readonly RingCheck[]): Block[] {
   if (passed.length === 0) return [];
   // A ring has a stage only if its GossipRing was read and gateways fence all of its members.
   const unguarded = passed.filter(({ stage, members }) => stage === null && members > 1).map(({ ring }) => ring);
-  const ports = `Blocked gossip ports cannot be ruled out in ${someOf(unguarded)}. Detecting them needs a GossipRing that covers all members, and the check found none.`;
-  return ['', 'Only gossip and hash rings were checked, not the apps.', ...(unguarded.length > 0 ? [ports] : [])];
+  const ports = `Blocked gossip ports cannot be ruled out in ${someOf(unguarded)}. To detect blocked ports, the check needs to read the ring's GossipRing, and gateways must fence every member.`;
+  return [
+    '',
+    'Only gossip and hash rings were checked, not whether the apps work.',
+    ...(unguarded.length > 0 ? [ports] : []),
+  ];
 }
 
 function removalLines({ notes, command }: Removal): Block[] {
@@ -225,7 +229,7 @@ function headlineOf({ rings, unchecked }: CheckReport, where: string): string {
   const result = `no gossip or hash ring problem in ${all}`;
   if (unchecked.length > 0) return `The check is incomplete: it found ${result}, but had to skip some pods.`;
   const idle = rings.filter(({ verdict }) => verdict === 'no_gossip').length;
-  return `Found ${result}.${idle > 0 ? ` In ${idle} of them no pod gossips.` : ''}`;
+  return `Found ${result}.${idle > 0 ? ` ${count(idle, 'ring')} ${idle === 1 ? 'has' : 'have'} no pod that gossips.` : ''}`;
 }
 
 function factsOf({ members, read, idle, labels, stage, verdict }: RingCheck): string {

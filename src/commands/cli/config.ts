@@ -51,7 +51,7 @@ export function readGatewayFile(file: string): GatewayFile {
 export function expectGateway(file: string, { gateway }: Config): GatewayFile {
   if (gateway !== undefined) return gateway;
   throw new CliError(EXIT.config, [
-    `${file}: configures fences: run them with ringfence run -c ${file}, or replace the fences section with gateway`,
+    `${file}: configures fences: run them with ringfence run -c ${file}, or replace the fences section with a gateway section`,
   ]);
 }
 

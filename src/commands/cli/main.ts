@@ -77,7 +77,7 @@ function createProgram(finish: Finish): Command {
     .option('--context <name>', 'the kubeconfig context (default: the current one)')
     .option('-n, --namespace <name>', 'check only this namespace (may be repeated)', more)
     .option('-A, --all-namespaces', 'check all namespaces (the default, unless the configuration lists some)')
-    .option('-c, --config <file>', "a gateway's configuration, if the defaults do not find the rings")
+    .option('-c, --config <file>', "a gateway's configuration, for rings that the default settings miss")
     .option('--json', 'print JSON')
     .action(async (flags: CheckFlags) => finish((await import('./check.ts')).check(flags)));
   addOffline(program, finish);
@@ -95,14 +95,14 @@ function createProgram(finish: Finish): Command {
     .description('simulate two small clusters on loopback, and show how a fence handles a reused IP')
     .option('--no-fence', 'run the same clusters without fences, so that they merge')
     .option('--merge', 'force the fences back to observe, and show the merge in the web UI')
-    .option('--no-open', 'do not open the web UI in a browser (or BROWSER=none)')
+    .option('--no-open', 'do not open the web UI in a browser (same as BROWSER=none)')
     .option('--port <port>', 'port of the admin API on 127.0.0.1', '9746')
     .option('--net <net>', "first three octets of the members' addresses", '127.0.71')
     .option('--gossip-port <port>', "the members' gossip port; the next port is used too", '7946')
     .action(async (flags: DemoFlags) => finish((await import('../demo/demo.ts')).demoCommand(flags)));
   program
     .command('intercept')
-    .description('install the nftables rules of a transparent fence (run once; needs NET_ADMIN)')
+    .description('install nftables rules that redirect gossip to a fence (run once; needs NET_ADMIN)')
     .requiredOption('-c, --config <file>', 'configuration file')
     .option('--print', 'print the rules instead of installing them')
     .option('--remove', 'remove the installed rules')
@@ -208,7 +208,7 @@ function addOffline(program: Command, finish: Finish): void {
   addSidecarFlags(program.command('inject'), 'deny')
     .description('add the sidecar to the ring members in Kubernetes manifests, and print all manifests')
     .argument('[files...]', 'YAML or JSON (default: standard input)')
-    .option('--set <name=value>', 'set an annotation on pods that lack it, such as stage=auto (may be repeated)', more)
+    .option('--set <name=value>', 'set an annotation, such as stage=auto, on pods that lack it (may be repeated)', more)
     .option('--all', 'treat every pod as a ring member')
     .option('--pod-security <level>', "the namespace's Pod Security level: privileged, baseline or restricted")
     .option('--uninject', 'remove the sidecar and everything else that inject added')
@@ -259,7 +259,7 @@ function addOnline(program: Command, finish: Finish): void {
     .option('--force', 'skip the safety checks, and allow skipping stages')
     .option(
       '--fleet',
-      'change all fences of the ring, or none; with observe --force, turn off filtering on every reachable fence',
+      'change all fences of the ring, or none if one refuses; observe --fleet --force turns off filtering on every reachable fence',
     )
     .addOption(
       new Option(

@@ -34,7 +34,7 @@ export async function rejoin(flags: RingChoice): Promise<number> {
   throw new Refusal([
     toned(
       'bad',
-      `ringfence: ${textOf(ring)}: ${joined.length} of ${rows.length} missing members joined the half that contains ${textOf(fence)}`,
+      `ringfence: ${textOf(ring)}: ${joined.length} of ${rows.length} missing members joined the part of the split ring that contains ${textOf(fence)}`,
     ),
     ...[...reasons].map(([why, some]) => paragraph('  ', `${some.map(whoText).join(', ')}: ${why}`, 4)),
   ]);

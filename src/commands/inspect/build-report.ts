@@ -90,7 +90,7 @@ function notesOf(reader: CaptureReader, { ports, dissector, traffic, rings, find
     rings.leftOut > 0 &&
       `${rings.leftOut} messages have labels that did not fit the label table; their members are not listed`,
     evictedEntries > 0 &&
-      `${evictedEntries} members, keys or instances are not listed, because the report's tables are full`,
+      `${evictedEntries} members, KV keys or hash ring instances are not listed, because the report's tables are full`,
     findings.leftOut > 0 && `${findings.leftOut} senders, members or findings were left out to limit memory use`,
   ];
   return notes.filter((note) => note !== false);
@@ -100,6 +100,6 @@ function sealedNote(frames: number, hasKeys: boolean, flows: readonly FlowRow[])
   const start = `${frames} frames are encrypted and`;
   if (!hasKeys) return `${start} no key decrypts them: pass the gossip keys with --key-file`;
   return flows.some(({ encrypted }) => encrypted === 'opened')
-    ? `${start} the given keys decrypt only other frames: add the keys of the flows marked "sealed"`
+    ? `${start} none of the given keys decrypts them, although the keys work for other frames: add the keys of the flows marked "sealed"`
     : `${start} the given keys decrypt nothing: check that the ring used these keys at the time of the capture`;
 }

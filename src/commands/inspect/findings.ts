@@ -105,7 +105,7 @@ export class Findings {
     if (own === undefined) remember(this.#answered, from, evidence);
     const [first] = own?.values() ?? [];
     if (first === undefined || own?.has(evidence.label) === true) return;
-    const sentence = `${from}, which sends with ${labelName(first.label)}, answered a push/pull that had ${labelName(evidence.label)}, so the other ring now knows its members`;
+    const sentence = `${from} uses ${labelName(first.label)}, but answered a push/pull that had ${labelName(evidence.label)}. The response revealed its ring's members to the other ring`;
     this.add('answered_across_labels', sentence, [evidence, first]);
   }
 
@@ -125,7 +125,7 @@ export class Findings {
     labels.set(evidence.label, evidence);
     if (labels.size === 1) return;
     const names = [...labels.keys()].map(labelName).join(' and ');
-    const sentence = `${escapeText(tuple.name)} at ${formatEndpoint(tuple)} is alive in gossip with ${names}: the rings have merged, or one member belongs to both`;
+    const sentence = `frames with ${names} report that ${escapeText(tuple.name)} at ${formatEndpoint(tuple)} is alive: the rings have merged, or one member belongs to both`;
     this.add('merged_tuple', sentence, [...labels.values()]);
   }
 
@@ -143,7 +143,7 @@ export class Findings {
     if (own === undefined) remember(this.#reached, to, evidence);
     const [first] = own?.values() ?? [];
     if (first === undefined || own?.has(evidence.label) === true || evidence.from === to) return;
-    const sentence = `frames with ${labelName(evidence.label)} from ${evidence.from} reach ${to}, which sends with ${labelName(first.label)}`;
+    const sentence = `${evidence.from} sends frames with ${labelName(evidence.label)} to ${to}, but ${to} uses ${labelName(first.label)}`;
     this.add('crosses_labels', sentence, [evidence, first]);
   }
 

@@ -70,7 +70,7 @@ export class Merges {
     if (first === undefined && this.#owners.size < REMEMBERED_MAX) this.#owners.set(key, now);
     if (!first || first.name === now.name) return;
     this.#owners.set(key, null);
-    const sentence = `${handoverText([first, now])}: either a restart under a new name, or a reused address`;
+    const sentence = `${handoverText([first, now])}: either the member restarted under a new name, or another member reused the address`;
     this.#findings.observe(now.place, { kind: 'address_changed_name', sentence, evidence: [first.evidence, evidence] });
   }
 

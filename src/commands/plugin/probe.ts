@@ -56,6 +56,6 @@ export function portForwardProbe(cluster: Cluster): Probe {
 
 function parseOverview(text: string): Overview {
   const answer: unknown = JSON.parse(text);
-  if (!isOverview(answer)) throw new Error('its admin API returned no overview');
+  if (!isOverview(answer)) throw new Error('its admin API returned no ring status');
   return answer;
 }

@@ -12,7 +12,7 @@ interface GlobalFlags extends Target {
 }
 
 const NAMESPACE_HELP =
-  'the namespace that Ringfence is installed in (default: search for it); for check, a namespace to check (default: all; may be repeated)';
+  'the namespace that Ringfence is installed in (default: search for it). The check command instead takes the namespaces to check: repeat the flag for each (default: all)';
 
 const RING_HELP = "the ring's name, as shown by `kubectl get gossiprings -A`";
 
@@ -38,7 +38,7 @@ Examples:
 const CHECK_HELP = `
 Other flags go to \`ringfence check\` on this machine:
   -A, --all-namespaces   check all namespaces
-  -c, --config <file>    a gateway's configuration, if the defaults do not find the rings
+  -c, --config <file>    use a gateway's configuration if the defaults miss your rings
   -o json                print JSON
 
 Example:
@@ -81,7 +81,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   );
   gatewayCommand('dashboard', 'forward the web UI to this machine, and open it in a browser')
     .option('--port <port>', 'the port on 127.0.0.1 (default: a free one)', parsePort)
-    .option('--no-open', 'only print the URL (or set BROWSER=none)')
+    .option('--no-open', 'only print the URL; BROWSER=none has the same effect')
     .action((_, command: Command) => dashboard(flagsOf<DashboardFlags>(command)));
   passThrough(gatewayCommand('rejoin', 'join the halves of a split ring'), rejoin);
   program

@@ -109,7 +109,7 @@ export function createAuto(options: AutoOptions): Auto {
         loweredFrom === lowest()
           ? `forced to ${loweredFrom}`
           : `lowered ${loweredFrom === options.stage() ? 'to' : 'from'} ${loweredFrom}`;
-      const text = `${to}: this fence was manually ${what}, so auto is paused; advance it manually to resume`;
+      const text = `${to}: this fence was manually ${what}, so it no longer advances automatically; advance it manually to resume`;
       return { key: `${to} held`, text };
     }
     const step = options.step(to);
@@ -121,7 +121,7 @@ export function createAuto(options: AutoOptions): Auto {
     if (before?.to !== to) factor = 1 + options.random() / 2;
     settling = recordSafeCheck(before, to, nowMs);
     waitMs = Math.round(options.settleMs() * factor);
-    const text = `${to}: safe; ${isUp ? 'auto advances' : 'the fence lowers its stage'} once it has stayed safe for ${Math.ceil(waitMs / 1000)} s`;
+    const text = `${to}: safe; the fence ${isUp ? 'advances' : 'lowers its stage'} once the change has stayed safe for ${Math.ceil(waitMs / 1000)} s`;
     return { key: `${to} safe`, text };
   };
 

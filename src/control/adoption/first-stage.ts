@@ -103,8 +103,8 @@ export function predecessorOf(machine: StageMachine, { stage: configured }: Fenc
 
 /**
  * Returns the stage at which a fence starts. The first of these sources that has a stage wins: the configuration, the
- * fence being replaced, the state file, the fences of the app's first peers, and the GossipRing. The default is the
- * lowest possible stage. If the result has `starting` set, query the peers' fences and call this function again with
+ * fence being replaced, the state file, the fences of the app's first peers, and the GossipRing. Without any of them,
+ * `defaultStage` decides. If the result has `starting` set, query the peers' fences and call this function again with
  * their stages.
  */
 export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {

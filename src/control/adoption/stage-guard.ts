@@ -186,7 +186,7 @@ export function whyManualStepNeeded(
   );
   if (isAnyThere || foreignAddresses.length === 0) return undefined;
   if (wouldSeparateReleases(to, foreignAddresses, quarantine))
-    return `the ring gossips with another release, perhaps on purpose. To keep one ring, give both releases the same cluster setting (on pods, the annotation ringfence.dev/cluster). To separate them, set quarantine: true in both, run ${command}, and do the same for the other ring`;
+    return `the ring gossips with another Helm release, perhaps on purpose. To keep one ring, give both releases the same cluster setting (on pods, the annotation ringfence.dev/cluster). To separate them, set quarantine: true in both releases, run ${command}, and then advance the other release's ring in the same way`;
   return ours.length > 0 ? `the ring has merged, so its fences must advance together: run ${command}` : undefined;
 }
 

@@ -132,7 +132,7 @@ const BUSY_WHY = 'another stage change is in progress: try again';
 const AWAITING_RESPONSES_WHY =
   'the stage change looks safe, but some members have not responded to the final check yet: try again in 30 s';
 const LOWERED_WHY = "this fence's stage was lowered manually, so it must be advanced manually";
-const MISSED_BY = 'a --fleet command that this fence had missed';
+const MISSED_BY = 'an earlier ringfence stage --fleet command, which this fence had missed';
 
 export function createStageMachine(options: StageMachineOptions): OwnedStageMachine {
   const { clock } = options;

@@ -170,7 +170,10 @@ export function startFrom(
 ): { readonly stage: Stage; readonly origin: 'peers' | 'default'; readonly by: string } {
   const { stage, wanted } = choose(stages);
   if (stages.length === 0) {
-    const by = asked === 0 ? 'there were no peers to query' : `no peer has a reachable fence (${asked} queried)`;
+    const by =
+      asked === 0
+        ? 'there were no peers to query'
+        : `no peer has a reachable fence (${asked} ${asked === 1 ? 'peer was' : 'peers were'} queried)`;
     return { stage, origin: 'default', by };
   }
   const counts = STAGES.map((name) => ({

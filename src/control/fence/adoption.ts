@@ -69,7 +69,7 @@ const ORIGIN_TEXT: Readonly<Record<StageOrigin, string>> = {
   config: 'the configuration',
   state_file: 'the state file',
   peers: "the peers' fences",
-  default: 'the default (the lowest possible stage)',
+  default: 'the default for a new fence',
   api: 'the admin API',
   auto: 'auto',
   ring: 'the leader',
@@ -354,7 +354,9 @@ function logStart(fence: FenceParts, machine: OwnedStageMachine): void {
     return;
   }
   const replaced =
-    first.wanted === stage ? '' : `, which specifies ${first.wanted}, but this fence cannot run at that stage`;
+    first.wanted === stage
+      ? ''
+      : `; the requested stage was ${first.wanted}, but this fence cannot run at ${first.wanted}`;
   const source = first.isInherited ? 'the previous fence' : ORIGIN_TEXT[machine.origin()];
   fence.log('info', `stage ${stage} from ${source}${replaced}`, {
     stage,

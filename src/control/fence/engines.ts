@@ -116,7 +116,7 @@ async function chooseTransparent(
   const hold = { whenDown, dscpMarks, opensAtObserve: whenDown !== 'closed' || network !== OWN_NETWORK };
   const why = 'transparent mode always uses the Linux engine';
   return {
-    why: fence.tls === undefined ? why : `${why}; Node.js handles its TLS connections`,
+    why: fence.tls === undefined ? why : `${why}; Node.js handles the fence's TLS connections`,
     createPath: ({ context, streams, worker }) =>
       createTransparentPath(context, { ...ports, hold, network, streams, worker }, linux),
   };

@@ -204,7 +204,10 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
 }
 
 const KEYS_MISMATCH: Fault = { code: 'gossip_keys_mismatch', message: KEYS_MISMATCH_TEXT };
-const KEYS_MATCH: Fault = { code: 'gossip_keys_match', message: "the gossip keys decrypt this ring's gossip now" };
+const KEYS_MATCH: Fault = {
+  code: 'gossip_keys_match',
+  message: "the fence can now decrypt this ring's gossip with its keys",
+};
 
 /**
  * Returns a function that decrypts frames with the current keys, and reports each result to `keys` and `fit`. Undefined

@@ -103,7 +103,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
       const who = `${escapeText(name)} ${address}`;
       fence.log(
         'info',
-        `retried a join with ${who} by push/pull; the first attempt failed before both members had fences`,
+        `retried a join with ${who} on the app's behalf, using a push/pull. The first attempt failed while either the app or that peer had no fence yet`,
         {
           peer: address,
         },
@@ -183,7 +183,8 @@ function rejoinFactsOf(
   const { stage } = machine;
   if (fence.config.sources.length === 0)
     return 'the fence has no list of expected members: set admit.dns or admit.pods';
-  if (!admission.answered()) return 'DNS or the API server has not returned the expected members yet';
+  if (!admission.answered())
+    return 'the fence is still waiting for the list of expected members from DNS or the API server';
   const behindNat = membersBehindNat(evidence.evidence(), gossip, fence.context.now());
   const inRing = new Set(behindNat.flatMap(({ listedAddress, isConfirmed }) => (isConfirmed ? listedAddress : [])));
   return {
@@ -198,7 +199,7 @@ function rejoinFactsOf(
       const far = ours.find((one) => Math.abs(STAGE_INDEX[one.stage] - STAGE_INDEX[stage()]) > 1);
       return (
         far &&
-        `its fence is at ${far.stage} and this one at ${stage()}, so they would cut each other off; bring both fences within one stage of each other first`
+        `that member's fence is at ${far.stage} and the local fence is at ${stage()}, so they would cut each other off; bring both fences within one stage of each other first`
       );
     },
     async hasOwnershipProofSince({ name, address }, sinceMs) {

@@ -102,7 +102,8 @@ export class UnusedPort {
     if (isUnused !== this.#wasUnused) this.#logChange(isUnused);
     this.#wasUnused = isUnused;
     const stage = isUnused ? this.#stageToFollow() : undefined;
-    if (stage !== undefined) await this.#machine.follow(stage, 'the app is idle, so the fence follows its ring');
+    if (stage !== undefined)
+      await this.#machine.follow(stage, 'the app is idle, so the fence uses the same stage as the rest of its ring');
   }
 
   #stageToFollow(): Stage | undefined {

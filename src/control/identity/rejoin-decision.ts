@@ -51,7 +51,7 @@ export function refusalOfRejoin(
     if (instances === undefined) return `the hash rings of ${which} cannot be read`;
     const unknownInstance = instances.find((one) => vetoOf(facts.ownershipOf(one.id, one.ip)) || !isOurs(one));
     if (unknownInstance !== undefined) {
-      return `${which} has the instance ${escapeText(unknownInstance.id)} in ${escapeText(unknownInstance.key)}, which is not known to belong to this ring; forget it on the app's ring page first`;
+      return `${which} has the instance ${escapeText(unknownInstance.id)} in the hash ring ${escapeText(unknownInstance.key)}. That instance is not known to be yours: forget it on the app's ring page first`;
     }
   }
   const addressOf = new Map(here.members.map(({ name, address }) => [name, address]));

@@ -17,7 +17,7 @@ const podsText: PeerText = ({ peer, unlisted }) =>
   unlisted === true ? `${peer.address} is not a pod that admit.pods selects` : undefined;
 
 const bothText: PeerText = ({ peer, unlisted }) =>
-  unlisted === true ? `${peer.address} is neither in DNS nor a pod that admit.pods selects` : undefined;
+  unlisted === true ? `${peer.address} is not in DNS, and is not a pod that admit.pods selects` : undefined;
 
 /**
  * Returns the PeerText for a fence that does not run in a gateway. The wording depends on whether the fence's peers are

@@ -30,9 +30,10 @@ export function appLabelAfter(
 export function appLabelMismatch(shown: AppLabel | undefined, sends: LabelMode): string | undefined {
   if (shown === undefined || shown.labelState === sends) return undefined;
   if (shown.labelState === 'none')
-    return 'the app sends no cluster label, but app.sends is own: set app.sends, app.takes and wire to none';
-  const toOwn = 'app.sends, app.takes and wire to own';
-  if (shown.labelState === 'own') return `the app sends the cluster label itself, but app.sends is none: set ${toOwn}`;
+    return 'the app sends no cluster label, but app.sends is "own": set app.sends, app.takes and wire to "none"';
+  const toOwn = 'app.sends, app.takes and wire to "own"';
+  if (shown.labelState === 'own')
+    return `the app sends the cluster label itself, but app.sends is "none": set ${toOwn}`;
   const label = escapeBytes(shown.label, shown.label.length);
   return `the app sends the cluster label "${label}", which differs from this fence's: set cluster to that label${sends === 'own' ? '' : `, and ${toOwn}`}`;
 }

@@ -180,9 +180,9 @@ const FRAMES_TEXT = {
 /** The possible causes, and what to do. */
 export function whyText({ keys, reseal }: SealingHere): string {
   if (keys === 0) {
-    return 'either the peer has a different key, or only one side uses the cluster label as associated data for encryption (memberlist versions without label support never use it). This fence needs the keys (encryption.keyFiles) to find the cause, or to re-encrypt for both sides';
+    return 'either the peer has a different key, or the app and the peer encrypt differently. One of them may use the cluster label as associated data, which memberlist versions without label support never do. This fence needs the keys (encryption.keyFiles) to find the cause, or to re-encrypt the gossip between them';
   }
   return reseal
     ? "the peer's key differs from the key of this fence and its app"
-    : 'either the peer has a different key, or it sets the cluster label itself and only accepts gossip encrypted with that label as associated data (encryption.reseal is off)';
+    : 'either the peer has a different key, or it sets the cluster label itself. A peer that sets the label also requires it as associated data for encryption, and this fence does not re-encrypt gossip (encryption.reseal is off)';
 }

@@ -94,13 +94,13 @@ export const REASON_SENTENCES = {
   shield_empty_plaintext:
     'The message decrypts to an empty payload or invalid padding, which crashes every known memberlist version.',
   shield_push_pull_size: 'A push/pull declares more members than this fence allows.',
-  shield_memory: 'The total size that all open connections declare is more than this fence allows the app to allocate.',
+  shield_memory: 'Together, the open connections declare more bytes than this fence lets the app allocate.',
   shield_reflection:
-    'A ping or an indirect ping would make the app send to an address that is not on the allowlist and has not sent the cluster label. Probes of members that the app recently sent to are allowed.',
+    'A ping or an indirect ping would make the app send to an untrusted address. That address is not on the allowlist, and has not sent the cluster label. The fence allows such a ping if the app recently sent to the target member.',
   shield_bad_incarnation:
     'An incarnation number is so high that the affected member could never refute the message, and would be excluded permanently.',
   shield_disguised:
-    "A field appears twice, or uses an encoding that memberlist never produces, such as bytes as a list. This could hide the message's content from the fence.",
+    "A field appears twice, or uses an encoding that memberlist never produces, such as a list of numbers in place of a byte string. This could hide the message's content from the fence.",
   hold_timeout: 'The fence must check the whole message, but part of the message did not arrive in time.',
   hold_limit: 'The fence must check the whole message, but the message exceeds the buffer limit.',
   tls_handshake_failed:

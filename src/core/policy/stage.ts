@@ -47,7 +47,7 @@ export function needsTranslation({ sends, takes, wire }: LabelModes): boolean {
 export function whyNotObserve(labelModes: LabelModes): string | undefined {
   if (!needsTranslation(labelModes)) return undefined;
   const { sends, takes, wire } = labelModes;
-  return `observe is not possible: the app and the members without a fence differ in their use of the cluster label (settings app.sends: ${sends}, app.takes: ${takes}, wire: ${wire}), and observe does not add or strip the label`;
+  return `observe is not possible: the fence must add or strip the cluster label, and it does neither at observe. The app and the unfenced members use the label differently, according to these settings: app.sends: ${sends}, app.takes: ${takes}, wire: ${wire}`;
 }
 
 /**

@@ -90,12 +90,14 @@ const tls = z
       .boolean()
       .default(true)
       .describe(
-        "Require a CA-signed client certificate, even from the app, so other local processes cannot use the fence's certificate.",
+        "Require a CA-signed certificate from every client, including the app. Otherwise, any local process could connect through the fence, and so use the fence's certificate.",
       ),
     verifyServer: z
       .enum(['name', 'chain', 'none'])
       .default('name')
-      .describe('How to verify a dialled member: chain and name, chain only, or not at all.'),
+      .describe(
+        'How the fence verifies the certificate of a member that it connects to. `name` checks the chain and the name, `chain` checks only the chain, and `none` checks nothing.',
+      ),
     serverName: z
       .string()
       .max(253)
@@ -151,12 +153,12 @@ const limits = z
     holdBytes: count(
       32 * 1024 * 1024,
       2 ** 30,
-      'Maximum bytes buffered per connection. The default fits a 20 MiB state, compression overhead and the member list.',
+      'Maximum bytes buffered per connection. The default is enough for a push/pull with 20 MiB of app state, plus the member list and compression overhead.',
     ),
     holdBytesTotal: count(
       128 * 1024 * 1024,
       2 ** 32,
-      "Total bytes buffered per direction before reading pauses. A peer can use a quarter of this limit. Beyond that, the peer's connections are read one at a time.",
+      "Total bytes buffered per direction before reading pauses. If one peer uses more than a quarter of this limit, the fence reads that peer's connections one at a time.",
     ),
     pushPullNodes: count(
       65_536,
@@ -171,45 +173,49 @@ const limits = z
     decompressedBytes: count(
       DECOMPRESSED_MAX_BYTES,
       2 ** 30,
-      'Maximum decompressed size of one compressed push/pull or message to the app, including the member list.',
+      'Maximum size of one push/pull or message to the app after decompression. The member list counts towards this size.',
     ),
     announcedBytes: count(
       512 * 1024 * 1024,
       2 ** 34,
-      'Memory that open connections may make the app allocate, per direction. Further connections wait, then are rejected. A peer can use a quarter of this limit.',
+      'Each connection declares the size of its data, and the app allocates that much memory. This setting limits the total for all open connections, per direction. Above the limit, connections wait and are then rejected. One peer can use a quarter of this limit.',
     ),
     drainGrace: duration('25s', 0, HOUR_MS, 'How long a stopping fence waits for the app to stop'),
     foreignEvidence: duration(
       '10s',
       100,
       HOUR_MS,
-      "How long a peer's unlabelled gossip is distrusted after it sent a foreign label over TCP",
+      "After a peer sends another cluster's label over TCP, the fence distrusts that peer's unlabelled gossip for this long",
     ),
     dnsRefresh: duration('30s', 1_000, HOUR_MS, 'How often admit.dns is resolved'),
     strangerWait: duration(
       `${STRANGER_WAIT_MS / 1_000}s`,
       0,
       HOUR_MS / 60,
-      "How long traffic waits for the lookup of an unknown peer or, at startup, of the peers' stage",
+      'How long traffic may wait while the fence looks up an unknown peer. At startup, the same limit applies while the fence asks its peers for their stage',
     ),
-    strangerWaitBytes: count(4 * 1024 * 1024, 2 ** 30, 'Bytes of packets that may wait for lookups.'),
+    strangerWaitBytes: count(
+      4 * 1024 * 1024,
+      2 ** 30,
+      'Maximum total size, in bytes, of the packets that wait while the fence looks up an unknown peer or determines its stage (see `strangerWait`).',
+    ),
     probeInterval: duration(
       '10s',
       100,
       HOUR_MS,
-      'How often the fence pings members with the cluster label and polls their fences. Each round covers two members in rotation, plus any that changed or block the next stage',
+      'How often the fence sends labelled pings to members and polls their fences. Each round covers the next two members in turn. It also covers every member that has changed or that blocks the next stage',
     ),
     settle: duration(
       '30s',
       0,
       HOUR_MS,
-      'How long the next stage must stay safe before auto advances, plus up to 50% jitter. A fully fenced ring waits a third as long',
+      'With `stage: auto`, how long the next stage must stay safe before the fence advances. Jitter adds up to 50%. The wait is divided by three if the allowlist contains only the pods of the ring, and every pod has a fence',
     ),
     mergeWarmUp: duration(
       '60s',
       1_000,
       HOUR_MS,
-      'For this long after startup, the fence treats every member as its own, to avoid false merge alarms',
+      'For this long after startup, the fence assumes that every member belongs to this ring, to avoid false merge alarms',
     ),
     inspectBytesPerSecond: z
       .int()
@@ -225,7 +231,7 @@ const limits = z
       .max(10_000_000)
       .default(5_000)
       .describe(
-        'When rejected packets exceed this rate, the kernel drops them until they fall below half this rate. Needs Linux and the package koffi. 0 disables this.',
+        'If the fence rejects more packets per second than this limit, the kernel starts to drop those packets. It stops when the rate falls below half the limit. This filter needs Linux and the npm package koffi. 0 turns it off.',
       ),
   })
   .prefault({})
@@ -244,15 +250,17 @@ const transparent = z
       .max(PEER_PORTS_MAX)
       .default([])
       .describe('Gossip ports that peers use besides `port`. Outbound traffic to these ports is fenced too.'),
-    proxyPort: port('A free port that gossip is redirected to. Each additional fence uses the next port.').default(
-      17946,
-    ),
+    proxyPort: port(
+      'A free port that gossip is redirected to. If the file lists several fences, each one defaults to the next unused port.',
+    ).default(17946),
     uid: z
       .int()
       .min(1)
       .max(2 ** 32 - 2)
       .default(7946)
-      .describe("The fence's user ID, whose traffic is not intercepted. Not 0 or 1337 (Istio)."),
+      .describe(
+        'The user ID that the fence runs as. Traffic from this user is not intercepted. It must not be 0, or 1337, which Istio uses.',
+      ),
     host: z
       .strictObject({
         user: z
@@ -278,13 +286,13 @@ const transparent = z
       .enum(WHEN_DOWN)
       .optional()
       .describe(
-        'What the kernel allows while the fence is down or unresponsive. Unset: as much as possible without allowing foreign members. `hold`: all known members. `open`: everything. `closed`: nothing.',
+        'Which gossip the kernel allows while the fence is down or unresponsive. By default, it allows as much as it can while still blocking foreign members. `hold` allows all known members, `open` allows everything, and `closed` allows nothing.',
       ),
     dscpMarks: z
       .boolean()
       .default(true)
       .describe(
-        'Set DSCP marks on gossip at `accept` or higher, so that the kernel fallback can detect reused addresses.',
+        'Set DSCP marks on gossip at `accept` or higher. While the fence is down, the kernel uses the marks to tell a member from another pod or host that reuses its address.',
       ),
     kernelPath: z
       .boolean()
@@ -307,7 +315,7 @@ const app = z
       .enum(LABEL_MODES)
       .optional()
       .describe(
-        'Whether the app sends the cluster label itself (`own`). If unset, a transparent fence detects this setting, and also `takes` and `wire` if unset. Without detection, all three default to `none`.',
+        '`own` if the app sends the cluster label itself, or `none` if it does not. If you omit `sends`, a fence in transparent mode detects the value. It then also detects `takes` and `wire`, unless you set them. In all other cases, these three settings default to `none`.',
       ),
     takes: z
       .enum(TAKES)
@@ -318,7 +326,9 @@ const app = z
     transport: z
       .enum(['auto', 'native', 'dskit', 'dskit-tls', 'alertmanager-tls'])
       .default('auto')
-      .describe('`auto` detects native and dskit (Loki, Tempo, Mimir) without TLS. The TLS transports need `tls`.'),
+      .describe(
+        '`auto` detects `native` and `dskit` (Loki, Tempo, Mimir). If the app uses TLS, choose a TLS transport and configure `tls`.',
+      ),
   })
   .prefault({})
   .describe('The app behind the fence.');
@@ -331,7 +341,7 @@ const admit = z
       .max(64)
       .default([])
       .describe(
-        'Names whose addresses are allowed: A and AAAA, or SRV for _service._tcp names. The prefixes dns+, dnssrv+ and dnssrvnoa+ work, and ports are ignored. An unknown peer triggers a lookup.',
+        'DNS names whose addresses are allowed. The fence looks up A and AAAA records, or SRV records for _service._tcp names. It accepts the prefixes dns+, dnssrv+ and dnssrvnoa+, and ignores ports. Traffic from an unknown peer triggers a new lookup.',
       ),
     pods: admitPods,
     names: z
@@ -339,13 +349,13 @@ const admit = z
       .max(64)
       .default([])
       .describe(
-        'Member name patterns (* and ?). If no known member at an address matches, its unlabelled gossip is rejected. Members that match no pattern raise a merge warning and can be quarantined.',
+        'Member name patterns (* and ?). The fence rejects unlabelled gossip from an address if none of the known members at that address matches a pattern. Members that match no pattern raise a merge warning and can be quarantined.',
       ),
     grace: duration(
       '60s',
       0,
       24 * HOUR_MS,
-      'How long an address stays allowed after leaving DNS. This period also delays merge warnings about members that are not on the allowlist, and about hash ring instances without a member',
+      'How long an address stays on the allowlist after it is removed from DNS. The fence also waits this long before it warns about a member that is not on the allowlist, or about a hash ring instance that matches no member',
     ),
   })
   .prefault({})
@@ -365,14 +375,14 @@ export const fenceSchema = z
       .enum([...STAGES, 'auto'])
       .optional()
       .describe(
-        "`auto` advances whenever the next stage is safe. If unset, the stage comes from the state file, then the peers' fences. The default is observe, or accept if the fence must add or strip the cluster label.",
+        "`auto` advances whenever the next stage is safe. If unset, the fence takes its stage from the state file, or else from the peers' fences. If it finds no stage, it starts at observe. A fence that must add or strip the cluster label starts at accept instead of observe.",
       ),
     wire: z.enum(LABEL_MODES).optional().describe('Whether members without a fence send the cluster label.'),
     transparent: transparent.optional(),
     listen: endpoint(1)
       .optional()
       .describe(
-        'The address:port that the app advertises, for listen mode (unprivileged, inbound only). Set this or `transparent`.',
+        'Turns on listen mode: the fence listens on this address:port, and the app advertises it. Listen mode needs no privileges, but filters only inbound gossip. Set either `listen` or `transparent`.',
       ),
     engine: z
       .enum(['auto', 'linux', 'portable'])
@@ -389,7 +399,9 @@ export const fenceSchema = z
     rejectStreams: z
       .enum(['explain', 'reset', 'silent'])
       .default('explain')
-      .describe('How native connections are rejected: with a memberlist error, a reset, or a silent close.'),
+      .describe(
+        'How the fence rejects TCP connections of the standard memberlist transport (`native`): with a memberlist error, a reset, or a silent close.',
+      ),
     shield: z
       .boolean()
       .default(true)
@@ -398,7 +410,7 @@ export const fenceSchema = z
       .boolean()
       .optional()
       .describe(
-        'At accept or higher, remove foreign members from gossip, to undo a merge. Needs inspection. If unset, a gateway removes only pods of other rings, and `false` removes nothing.',
+        'If `true`, a fence at accept or higher removes foreign members from gossip, to undo a merge. This needs `limits.inspectBytesPerSecond` above 0. If unset, a gateway still removes pods that it knows belong to other rings. If `false`, nothing is removed.',
       ),
     encryption: z
       .strictObject({
@@ -407,17 +419,19 @@ export const fenceSchema = z
           .max(16)
           .default([])
           .describe(
-            'Key files, reloaded on change: base64 or hex keys (16, 24 or 32 bytes, one per line), a Serf, Consul or Nomad keyring, or one raw key. The first key is primary.',
+            'Files with the gossip keys, reloaded when they change. A file can list base64 or hex keys, one per line. It can also be a Serf, Consul or Nomad keyring, or one raw key. A key has 16, 24 or 32 bytes. The first key is the primary key.',
           ),
         reseal: z
           .enum(['off', 'on'])
           .default('off')
           .describe(
-            'Re-encrypt outbound gossip with the cluster label as associated data, so apps with and without label support can share a ring. Every fence needs the keys first.',
+            'Re-encrypt outbound gossip with the cluster label as associated data, so apps with and without label support can share a ring. Give every fence the gossip keys before you turn this on.',
           ),
       })
       .prefault({})
-      .describe('Without keys, the fence reads only the cluster label of encrypted gossip.'),
+      .describe(
+        'Settings for encrypted gossip. Without the keys, the fence can read only the cluster label of each message.',
+      ),
     tls,
     memory: z
       .strictObject({

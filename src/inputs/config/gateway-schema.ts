@@ -15,7 +15,8 @@ export const clusterTemplate = z.string().max(1_024).regex(TEMPLATE, {
 });
 
 const portNumber = z.int().min(1).max(65_535);
-const PORT_WORDS = 'must be a port from 1 to 65535, or the name of a container port (* and ?)';
+const PORT_WORDS =
+  'must be a port from 1 to 65535, or the name of a container port, which may contain the wildcards * and ?';
 
 /**
  * The default template for a ring's name. Some Grafana charts set a cluster label, and this template produces the same
@@ -106,7 +107,7 @@ export function gatewaySchema(fence: FenceShape) {
       selector: selectors
         .optional()
         .describe(
-          'A Kubernetes label selector for member pods, or a list of alternatives. By default: `app.kubernetes.io/part-of=memberlist`, known apps, and other pods of their releases that listen on the gossip port.',
+          'A Kubernetes label selector for member pods, or a list of selectors, of which a pod must match one. By default, gateways select pods with `app.kubernetes.io/part-of=memberlist`, and the pods of apps that Ringfence recognises. They also select any other pod in the same Helm release, if that pod listens on the gossip port.',
         ),
       namespaces: namespaces.describe('Namespaces to watch. Empty: all.'),
       ports: z
@@ -115,12 +116,12 @@ export function gatewaySchema(fence: FenceShape) {
         .max(16)
         .prefault(GOSSIP_PORTS)
         .describe(
-          'The gossip ports, as container port names (* and ?) or numbers. Each match is a separate ring. If no container port matches, the listed numbers are used. Known apps have their own defaults.',
+          'The gossip ports, as numbers or container port names. Names may contain the wildcards * and ?. Each matching port is a separate ring. If no container port matches, the listed numbers are used. Apps that Ringfence recognises have their own defaults.',
         ),
       cluster: clusterTemplate
         .default(DEFAULT_CLUSTER)
         .describe(
-          "Template for the ring's name and cluster label. Braces take pod labels, {namespace} and {port} (required with several gossip ports). Known apps have their own defaults.",
+          "Template for the ring's name and cluster label. It can contain {namespace}, {port}, and the name of any pod label in braces. If a pod has several gossip ports, the template must contain {port}. Apps that Ringfence recognises have their own defaults.",
         ),
       api,
       ...open(manyPods(fence)),
@@ -131,10 +132,12 @@ export function gatewaySchema(fence: FenceShape) {
               .string()
               .min(1)
               .max(NAME_PATTERN_MAX_CHARS)
-              .describe('The name from `gateway.cluster`, or a pattern (* and ?).'),
+              .describe(
+                'The ring that this entry applies to, by the name that `gateway.cluster` gives it. May contain the wildcards * and ?.',
+              ),
             cluster: clusterTemplate
               .optional()
-              .describe('A cluster label that replaces the name from `gateway.cluster`.'),
+              .describe('A new name and cluster label for the ring. Overrides `gateway.cluster`.'),
             ...ringSettings(fence),
           }),
         )
@@ -143,7 +146,7 @@ export function gatewaySchema(fence: FenceShape) {
         .describe('Per-ring settings. Later entries override earlier ones.'),
     })
     .describe(
-      'Settings of `ringfence gateway`. This section also takes the fence settings above, except `name`, `listen`, `app.address` and the ports.',
+      'Settings of `ringfence gateway`. This section also takes the fence settings above, except `name`, `listen`, `app.address`, `transparent.port` and `transparent.proxyPort`.',
     );
 }
 

@@ -33,7 +33,7 @@ export function findNotes(file: ConfigFile, raw: unknown, fences: readonly Fence
     if (fence.listen !== undefined && fence.app.sends === 'own' && fence.wire !== 'own' && stage === 'accept') {
       note(
         'warn',
-        "in listen mode the app's outbound connections bypass the fence, so the app (sends: own) sends its cluster label even at accept, and members without label support drop that gossip",
+        "in listen mode the app's outbound connections bypass the fence. This app sets its own cluster label, so those connections carry the label even at accept. Members without label support drop that gossip",
         'wire',
       );
     }
@@ -87,7 +87,7 @@ function noteWideNetworks({ admit }: FenceFile, note: Say): void {
     if (prefix >= PREFIX_MIN_BITS) continue;
     const whom = prefix === 0 ? `EVERY ${family.replace('ip', 'IP')} ADDRESS` : 'FAR MORE THAN ONE NETWORK';
     const effect =
-      'unlabelled gossip from other rings is allowed at accept and label, and outbound gossip to them at every stage';
+      'at the stages accept and label, other rings can send unlabelled gossip to the app. At every stage, the app can send gossip to other rings';
     note(
       'warn',
       `${text} ALLOWS ${whom}: ${effect}; use the members' own network or DNS name instead`,
@@ -105,7 +105,7 @@ function noteStart({ stage }: FenceFile, stateFile: string, floor: string, note:
     floor === 'accept'
       ? 'accept, because the fence must add or strip the cluster label (see app.sends, app.takes and wire)'
       : 'observe';
-  const what = stage === 'auto' ? 'auto' : 'no stage is set';
+  const what = stage === 'auto' ? 'the stage is auto' : 'no stage is set';
   note('info', `${what}: the initial stage comes from ${first}, and defaults to ${last}`);
 }
 
@@ -154,7 +154,7 @@ function noteInspection({ admit, limits, quarantine }: FenceFile, stage: string,
     );
   }
   if (quarantine && (admit.dns.length > 0 || admit.pods !== undefined)) {
-    const why = `${admit.dns.length > 0 ? 'DNS' : 'the API server'} lags behind the ring, so admit.names is the only part of the allowlist that quarantine uses`;
+    const why = `${admit.dns.length > 0 ? 'DNS' : 'the API server'} can be slow to list a new member, so admit.names is the only allowlist setting that quarantine uses`;
     note('info', `ignores the members' addresses: ${why}`, 'quarantine');
   }
   if (quarantine && stage === 'observe')

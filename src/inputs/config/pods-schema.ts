@@ -39,7 +39,7 @@ export const api = z
     keyFile: file('PEM client key.'),
   })
   .optional()
-  .describe('The Kubernetes API server, when running outside a pod.');
+  .describe('How to reach the Kubernetes API server when Ringfence runs outside a pod.');
 
 /** Allows plain HTTP only on loopback, because a token must not leave the machine unencrypted. */
 function isServer(text: string): boolean {
@@ -57,5 +57,5 @@ export const admitPods = z
   })
   .optional()
   .describe(
-    "Allow the selected pods, as listed by the API server. A gateway allows its rings' pods without this setting.",
+    "Allow the selected pods, as listed by the API server. A gateway does not need this setting to allow its rings' pods.",
   );

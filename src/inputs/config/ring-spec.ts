@@ -18,7 +18,7 @@ function only<Group extends z.ZodOptional>(group: Group, ...names: readonly stri
 
 export const ringSpecSchema = z.strictObject({
   stage: stage.describe(
-    "The ring's target stage. The ring advances one stage at a time, when that is safe on every node. A lower stage applies immediately. auto means enforce.",
+    "The ring's target stage. The ring advances one stage at a time, when that is safe on every node. If you lower the target, the change applies immediately. Here, `auto` is the same as `enforce`.",
   ),
   quarantine,
   shield,

@@ -56,7 +56,10 @@ function checkMode({ transparent, listen, app, engine }: FenceFile, report: Repo
       report("applies only to listen mode: a transparent fence uses the app's own address", 'app', 'address');
     }
     if (engine === 'portable') {
-      report('a transparent fence has no portable engine: remove this setting, or use listen', 'engine');
+      report(
+        'transparent mode does not support engine: portable. Remove this setting, or switch to listen mode',
+        'engine',
+      );
     }
     if ([transparent.port, ...transparent.peerPorts].includes(transparent.proxyPort)) {
       report(

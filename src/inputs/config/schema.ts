@@ -33,7 +33,10 @@ export const configSchema = z
       })
       .prefault({})
       .describe('The admin API.'),
-    stateFile: z.string().default('').describe('Saves stages and members across restarts. Empty: nothing is saved.'),
+    stateFile: z
+      .string()
+      .default('')
+      .describe('The file that keeps stages and members across restarts. If unset, nothing is saved.'),
     log: z
       .strictObject({
         level: z.enum(['debug', 'info', 'warn', 'error']).default('info').describe('The minimum log level.'),

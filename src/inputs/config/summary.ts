@@ -58,7 +58,11 @@ function gatewayLines(gateway: GatewayFile): string[] {
   const general = sampleFence(gateway, []);
   return [
     `  pods ${selector?.map(shown).join(' or ') ?? 'app.kubernetes.io/part-of=memberlist'} in ${where}: cluster ${shown(cluster)}, ${stageText(general)}`,
-    ...(selector === undefined ? ['    also the pods of known apps, and members without that pod label'] : []),
+    ...(selector === undefined
+      ? [
+          '    also the pods of apps that Ringfence recognises, and other pods of the same Helm release if they listen on the gossip port',
+        ]
+      : []),
     `    gossip ports ${listed(ports)}`,
     ...details(general),
     ...rings.flatMap((entry) => {
@@ -85,7 +89,7 @@ function detailLines(fence: FenceFile, implied: readonly string[]): string[] {
   const named =
     admit.names.length === 0
       ? ''
-      : `, unless an address has known members and none of them matches ${listed(admit.names)}`;
+      : `; if an address has known members, at least one of their names must match ${listed(admit.names)}`;
   const defaults = fenceSchema.parse({ name: fence.name, cluster: fence.cluster, transparent: {} });
   return [
     `allows ${admitted.join(' and ') || 'everyone'}${named}`,

@@ -64,12 +64,12 @@ export function parseDnsName(text: string): { readonly name: string; readonly is
 export function dnsNameFault(text: string): string | undefined {
   const [, prefix, rest = ''] = /^(?:(.*?)\+)?(.*)$/s.exec(text) ?? [];
   if (prefix !== undefined && !PREFIXES.includes(prefix)) {
-    return `must start with the name, or with ${PREFIXES.join('+, ')}+ as in dns+${EXAMPLE}:7946`;
+    return `must be a DNS name, either without a prefix or with one of ${PREFIXES.join('+, ')}+, as in dns+${EXAMPLE}:7946`;
   }
   if ((parseCidr(rest) ?? parseEndpoint(rest)) !== undefined) return 'is an address: it belongs in admit.cidrs';
   const port = /:([^:]*)$/.exec(rest)?.[1];
   if (port !== undefined && !(/^\d{1,5}$/.test(port) && Number(port) <= 65_535)) {
-    return `must have a port after its colon, as in ${EXAMPLE}:7946, or no colon`;
+    return `must have a port after its colon, as in ${EXAMPLE}:7946; if you need no port, remove the colon`;
   }
   return DNS_NAME_PATTERN.test(text) ? undefined : `is not a DNS name such as ${EXAMPLE}`;
 }

@@ -409,7 +409,7 @@ export function merged(lists: readonly Iterable<string>[], before: readonly stri
   return isSame ? before : addresses;
 }
 
-const OVERFLOW_PROBLEM = `more than ${LEFT_MAX} addresses were removed from DNS within admit.grace, so the oldest are no longer allowed`;
+const OVERFLOW_PROBLEM = `more than ${LEFT_MAX} addresses were removed from DNS within the grace period (admit.grace), so the addresses that were removed first are no longer allowed`;
 
 /** The state of one source: its last successful answer, and its addresses in the grace period. */
 class SourceState {

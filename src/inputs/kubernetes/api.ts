@@ -187,7 +187,10 @@ export function createApi(settings: ApiSettings, clock: Clock): WritableApi & Pa
         limit.set(ANSWER_MAX_MS, `${url} did not start to respond within ${ANSWER_MAX_MS / 1_000} s`);
         const watchQuery = { watch: 'true', allowWatchBookmarks: 'true', timeoutSeconds: String(WATCH_SECONDS) };
         const response = await open(url, { ...query, ...watchQuery }, limit.signal);
-        limit.set(WATCH_SECONDS * 1_000 + WATCH_GRACE_MS, `${url} did not close a watch after its timeout`);
+        limit.set(
+          WATCH_SECONDS * 1_000 + WATCH_GRACE_MS,
+          `${url} did not close a watch after the requested timeout had passed`,
+        );
         return readEvents(url, response, limit.end);
       } catch (error) {
         limit.end();

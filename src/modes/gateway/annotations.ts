@@ -49,10 +49,10 @@ export const SIDECAR_ANNOTATIONS = {
     .refine((text) => selectors.safeParse(text).success, { error: 'must be on, off or a label selector' })
     .transform((text) => onOrOff.safeParse(text).data ?? text)
     .describe(
-      "A selector for the ring's pods (`admit.pods.selector`). The value `on` derives it from the pod labels in the ring's name template. The value `off` never queries the API server.",
+      "A selector for the ring's pods (`admit.pods.selector`). With `on`, the selector uses the same pod labels as the ring's name. With `off`, the fence never queries the API server.",
     ),
   'app-port': ports.describe(
-    'The port that the app listens on, if the fence should take over the gossip port without nftables rules (listen mode). List one for each ring.',
+    'Turns on listen mode, in which the fence listens on the gossip port and needs no nftables rules. The value is the port that the app listens on. List one port for each ring.',
   ),
   'admin-port': wholeNumber(65_535).describe('The admin API port, identical across the ring. Default: 9746.'),
   uid: wholeNumber(2 ** 31 - 1).describe("The fence's user ID. Default: 7946."),
@@ -66,7 +66,7 @@ export const SIDECAR_ANNOTATIONS = {
   'memory-request': memory.describe('Default: 128Mi.'),
   'memory-limit': memory.describe('Default: 512Mi.'),
   config: z.string().describe("Set by the injector: the fence's configuration."),
-  injected: z.string().describe('Set by the injector, for updates and removal.'),
+  injected: z.string().describe('Set by the injector, so that it can update or remove the sidecar later.'),
   skipped: z.string().describe('Set by the webhook: why there is no sidecar.'),
 } as const satisfies Readonly<Record<string, z.ZodType>>;
 
@@ -76,7 +76,7 @@ export const ANNOTATIONS = {
   cluster: clusterTemplate.describe('Overrides `gateway.cluster`.'),
   port: ports.describe('Overrides `gateway.ports`. Comma-separated.'),
   'extra-ports': ports.describe(
-    'Additional gossip ports, comma-separated. Each becomes the ring `port-PORT.RING`, starting at `observe`.',
+    'Additional gossip ports, comma-separated. Each port gets a separate ring, which is named `port-PORT.RING` and starts at `observe`.',
   ),
   stage: stage.unwrap().describe('Overrides `stage`.'),
   sends: sends.unwrap().describe('Overrides `app.sends`.'),

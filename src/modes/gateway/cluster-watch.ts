@@ -255,7 +255,8 @@ function createServiceProblemLogger(log: Pick<Log, 'info' | 'warn'>): (why: stri
   return (why) => {
     first = why === undefined ? undefined : (first ?? why);
     logProblem(
-      first && `${first}. At accept or higher, joins through a ClusterIP that the gateway does not know are rejected`,
+      first &&
+        `${first}. At accept or higher, the fences reject a join through a ClusterIP if the gateway does not know that IP`,
     );
   };
 }

@@ -114,8 +114,8 @@ export function expandTemplate(template: string, pod: Pod, port: number): string
     return value ?? '';
   });
   if (missing.length === 0) return text;
-  const labels = `the label${missing.length === 1 ? '' : 's'} ${missing.join(' and ')}`;
+  const labels = `the pod label${missing.length === 1 ? '' : 's'} ${missing.join(' and ')}`;
   return {
-    why: `lacks ${labels}, needed for its ring's name (${template}): set the name with ${ANNOTATION_PREFIX}cluster`,
+    why: `lacks ${labels}, which the ring name template ${template} needs: set the ring's name with ${ANNOTATION_PREFIX}cluster`,
   };
 }

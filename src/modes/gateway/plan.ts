@@ -30,21 +30,25 @@ export interface PodOrigin {
    * includes the app's name (umbrella.ts). An explicit ring name still takes precedence.
    */
   readonly hasAppName?: true;
-  /** Why a pod of a known app gets no ring. The text is printed after the pod's name. */
+  /**
+   * Why the gateway puts this pod into no ring, although its app is in KNOWN_APPS. The text is printed after the pod's
+   * name.
+   */
   readonly whySkipped?: string;
   /**
-   * Set together with `whySkipped` while an older gateway is running and does not have this app in its table of known
-   * apps.
+   * Set while an older gateway is running whose KNOWN_APPS table lacks this app. The app then gets no fences on any
+   * node, and `whySkipped` is set too.
    */
   readonly isSuspended?: true;
   /**
-   * Set if the pod may already belong to a ring other than the one that was discovered for it. The discovered ring then
-   * stays at `observe` until a user decides otherwise. The value is the reason, which is printed after the pod's name.
+   * Set if the gateway chose a ring for the pod automatically, but the pod may already belong to another ring. The
+   * chosen ring then stays at `observe` until a user decides otherwise. The value is the reason, which is printed after
+   * the pod's name.
    */
   readonly doubt?: string;
   /**
-   * Set for a sibling (a pod of the same app, release and namespace as some members, but without the member label). It
-   * lists the rings of those members. The sibling is a member of such a ring only if it listens on that ring's port.
+   * Set if the pod lacks MEMBER_LABEL, but has the same app, Helm release and namespace as some members. The value
+   * lists the rings of those members. The pod is a member of such a ring only if it listens on that ring's port.
    */
   readonly siblingOf?: readonly Membership[];
 }
@@ -56,7 +60,7 @@ export interface PodFacts {
   /** The Ringfence annotations of the pod's namespace, without their prefix. */
   readonly namespaceAnnotations: Readonly<Record<string, string>>;
   readonly origin?: PodOrigin;
-  /** A running gateway with an earlier revision of the table of known apps, as `namespace/name`. */
+  /** The `namespace/name` of a running gateway that has an earlier revision of the KNOWN_APPS table. */
   readonly olderGateway?: string | undefined;
   /** The service mesh settings of the pod's namespace. Only `forecastPod` uses them. */
   readonly namespaceMesh?: MeshSettings | undefined;
@@ -65,8 +69,8 @@ export interface PodFacts {
 export interface PodPlan {
   /**
    * The rings that the pod is a member of, whether or not the pod is fenced. The pod's addresses count as belonging to
-   * these rings. The list is empty for a finished pod, because its addresses may have been reused. If a ring's name is
-   * unknown, the field is undefined, and the pod counts neither as a ring's own member nor as a foreign member.
+   * these rings. A finished pod has an empty list, because its addresses may have been reused. The field is undefined
+   * if the gateway cannot work out a ring's name. No ring then treats the pod as its own member or as a foreign member.
    */
   readonly rings: readonly Membership[] | undefined;
   /**
@@ -117,7 +121,10 @@ export interface Skipped {
 /** The name of the container in which a sidecar's fence runs (docs/install/sidecars.md). */
 export const FENCE_CONTAINER = 'ringfence';
 
-/** Returns the accepted spec of a ring's GossipRing, together with the cluster labels from its status. */
+/**
+ * Returns the GossipRing spec that the gateway applies to a ring, together with the cluster labels from the
+ * GossipRing's status.
+ */
 export type SpecOf = (ring: string) => (RingSpec & RingLabels) | undefined;
 
 /**
@@ -174,7 +181,7 @@ export function planPod(
     ...annotations.errors.values(),
     ...suspendedRings.map(
       ({ port }) =>
-        `has no fence on port ${port} while the gateway ${known.olderGateway} of an earlier release is running`,
+        `has no fence on port ${port} while the gateway ${known.olderGateway} is running, because that gateway has an older Ringfence version`,
     ),
     ...(refusal === undefined ? [] : [refusal]),
     ...(specConflict === undefined
@@ -183,9 +190,9 @@ export function planPod(
   ];
   const labels = memberships.map(({ cluster }) => specOf(cluster)?.label ?? cluster);
   const fixedSettings = [...fences.map(fixedSettingsOf), JSON.stringify(labels)].join();
-  // Treat a pod in a service mesh like a pod of a discovered app: its fence starts at the ring's current stage, or at
-  // `observe`. There are two reasons: earlier Ringfence releases did not fence such pods, and the mesh may prevent
-  // other members from getting a fence.
+  // Earlier Ringfence releases did not fence pods in a service mesh, and the mesh may prevent other members from
+  // getting a fence. So treat such a pod like the pod of an automatically detected app. Its fence starts at the ring's
+  // current stage, or at `observe` if the ring has no stage yet.
   const startOf = (i: number) => ({ isCoordinated, isDiscovered: isDiscovered[i] || meshOf(pod.mesh) !== undefined });
   const configs = fences.map(
     (fence, i): FenceConfig => ({
@@ -222,9 +229,9 @@ export function forecastPod(known: PodFacts, gateway: GatewayFile): PodPlan {
 }
 
 /**
- * Returns the rings that the pod should be in, and the rings that are suspended (fenced on no node). A gateway of an
- * earlier release may not recognise a ring, and then runs no fences for it on its own node. Above `accept`, the fences
- * on other nodes would cut off that node's members. So while such a gateway runs, every node suspends the ring.
+ * Returns the rings that the pod should be in. A gateway of an earlier Ringfence release may not recognise a ring, and
+ * then runs no fences for it. Above `accept`, the fences on other nodes would cut off the members on that gateway's
+ * node. So while such a gateway runs, no node fences the ring, and it is returned in `suspendedRings`.
  */
 function wantedRings(
   known: PodFacts,
@@ -250,9 +257,9 @@ function ownRingsOf(
     if (!hasAppName || 'why' in found || found.some(({ isWritten }) => isWritten)) return found;
     return findMemberships(pod, annotations, { ...gateway, cluster: APP_RING_TEMPLATE, isKnownApp: true });
   }
-  // A known app's ring name and ports come from KNOWN_APPS. Ignore overrides that are meant for many rings at once
-  // (patterns in `gateway.rings`, and the namespace's annotations), because they would put this pod into an unrelated
-  // ring.
+  // For an app in KNOWN_APPS, that table gives the ring name and ports. Patterns in `gateway.rings` and the namespace's
+  // annotations are meant for many rings at once. Ignore the ring names that they set, which would put this pod into an
+  // unrelated ring.
   const rings = gateway.rings.map((entry) => (isPattern(entry) ? { ...entry, cluster: undefined } : entry));
   return findMemberships(pod, parseAnnotations(pod.annotations, {}), { ...app, rings, isKnownApp: true });
 }
@@ -266,8 +273,9 @@ function conflictIn(fences: readonly FenceFile[]): string | undefined {
 }
 
 /**
- * Warns if the ring's name looks like a mistake. The name may come from a pod's annotation rather than from the
- * gateway's own configuration, so `suspectLabel` is not given the gateway's environment variables.
+ * Warns if the ring's name looks like a mistake. `suspectLabel` can use environment variables to suggest the intended
+ * name. Pass it none, because the name may come from a pod's annotation rather than from the gateway's own
+ * configuration.
  */
 function labelWarnings({ cluster }: Membership): string[] {
   const suspicion = suspectLabel(cluster, {}, 'gateway');
@@ -283,7 +291,8 @@ function whyNotFenceable({ pod }: PodFacts, { values }: PodAnnotations): string 
   if (pod.hostNetwork) {
     return 'uses hostNetwork, which gateways do not support: run a fence on that node (docs/install/hosts.md)';
   }
-  if (values.fence === false) return `has opted out (${ANNOTATION_PREFIX}fence: off)`;
+  if (values.fence === false)
+    return `has opted out: the pod or its namespace has the annotation ${ANNOTATION_PREFIX}fence: off`;
   if (hasSidecar(pod)) return 'already has a fence in a sidecar';
   return undefined;
 }
@@ -317,16 +326,16 @@ function fenceFilesOf(
     // A fence's name ends in its port only if the pod has several rings. Adding a ring through `extra-ports` must not
     // rename the pod's other fences, because the state file and the metrics are keyed by fence name.
     const name = `${pod.namespace}/${pod.name}${hasSeveral || isExtra ? `:${port}` : ''}`;
-    // Some annotations describe the app's transport, or whether the app's traffic carries a cluster label. They do not
-    // apply to an extra ring (one added by `extra-ports`).
+    // Some annotations describe the app's transport, or say whether the app's traffic carries a cluster label. These
+    // annotations do not apply to a ring that `extra-ports` adds.
     const forRing = (settings: RingSettings) => (isExtra ? { ...settings, app: undefined, wire: undefined } : settings);
     const spec = withoutLabels(specOf(cluster) ?? {});
     const configured = { gateway, entries, annotated: forRing(ringSettingsOf(annotations)) };
     const general = isDiscovered[i] ? settingsForDiscoveredRing(configured) : configured;
     const overrides = [general.annotated, spec, forRing(podSettings)];
     const fence = fenceFileOf(general.gateway, general.entries, overrides, { name, cluster, port });
-    // If the GossipRing's spec sets a stage, the leader moves the whole ring to that stage. No fence may start at a
-    // different configured stage, or advance on its own.
+    // If the GossipRing's spec sets a stage, the leader moves the whole ring to that stage. So clear the fence's own
+    // `stage` setting, which could make the fence start at another stage or advance on its own.
     if (spec.stage !== undefined) return { ...fence, stage: undefined };
     return { ...fence, stage: stages[i]?.stage };
   });

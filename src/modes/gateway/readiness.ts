@@ -94,7 +94,7 @@ async function findTakeoverBlockers({
   const losses = unfenced.flatMap(({ pod, why }) =>
     others.flatMap(({ name, fencedPods }) => {
       if (typeof fencedPods === 'string')
-        return `${name} may be protecting ${qualifiedName(pod)} (${fencedPods}), but this gateway has no fence for it: ${why}`;
+        return `${name} may be protecting ${qualifiedName(pod)} (${fencedPods}), but this gateway has no fence for that pod: ${why}`;
       return fencedPods.has(qualifiedName(pod))
         ? `${name} protects ${qualifiedName(pod)}, but this gateway has no fence for it: ${why}`
         : [];

@@ -238,9 +238,9 @@ function whySkippedForOtherGateways(app: App, others: OtherGateways): string | u
   const { ofEarlierRelease, ofEarlierRevision, ofOtherInstallation } = others;
   const older = isSuspended(app, others) ? ofEarlierRevision : ofEarlierRelease;
   if (older !== undefined)
-    return `belongs to a known app that gets no fences while the gateway ${older} of an earlier release is running`;
+    return `belongs to an automatically detected app. That app gets no fences while the gateway ${older} runs an earlier release of Ringfence`;
   if (app.record?.isAdvanced || ofOtherInstallation === undefined) return undefined;
-  return `may be fenced by the gateway ${ofOtherInstallation} of another installation: if not, add the pod to gateway.selector`;
+  return `may already be fenced by the gateway ${ofOtherInstallation} of another installation. If that gateway does not fence it, add the pod to gateway.selector`;
 }
 
 /**
@@ -260,7 +260,7 @@ function whyMayBeInOtherRing(app: App, allowlists: readonly ExtraAllowlist[]): s
   });
   return (
     fence &&
-    `may be a member of the ring ${fence.cluster}, because that ring's admit.cidrs or admit.dns may include the pod: set the pod's ring with ${ANNOTATION_PREFIX}cluster`
+    `may be a member of the ring ${fence.cluster}, because that ring's allowlist (admit.cidrs or admit.dns) may include this pod. Choose the pod's ring with the annotation ${ANNOTATION_PREFIX}cluster`
   );
 }
 

@@ -49,6 +49,6 @@ export function createUnselectedPodLookup(
     if (!cache.has(address) && clock.now() >= nextMs) lookUp(address);
     const name = cache.get(address)?.name;
     if (name === undefined) return undefined;
-    return `${address} is ${name}, which is not selected (if it is a member, ${advice} and set its ring with ${ANNOTATION_PREFIX}cluster)`;
+    return `${address} is ${name}, which is not selected for fencing (if that pod is a member, ${advice} and name its ring in the annotation ${ANNOTATION_PREFIX}cluster)`;
   };
 }

@@ -165,12 +165,12 @@ function sharedLabelProblem(
   if (shared === undefined) return undefined;
   const others = othersWith(shared);
   const who = `${nameList(others)} also ${others.length === 1 ? 'has' : 'have'} the cluster label "${escapeText(shared)}"`;
-  const remedy = 'Give each ring its own cluster label, or none.';
-  if (shared !== label) return `${who}, and this ring's apps set the same label. ${remedy}`;
+  const remedy = 'Give each ring its own cluster label, or set no cluster label in the apps.';
+  if (shared !== label) return `${who}. This ring's apps set that label too. ${remedy}`;
   if (status.isLabelShared)
     return `${who}. At accept or higher, the fences can tell the rings apart only by their pod addresses. ${remedy}`;
   if (allowedOnlyByLabel.length === 0) return `${who}, so the rings can merge. ${remedy}`;
-  return `${who}, so the rings can merge. The fences still trust that label, because the allowlist does not include ${nameList(allowedOnlyByLabel)}: add those members to admit.cidrs.`;
+  return `${who}, so the rings can merge. The fences still allow any sender with that label, to avoid cutting off members that are not on the allowlist: ${nameList(allowedOnlyByLabel)}. Add those members to admit.cidrs.`;
 }
 
 /**

@@ -231,10 +231,11 @@ function unconfirmedSeparation({ spec, doubt }: RingFacts, reports: readonly Rep
   const to = stageAbove(highestOf(reports.flatMap(({ fences }) => fences.map(({ stage }) => stage))) ?? 'observe');
   const hasQuarantine = reports.every((report) => report.hasQuarantine ?? spec.quarantine);
   const isDecided = hasQuarantine || (spec.stage !== undefined && spec.stage !== 'auto');
-  if (doubt !== undefined && to === 'accept' && !isDecided) return [`${doubt}, or set stage: enforce in this spec`];
+  if (doubt !== undefined && to === 'accept' && !isDecided)
+    return [`${doubt}, or set stage: enforce in the spec of this GossipRing`];
   if (!wouldSeparateReleases(to, reports.flatMap(foreignMembersOf), isDecided)) return [];
   return [
-    'The ring gossips with another release, perhaps on purpose. To keep both releases in one ring, give the pods of both the same ringfence.dev/cluster annotation. To separate them, set stage: enforce in both specs',
+    'The ring gossips with another Helm release, perhaps on purpose. To keep both releases in one ring, give all their pods the same ringfence.dev/cluster annotation. To separate them, set stage: enforce in the GossipRing of each release',
   ];
 }
 
@@ -246,7 +247,9 @@ function unconfirmedSeparation({ spec, doubt }: RingFacts, reports: readonly Rep
 function unreportedAnnotations({ podStages, spec }: RingFacts, fences: ReportedRing['fences']): readonly string[] {
   const isAnnotated = podStages.some((podStage) => podStage?.source === 'pod annotation' && podStage.stage !== 'auto');
   if (spec.stage !== undefined || !isAnnotated || fences.every(({ isRaised }) => isRaised !== undefined)) return [];
-  return ['A pod has a stage annotation, so the ring waits until all gateways are upgraded'];
+  return [
+    'A pod has a stage annotation, which older gateways would override. The ring keeps its current stage until all gateways are upgraded',
+  ];
 }
 
 type StatusContext = Pick<RingFacts, 'wallMs' | 'installation' | 'generation' | 'before'>;
@@ -404,7 +407,7 @@ function whyReconciling(
     highestOther !== undefined &&
     STAGE_INDEX[highestOther] - STAGE_INDEX[target.atMost] > 1
   ) {
-    const message = `Some fences are still at ${highestOther} (sidecars, gateways of an earlier release or pods with a stage annotation), and the ring must stay within one stage of them. Lower those fences too.`;
+    const message = `Some fences are still at ${highestOther}, and the ring can go at most one stage below them. Lower those fences too. They are in sidecars, in gateways of an older Ringfence version, or in pods with a stage annotation.`;
     return { reason: 'Waiting', message };
   }
   if (target === undefined || lowestMovableStage === undefined || !isBelow(lowestMovableStage, target.atLeast))

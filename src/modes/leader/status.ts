@@ -35,7 +35,9 @@ export const findingSchema = z.object({
 export const objectionsSchema = z
   .array(z.object({ key: z.string(), cuts: z.boolean() }))
   .optional()
-  .describe('For each entry of `against`: its key, and whether advancing would cut off a member.');
+  .describe(
+    'Details of each problem that `against` lists. `key` identifies the problem. `cuts` is true if advancing would cut off a member.',
+  );
 
 export const fleetStepSchema = z.object({ stage, atMs: count });
 
@@ -43,10 +45,12 @@ export const manualStepSchema = z.object({
   kind: z
     .enum(STEP_KINDS)
     .describe(
-      'down: the stage was lowered, and the ring does not advance. up: the command cancelled an earlier lowering. ended: the command no longer applies.',
+      'The effect of the command. `down` means that it lowered the stage, and stops the ring from advancing. `up` means that it cancelled an earlier `down` command. `ended` means that it no longer applies.',
     ),
   stage,
-  sequence: count.describe("A counter that orders the ring's --fleet commands. 0: no command had a counter."),
+  sequence: count.describe(
+    'The sequence number of this --fleet command. Later commands have higher numbers. It is 0 if the ring has had no command with a sequence number.',
+  ),
   atMs: count.describe('When the command was run, in milliseconds since the epoch.'),
 });
 
@@ -56,7 +60,10 @@ export const statusSchema = z.object({
     .string()
     .describe("The UID of the gateways' Lease. Gateways ignore stage changes from another installation."),
   conditions: z.array(condition).describe('Ready, Isolated, Reconciling and Stalled.'),
-  ring: z.string().optional().describe("The ring's name, escaped. Absent if this object matches no ring."),
+  ring: z
+    .string()
+    .optional()
+    .describe("The ring's name, with special characters escaped. Absent if this object matches no ring."),
   namespaces: z
     .array(z.string())
     .optional()
@@ -68,7 +75,9 @@ export const statusSchema = z.object({
   label: z
     .string()
     .optional()
-    .describe("The cluster label that the ring's apps set, if the fences use it instead of the ring's name."),
+    .describe(
+      "The fences normally use the ring's name as the cluster label. If they use a label that the apps set instead, this field holds that label.",
+    ),
   secondLabel: z
     .string()
     .optional()
@@ -76,18 +85,20 @@ export const statusSchema = z.object({
   isLabelShared: z
     .boolean()
     .optional()
-    .describe('Another ring has the same cluster label, so sending the label is not enough for a peer to be allowed.'),
+    .describe(
+      'True if another ring has the same cluster label. The fences then do not allow a peer just because it sends the label.',
+    ),
   needsListing: z
     .boolean()
     .optional()
     .describe(
-      "Labelled gossip is allowed only from the ring's pods and the addresses in admit, as long as the gateways' pod list is current.",
+      "If true, the fences allow labelled gossip only from the ring's pods and the addresses in admit. This applies only while the gateways' pod list is up to date.",
     ),
   outsideMembers: z
     .array(z.string())
     .optional()
     .describe(
-      'Addresses of members that are not on the allowlist. While this list is not empty, any sender with the cluster label is allowed.',
+      'Addresses of members that are not on the allowlist. While the ring has such members, the fences allow any address that sends the cluster label.',
     ),
   appLabels: z.array(z.string()).optional().describe("The cluster labels that the ring's apps set."),
   labelProblem: z
@@ -95,12 +106,15 @@ export const statusSchema = z.object({
     .optional()
     .describe('Set if another ring uses the same cluster label as this ring or its apps.'),
   app: z.string().optional().describe("The most common app name among the ring's pods."),
-  release: z.string().optional().describe('The Helm release of the gateways that use `namings`.'),
+  release: z
+    .string()
+    .optional()
+    .describe('The Helm release of the gateways. Gateways of other releases ignore status.namings.'),
   namings: z
     .record(z.string(), z.string())
     .optional()
     .describe(
-      "For each app in the ring, how the ring's name was derived: release, app, table or selector. The method stays the same as long as the app has pods.",
+      "For each app, how its ring was named. `release` and `selector` mean that the name comes from gateway.cluster; `selector` is used if gateway.selector matches the pods. `app` means that the app's name was added to the default name. `table` means that the name comes from the built-in list of known apps. The value does not change while the app has pods.",
     ),
   members: count.optional().describe('The number of pods in the ring.'),
   fenced: count.optional().describe('The number of pods that have a fence on a reachable gateway.'),
@@ -129,8 +143,10 @@ export const statusSchema = z.object({
     .describe(
       'The configured stage and its source. It is the target stage unless a manual stage change or a pod annotation overrides it.',
     ),
-  verdict: z.string().optional().describe('The reason of the Isolated condition.'),
-  findings: verdictSchema.optional().describe('The verdict as the web UI and ringfence status show it.'),
+  verdict: z.string().optional().describe('A copy of the reason field of the Isolated condition.'),
+  findings: verdictSchema
+    .optional()
+    .describe("The summary of the ring's health that the web UI and `ringfence status` show."),
   allFindings: z
     .array(findingSchema)
     .optional()
@@ -143,7 +159,9 @@ export const statusSchema = z.object({
   gatewayProblems: z
     .array(z.string())
     .optional()
-    .describe('Gateways that are Pending for lack of capacity, and Helm values that the gateways rejected.'),
+    .describe(
+      'Problems with the gateways: a gateway pod is Pending for lack of capacity, or the gateways rejected a Helm value.',
+    ),
   next: z
     .object({
       stage,
@@ -170,7 +188,9 @@ export const statusSchema = z.object({
     .describe('The last ringfence stage --fleet command. Gateways that missed it read it here.'),
   fleetStep: fleetStepSchema
     .optional()
-    .describe('A copy of manualStep for gateways of earlier releases. Set only if the command lowered the stage.'),
+    .describe(
+      'A copy of manualStep for gateways of earlier releases. Set only if the last --fleet command lowered the stage.',
+    ),
   raisedTo: stage
     .optional()
     .describe('The stage that all fences were manually advanced to, if it is above the configured stage.'),
@@ -178,7 +198,7 @@ export const statusSchema = z.object({
     .object({ members: z.string(), isUnderWay: z.boolean().optional() })
     .optional()
     .describe(
-      'The unfenced members that caused auto to lower the ring to accept. Cleared when the ring reaches enforce.',
+      'Set if the ring was automatically lowered to accept because of members without a fence. Lists those members. Cleared when the ring reaches enforce.',
     ),
   heldAt: stage
     .optional()

@@ -140,13 +140,15 @@ function allowlistOf(target: InjectionTarget, ring: Membership, options: Sidecar
   }
   if (byPods && pods === undefined) {
     return {
-      why: `has a ring name that uses no pod label, so the ring's pods cannot be selected: set a selector in ${ANNOTATION_PREFIX}admit-pods`,
+      why: `has a ring name that is not built from pod labels, so Ringfence cannot tell which pods belong to the ring: set a selector in ${ANNOTATION_PREFIX}admit-pods`,
     };
   }
   const dns = names?.map((name) => expandTemplate(name, pod, ring.port));
   if (dns === undefined || dns.every((name) => typeof name === 'string'))
     return { cidrs, dns, pods: byPods ? pods : undefined };
-  return { why: `lacks a pod label that ${ANNOTATION_PREFIX}admit-dns uses in braces: use the full DNS name` };
+  return {
+    why: `lacks a pod label that is needed to fill in a {placeholder} in ${ANNOTATION_PREFIX}admit-dns: use the full DNS name`,
+  };
 }
 
 function configFileOf(target: InjectionTarget, rings: readonly FencedRing[]): Fields {
@@ -221,7 +223,7 @@ function findMisconfiguration({ values }: InjectionTarget, rings: readonly Fence
     return `has \${ in its ring's name or allowlist, which the fence would treat as a variable: replace the variable with its value`;
   }
   if (appPorts !== undefined && (appPorts.length !== ports.length || appPorts.some((port) => ports.includes(port)))) {
-    return `needs port ${ports.join(', ')} for its fence in listen mode: move the app to an unused port (one per ring), and list the new ports in ${ANNOTATION_PREFIX}app-port`;
+    return `is in listen mode, so its fence must bind port ${ports.join(', ')}: move the app to an unused port (one per ring), and list the new ports in ${ANNOTATION_PREFIX}app-port`;
   }
   if (transport?.endsWith('-tls') && secret === undefined) {
     return `needs certificates for ${transport}: set ${ANNOTATION_PREFIX}secret to a Secret with tls.crt, tls.key and ca.crt`;
@@ -252,9 +254,9 @@ function findWarnings(target: InjectionTarget, rings: readonly FencedRing[]): st
     );
   }
   if (isListenMode(target)) {
-    const ceiling = target.values.sends === 'own' ? '' : ', and cannot advance beyond accept';
+    const ceiling = target.values.sends === 'own' ? '' : ' and cannot advance beyond accept';
     const ports = `bind port ${target.values['app-port']?.join(', ')} and advertise ${rings.map(({ port }) => port).join(', ')}`;
-    warnings.push(`is in listen mode, which filters inbound gossip only${ceiling}: the app must ${ports}`);
+    warnings.push(`is in listen mode, so its fence filters inbound gossip only${ceiling}. The app must ${ports}`);
   }
   return [
     ...warnings,
@@ -295,5 +297,7 @@ function misplacedKeyWarnings({ object, pod }: InjectionTarget): string[] {
       .map((key) => `annotation ${key}`),
   ];
   if (misplaced === undefined) return [];
-  return [`has the ${misplaced}, which has no effect: settings are annotations that begin with ${ANNOTATION_PREFIX}`];
+  return [
+    `has the ${misplaced}, which has no effect: Ringfence reads settings only from annotations that begin with ${ANNOTATION_PREFIX}`,
+  ];
 }

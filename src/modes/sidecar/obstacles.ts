@@ -45,7 +45,9 @@ function shape({ object, spec }: InjectionTarget): string | undefined {
   if (list !== undefined) return `is not a valid pod: spec.${list} must be a list`;
   const map = [['metadata'], ['metadata', 'annotations']].find((path) => !isFields(valueAt(object, path) ?? {}));
   if (map !== undefined) return `is not a valid pod: ${map.join('.')} must be a mapping`;
-  return listOf(spec['containers']).length === 0 ? 'has no containers: inject the complete manifest' : undefined;
+  return listOf(spec['containers']).length === 0
+    ? 'has no containers: pass the complete manifest to ringfence inject'
+    : undefined;
 }
 
 function host({ pod, spec }: InjectionTarget): string | undefined {
@@ -83,15 +85,15 @@ function otherFence({ containers, spec, values }: InjectionTarget): string | und
     .find((name) => VOLUME_NAMES.includes(name));
   if (volume !== undefined) return `has a volume named ${volume}, which the sidecar also needs: rename it`;
   if (values.fence !== true || values.inject === true) return undefined;
-  return `requests a gateway's fence (${ANNOTATION_PREFIX}fence: on): set ${ANNOTATION_PREFIX}inject to enabled for a sidecar, or to disabled for the gateway`;
+  return `asks a gateway to protect it (${ANNOTATION_PREFIX}fence: on). To use a sidecar, set ${ANNOTATION_PREFIX}inject: enabled. To use the gateway, set ${ANNOTATION_PREFIX}inject: disabled`;
 }
 
 function podSecurity(target: InjectionTarget): string | undefined {
   const level = target.context.namespaceLabels?.[POD_SECURITY_LABEL] ?? 'privileged';
   if (level === 'privileged' || isListenMode(target)) return undefined;
   return [
-    `is under Pod Security ${level}, which forbids the sidecar's NET_ADMIN and NET_RAW (the error appears only in the events of its ReplicaSet or other owner):`,
-    `label the namespace ${POD_SECURITY_LABEL}=privileged, or use listen mode (${ANNOTATION_PREFIX}app-port), which cannot advance beyond accept`,
+    `is under Pod Security ${level}, which forbids the sidecar's NET_ADMIN and NET_RAW capabilities. Kubernetes reports this only in the events of the pod's owner, such as a ReplicaSet.`,
+    `Label the namespace ${POD_SECURITY_LABEL}=privileged, or use listen mode (${ANNOTATION_PREFIX}app-port), which cannot advance beyond accept`,
   ].join(' ');
 }
 
@@ -121,5 +123,5 @@ function resources(target: InjectionTarget): string | undefined {
   const { requests, limits } = resourcesOf(target);
   const kind = (['cpu', 'memory'] as const).find((one) => parseQuantity(requests[one]) > parseQuantity(limits[one]));
   if (kind === undefined) return undefined;
-  return `requests more ${kind} for the fence (${requests[kind]}) than its limit (${limits[kind]}): set ${ANNOTATION_PREFIX}${kind}-request and ${ANNOTATION_PREFIX}${kind}-limit`;
+  return `gives the fence a ${kind} request (${requests[kind]}) that is above the ${kind} limit (${limits[kind]}): set ${ANNOTATION_PREFIX}${kind}-request and ${ANNOTATION_PREFIX}${kind}-limit`;
 }

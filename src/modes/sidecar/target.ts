@@ -259,8 +259,9 @@ export function whyFenceIsNeeded(target: InjectionTarget): string | undefined {
   const { stage, wire, sends } = target.values;
   if (isListenMode(target)) return 'its app advertises a port that only the fence listens on';
   if (sends === 'own') return undefined;
-  if (wire === 'own') return 'its ring uses a cluster label, and its app sends none';
-  if (stage === 'auto') return 'its app sends no cluster label, which its ring needs once it advances to stage label';
+  if (wire === 'own') return 'its ring uses a cluster label, but its app does not send the label';
+  if (stage === 'auto')
+    return 'its app sends no cluster label, which the ring will require once it advances to the label stage';
   return stage === 'label' || stage === 'enforce'
     ? `its ring is at ${stage}, and its app sends no cluster label`
     : undefined;

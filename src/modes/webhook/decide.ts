@@ -137,12 +137,12 @@ function gatewayConflict(
   const rings = gateway && isSelectedPod(pod, gateway) ? gatewayRingsOf(pod, namespace, gateway) : undefined;
   if (rings === undefined) return undefined;
   if (parseAnnotations(pod.annotations, namespace.annotations).values.inject === undefined) {
-    return `is already protected by the gateway: annotate it with ${INJECT}: enabled to use a sidecar instead, or with disabled to keep the gateway`;
+    return `is already protected by the gateway. To switch to a sidecar, annotate the pod with ${INJECT}: enabled. To keep using the gateway, annotate it with ${INJECT}: disabled`;
   }
   const own = injection.kind === 'patched' ? injection.rings : [];
   const renamed = rings.find(({ port, cluster }) => own.some((ring) => ring.port === port && ring.cluster !== cluster));
   if (renamed === undefined) return undefined;
-  return `is in the gateway's ring ${renamed.cluster}, and a sidecar with a different cluster label would cut it off: annotate it with ${ANNOTATION_PREFIX}cluster: ${renamed.cluster}`;
+  return `is in the ring ${renamed.cluster}, which gateways protect. The sidecar would use a different cluster label and cut the pod off: annotate the pod with ${ANNOTATION_PREFIX}cluster: ${renamed.cluster}`;
 }
 
 /** Returns the rings in which a gateway will fence the new pod. Undefined if no gateway will. */
@@ -179,7 +179,7 @@ function leavesGatewayRingWarning(
   );
   if (left === undefined) return [];
   return [
-    `would be in the gateway's ring ${left.cluster}. If that ring has advanced, the sidecar's different cluster label cuts the pod off: annotate it with ${ANNOTATION_PREFIX}cluster: ${left.cluster}`,
+    `gets a sidecar with a different cluster label from its ring ${left.cluster}, which gateways protect. If that ring is above observe, the pod is cut off: annotate the pod with ${ANNOTATION_PREFIX}cluster: ${left.cluster}`,
   ];
 }
 

@@ -237,14 +237,17 @@ export class FloodGuard {
       this.#meter.end();
       return;
     }
-    const what = `the kernel now drops foreign packets, except for a sample of ${SAMPLE_PER_THOUSAND} in 1000`;
+    const what = `the kernel now drops foreign packets, but passes a sample of ${SAMPLE_PER_THOUSAND} in 1000 to the fence`;
     this.#say('flood_guard_on', `flood guard on: ${why}; ${what}`);
   }
 
   #end(): void {
     this.#detach();
     const rate = Math.round(this.#meter.perSecond);
-    this.#say('flood_guard_off', `flood guard off: foreign packets are down to ${rate} per second`);
+    this.#say(
+      'flood_guard_off',
+      `flood guard off: foreign packets are down to ${rate} per second, so the kernel no longer drops them`,
+    );
   }
 
   /**
@@ -271,7 +274,7 @@ export class FloodGuard {
     for (const { fd } of this.#sockets) {
       let refused = this.#put(fd, program);
       if (refused !== undefined) {
-        problem = `the kernel refused the flood guard's address list (${refused}), so the guard cannot drop unlabelled packets; raise net.core.optmem_max to 131072`;
+        problem = `the kernel refused the flood guard's address list (${refused}), so the socket filter cannot drop unlabelled packets during a flood; raise net.core.optmem_max to 131072`;
         refused = attachFilter(this.#options.calls, fd, small());
       }
       this.#backlogFilters.set(fd, wordsOf(program));

@@ -32,7 +32,7 @@ import {
 const ANY = { 4: '0.0.0.0', 6: '::' } as const;
 
 const NET_RAW_MISSING =
-  'CAP_NET_RAW is missing: grant it to the container (capabilities.add: ["NET_RAW"], with the file capability of the image) or start with `setpriv --inh-caps +net_raw --ambient-caps +net_raw`';
+  'CAP_NET_RAW is missing: set capabilities.add: ["NET_RAW"] on the container. This works only if the node binary in the image has that file capability. Alternatively, start with `setpriv --inh-caps +net_raw --ambient-caps +net_raw`';
 
 /**
  * Makes CAP_NET_RAW effective in this thread, or throws a StartError. Each thread has its own capabilities. The Node.js

@@ -386,7 +386,7 @@ export function markSocket(calls: Syscalls, fd: number, mark: number): void {
 const MARK_REFUSED =
   'the kernel refuses SO_MARK, which needs CAP_NET_ADMIN before Linux 5.17. ' +
   'For a sidecar, use `ringfence inject --net-admin`, or set the chart value webhook.netAdmin=true and recreate the pod. ' +
-  'For another container, add NET_ADMIN to its capabilities (cap_add in Compose). ' +
+  'For a container that is not a sidecar, add NET_ADMIN to its capabilities (cap_add in Compose). ' +
   'On a host, start with `setpriv --inh-caps +net_raw,+net_admin --ambient-caps +net_raw,+net_admin`';
 
 /** The descriptor of this thread's own network namespace, opened when another namespace is first used. */

@@ -200,7 +200,8 @@ export function createTransparentPath(
         members,
         test: (member) => testDelivery(calls, member),
         onResult(found) {
-          blockage = found && `gossip cannot pass through the fence, so the kernel fallback has taken over: ${found}`;
+          blockage =
+            found && `gossip cannot pass through the fence, so the kernel fallback (nftables rules) now handles it: ${found}`;
           status.set(STATUS.isBlocked, found === undefined ? 0 : 1);
         },
       });

@@ -23,7 +23,8 @@ export async function rejoinRing(
   if (ring === undefined) return failure(404, `no such ring here; available rings: ${names}`);
   if (second !== undefined) return failure(400, `specify a ring with --ring: ${names}`);
   const doubt = view.gateway?.doubts().get(ring.id);
-  if (doubt !== undefined) return failure(409, `nothing was joined, because ${ring.id} may be several rings: ${doubt}`);
+  if (doubt !== undefined)
+    return failure(409, `nothing was joined, because several separate rings may share the name ${ring.id}: ${doubt}`);
   const [fence] = ring.fences.toSorted((a, b) => fitnessOf(b) - fitnessOf(a));
   const members = (await fence?.adoption.rejoin()) ?? 'the ring has no fence here';
   if (typeof members === 'string') return failure(409, `nothing was joined: ${members}`);

@@ -39,7 +39,7 @@ const ROUTES: Readonly<Record<string, Route>> = {
   '/startupz': { method: 'GET', what: 'rules installed and sockets open: the app may start', answer: forwarding },
   '/readyz': {
     method: 'GET',
-    what: 'rules installed, sockets open, app reachable; a 503 lists what is missing',
+    what: 'the rules are installed, the sockets are open and the app is reachable; otherwise a 503 lists what is missing',
     answer: ready,
   },
   '/metrics': { method: 'GET', what: 'Prometheus metrics', answer: metrics },
@@ -79,7 +79,7 @@ const ROUTES: Readonly<Record<string, Route>> = {
   },
   '/api/v1/stage': {
     method: 'POST',
-    what: 'change a stage: {"fence": "", "stage": "", "force": false}; use "label" (hex) instead of "fence" for every fence of a ring, and add "check": true for a dry run',
+    what: 'change a stage: {"fence": "", "stage": "", "force": false}. To change a whole ring, replace "fence" with "label": the cluster label in hex. With "label", add "check": true for a dry run',
     async answer(view, request, writeToken, feed) {
       const response = await changeStage(view, request, writeToken);
       if (response.status === 200) feed?.expire();

@@ -70,7 +70,7 @@ function restartNote({ config, env }: FenceState, stage: Stage): string | undefi
   }
   if (env.stateFile !== undefined && env.stateFile.problem() === undefined) return undefined;
   const why = env.stateFile === undefined ? 'no stateFile is set' : 'the stateFile cannot be written';
-  return `a restart may undo this change, because ${why}: the fence then starts at its peers' stage, or at the lowest stage if they have no fences`;
+  return `a restart may undo this change, because ${why}. After a restart, the fence takes the stage of its peers' fences. If no peer has a fence, it starts at the lowest stage`;
 }
 
 /** Formats the objections in a StageAnswer. */

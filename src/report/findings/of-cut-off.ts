@@ -51,10 +51,10 @@ function explain(cause: Cause, id: string): string {
     case 'stages_apart':
       return `One fence is at ${cause.lower} and others are at ${cause.higher}, so they drop each other's gossip. Run "ringfence stage ${cause.higher} --force ${ring}" on the fence that is at ${cause.lower}.`;
     case 'fence_away':
-      return `${cause.address ? `The fence at ${cause.address}` : 'A fence'} is down, and the kernel fallback is dropping its member's gossip. Restart the gateway or sidecar that runs the fence.`;
+      return `${cause.address ? `The fence at ${cause.address}` : 'A fence'} is down, and the kernel fallback (nftables rules) is dropping the member's gossip. Restart the gateway or sidecar that runs the fence.`;
     case 'join_lost':
       if (cause.isVetoed)
-        return 'A fence blocked a join attempt, and retrying it might merge two rings. Set quarantine: true, or remove the member or instance listed in the join_vetoed finding.';
+        return 'A fence blocked a join attempt. Retrying the join might merge two rings, because a member or hash ring instance seems foreign. Set quarantine: true, or remove that member or instance. The join_vetoed finding names it.';
       return `A fence blocked a join attempt, and the join has not been retried yet. If this persists for a minute, restart the app${cause.hasFence ? `, or run "ringfence rejoin ${ring}"` : ''}.`;
     case 'refused': {
       const { reason, address } = cause;

@@ -20,10 +20,10 @@ export function downtimeFinding(fences: readonly FenceState[]): Finding | undefi
 export function marksFinding(marks: Marks | undefined, fences: number): Finding | undefined {
   if (marks === undefined || marks.losses.length === 0) return undefined;
   const { missing, losses } = marks;
-  const [them, their] = missing.length === 1 ? ['that member', 'its'] : ['those members', 'their'];
+  const them = missing.length === 1 ? 'that member' : 'those members';
   const here = fences === 1 ? 'this fence' : 'a local fence';
   const stops = losses.includes('labelled_gossip')
-    ? `gossip with ${them} would stop while ${their} own fence or ${here} is down, because the app does not support the cluster label`
+    ? `the app does not support the cluster label, so gossip with ${them} would stop while the fence at either end is down`
     : losses.includes('gossip') && `gossip with ${them} would stop while ${here} is down`;
   const whose = missing.length === 1 ? "that member's address" : 'one of their addresses';
   const getsIn = losses.includes('new_owner') && `a pod or host that reuses ${whose} could join while ${here} is down`;

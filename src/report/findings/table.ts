@@ -40,7 +40,7 @@ export const UNOWNED_PARTITION_ADVICE =
   'Start the ingester or live-store that owns the partition, for example by scaling the StatefulSet back up. Making the partition inactive stops writes, but queries can keep failing until the partition is deleted, by default 13 hours later.';
 
 const NAT_LIMIT =
-  "If members advertise their node's address, the allowlist cannot tell them from other pods on that node. Stages above accept cannot be confirmed as safe.";
+  "If a member advertises its node's address, the allowlist cannot distinguish that member from other pods on the node. Ringfence cannot confirm that it is safe to advance beyond accept.";
 const NAT_REMEDY =
   'For full protection, configure each member to advertise the address that DNS or Kubernetes lists for it.';
 
@@ -61,7 +61,7 @@ const ROWS = {
     level: 'problem',
     verdict: 'cut_off',
     alert: alert('MemberCutOff', 'critical', '0m'),
-    summary: 'A member is cut off: Ringfence is blocking its gossip with its own ring.',
+    summary: 'Ringfence is blocking gossip between a member and its own ring.',
     remedy: "Apply the command or setting in the finding's message.",
     say: ({ ring, who, why }: InRing<{ who: Names; why: string }>) => ({
       head: `${who.length === 1 ? 'A member' : some(who.length, 'member')} of ${ring} ${who.length === 1 ? 'is' : 'are'} cut off`,
@@ -114,7 +114,7 @@ const ROWS = {
     remedy: 'Run `ringfence rejoin` to join the halves without a restart.',
     say: ({ ring, id, here, apart }: InRing<{ id: string; here: Names; apart: Names }>) => ({
       head: `${ring} is split`,
-      text: `One half has ${nameList(here)}. These members are running, but are not in that half: ${nameList(apart)}. To join the halves, run "ringfence rejoin --ring ${shellWord(id)}".`,
+      text: `One half of the ring contains ${nameList(here)}. The following members are running, but are not in that half: ${nameList(apart)}. To join the halves, run "ringfence rejoin --ring ${shellWord(id)}".`,
       short: `Split: ${figure(here.length)} + ${figure(apart.length)}`,
     }),
   },
@@ -193,7 +193,7 @@ const ROWS = {
     alert: alert('DuplicateInstanceId', 'critical'),
     summary: "Several members use the same instance ID, and keep overwriting each other's hash ring entry.",
     remedy:
-      'Check that they all belong to this cluster, and give each its own instance ID. The default is the host name.',
+      'Check that they all belong to this cluster, and give each member its own instance ID (by default, its host name).',
     object: { reason: 'DuplicateInstanceId', effect: 'unready', hasEvent: true },
     say: (facts: InRing<{ id: string; key: string; addresses: Names; otherIds: Names }>, remedy: string) => ({
       head: `Members of ${facts.ring} share an instance ID`,
@@ -275,7 +275,7 @@ const ROWS = {
     alert: alert('MemberFlapping', 'warning'),
     summary: 'A member is repeatedly marked suspect and then recovers, because pings or acks are lost or late.',
     remedy:
-      'Check the member and the peers that suspect it for a one-way firewall or NetworkPolicy, packet loss, CPU throttling and restarts.',
+      'Check both the member and the peers that suspect it. Look for a one-way firewall or NetworkPolicy, packet loss, CPU throttling and restarts.',
     object: { reason: 'MemberFlapping', effect: 'unready', hasEvent: true },
     say: (
       facts: InRing<{ who: Names; count: number; accusers: Names; since: string; port: number }>,
@@ -286,7 +286,7 @@ const ROWS = {
       return {
         head: `${who.length === 1 ? `A member of ${ring} is` : `${who.length} members of ${ring} are`} flapping`,
         text: sentences(
-          `${nameList(who.slice(0, 1))} was marked suspect ${figure(count)} times${by} since ${since}, and recovered each time. A member is marked suspect when pings to port ${port} fail over TCP, and over UDP if the app uses it.`,
+          `${nameList(who.slice(0, 1))} was marked suspect ${figure(count)} times${by} since ${since}, and recovered each time. A member is marked suspect when TCP pings to port ${port} fail. If the app also uses UDP, both kinds of ping must fail.`,
           who.length > 1 && `Also affected: ${nameList(who.slice(1))}.`,
           remedy,
         ),
@@ -312,7 +312,7 @@ const ROWS = {
         warned.length > 0 && `${nameList(warned)} may belong to another cluster.`,
         guarded.length > 0 && `Another cluster's fence responds at the address of ${nameList(guarded)}.`,
         disputed.length > 0 &&
-          `${nameList(others)} also lists ${nameList(disputed)} in its gossip, so it is unknown which of the two rings is the right one.`,
+          `${nameList(others)} also lists ${nameList(disputed)} in its gossip, so it is unknown which of the two rings ${disputed.length === 1 ? 'that member belongs' : 'those members belong'} to.`,
       ),
       short: 'Suspected merge',
     }),
@@ -321,7 +321,8 @@ const ROWS = {
     level: 'warning',
     verdict: 'unsure',
     alert: alert('SeveralRings', 'warning', '15m'),
-    summary: 'The pods with this ring name may form several rings, which the fences do not isolate.',
+    summary:
+      'The pods with this ring name may form several rings. The fences do not isolate those rings from each other.',
     remedy: 'Give each ring a unique name with the annotation `ringfence.dev/cluster`.',
     say: ({ ring, why }: InRing<{ why: string }>) => ({
       head: `${ring} may be several rings`,
@@ -358,9 +359,9 @@ const ROWS = {
     level: 'warning',
     verdict: 'unsure',
     alert: alert('NotGossip', 'warning', '15m'),
-    summary: "The app uses another protocol on the fenced port, such as Alloy's gossip over HTTP/2.",
+    summary: 'The traffic on the fenced port is not memberlist gossip. For example, Alloy gossips over HTTP/2.',
     remedy:
-      "Fence the app's memberlist port instead. If the app does not use memberlist, remove the fence, because accept and higher stages reject this traffic.",
+      "Move the fence to the app's memberlist port. If the app does not use memberlist, remove the fence, because a fence at accept or higher rejects this traffic.",
     say: ({ ring, protocol }: InRing<{ protocol: string }>, remedy: string) => ({
       head: `The fenced port of ${ring} does not carry memberlist gossip`,
       text: `The app sends other traffic to its peers: ${protocol}. ${remedy}`,
@@ -393,7 +394,7 @@ const ROWS = {
     remedy: 'If they are yours, add them to `admit`.',
     say: ({ ring, what, who }: InRing<{ what: 'members' | 'instances'; who: Names }>) => ({
       head: `${ring} has ${what} that are not on its allowlist`,
-      text: `The allowlist (admit) does not include ${nameList(who)}. If you have just added a member, this clears within admit.grace.`,
+      text: `The allowlist (admit) does not include ${nameList(who)}. If you have just added a member, this warning clears within the admit.grace period.`,
       short: `${figure(who.length)} not on the allowlist`,
     }),
   },
@@ -402,7 +403,7 @@ const ROWS = {
     verdict: 'unsure',
     alert: alert('MembersBehindNat', 'info', '1h'),
     summary: 'Members advertise a NAT or host port address that is not on the allowlist.',
-    remedy: `To reach accept, add the addresses that the members advertise and send from to admit.cidrs. ${NAT_LIMIT} ${NAT_REMEDY}`,
+    remedy: `To reach accept, add the members' advertised addresses and source addresses to admit.cidrs. ${NAT_LIMIT} ${NAT_REMEDY}`,
     say: ({ ring, who }: InRing<{ who: Names }>, remedy: string) => ({
       head: `Members of ${ring} gossip through a host port, NAT or a second interface`,
       text: `The advertised address of ${nameList(who)} is not on the allowlist. ${remedy}`,
@@ -435,7 +436,7 @@ const ROWS = {
     level: 'note',
     verdict: 'unsure',
     alert: alert('NothingFenced', 'info', '1h'),
-    summary: 'The process runs no fences, and knows of no rings on other nodes.',
+    summary: 'This process runs no fences, and knows of no rings on other nodes.',
     remedy: 'Run `ringfence gateway --dry-run` to list the pods that gateways select.',
     say: (isGateway: boolean) => ({
       head: `No ${isGateway ? 'pod on this node' : 'member'} has a fence`,
@@ -515,7 +516,7 @@ const ROWS = {
     scope: 'leader',
     level: 'note',
     verdict: 'no_merge_seen',
-    summary: "No pod listens on the gossip port. This is Grafana's default.",
+    summary: 'No pod listens on the gossip port. That is normal for Grafana, which does not gossip by default.',
     object: { reason: 'NoGossip', effect: 'unready' },
     say: ({ ring }: InRing) => ({
       head: `${ring} runs without gossip`,
@@ -527,7 +528,7 @@ const ROWS = {
     level: 'note',
     verdict: 'no_merge_seen',
     summary:
-      "The local apps have never opened the gossip port, which is normal for Tempo's query-frontend. Their fences follow the ring's stage.",
+      "The ring's apps on this node have never opened the gossip port, which is normal for Tempo's query-frontend. Their fences use the same stage as the rest of the ring.",
     say: ({ ring, port, othersGossip }: InRing<{ port: number; othersGossip: boolean }>) =>
       othersGossip
         ? {
@@ -570,7 +571,7 @@ const ROWS = {
     alert: alert('RingStalled', 'warning', '15m'),
     summary:
       "A node's kernel lacks a module that the nftables rules need. Pods on that node have no fence, so the ring cannot advance.",
-    remedy: 'Load the module listed in the finding, or move the pods to nodes with another image.',
+    remedy: 'Load the module listed in the finding, or move the pods to nodes with a different OS image.',
     object: { reason: 'KernelUnsupported', effect: 'stalled' },
     say: ({ nodes, why }: { nodes: Names; why: string }) =>
       `Pods on ${nodes.length === 1 ? 'node' : 'nodes'} ${nameList(nodes)} have no fence, because ${why}.`,
@@ -601,7 +602,8 @@ const ROWS = {
     scope: 'leader',
     level: 'problem',
     alert: alert('ProtectionReduced', 'warning'),
-    summary: '`auto` lowered the ring to accept, because a member without a fence was cut off.',
+    summary:
+      'The ring has `stage: auto`. Ringfence lowered it to accept, because a member without a fence was cut off.',
     remedy: 'Give every member a fence. The ring then advances automatically.',
     object: { reason: 'ProtectionReduced', effect: 'unready', hasEvent: true },
     say: ({ members, areAllFenced }: { members: string; areAllFenced: boolean }, remedy: string) =>
@@ -619,8 +621,8 @@ const ROWS = {
   values_refused: {
     scope: 'leader',
     level: 'problem',
-    summary: 'The gateways rejected the new Helm values, and keep the previous ones.',
-    remedy: 'Correct the values before a gateway restarts.',
+    summary: 'The gateways have not applied the new Helm values.',
+    remedy: 'If the values need a restart, wait for the rollout. Otherwise, correct them before a gateway restarts.',
     object: { reason: 'Gateways' },
     hasOwnPlace: true,
     say: (why: string) => `The gateways keep their previous Helm values, because ${why}.`,
@@ -667,7 +669,7 @@ const ROWS = {
     level: 'problem',
     alert: alert('WebhookCertificateExpires', 'warning', '15m'),
     summary: "The webhook's certificate expires within a week. The API server cannot call the webhook after that.",
-    remedy: 'Renew the certificate. The webhook replicas load the new files without a restart.',
+    remedy: 'Renew the certificate. No restart is needed.',
     say: (end: string) => `The webhook's certificate expires at ${end}.`,
   },
 
@@ -730,9 +732,9 @@ const ROWS = {
   join_vetoed: {
     level: 'problem',
     alert: alert('JoinPending', 'warning'),
-    summary: 'A join failed before both members had fences, and retrying it might merge two rings.',
+    summary: 'A join between two members failed while one of them had no fence yet. Retrying it might merge two rings.',
     remedy:
-      "If this persists, turn on quarantine, or forget the foreign instance on the app's ring page. If the member or instance is yours, add it to the allowlist.",
+      "A member or hash ring instance seems foreign. If it is yours, add it to the allowlist. Otherwise, turn on quarantine, or forget the instance on the app's ring page.",
     title: 'JOIN NOT RETRIED',
     say({ address, veto }: VetoedJoin, remedy: string) {
       const what = `${veto.key === undefined ? 'member' : 'instance'} ${escapeText(veto.name)}`;
@@ -741,17 +743,18 @@ const ROWS = {
         misnamed: 'does not match admit.names',
         not_admitted: 'is not on the allowlist',
       }[veto.code];
-      return `a join with ${address} failed. The fence will not retry it, because the app or that peer lists the ${what}, which ${why}. ${remedy}`;
+      return `a join with ${address} failed. The fence will not retry it. One side of the join lists the ${what}, which ${why}. ${remedy}`;
     },
   },
   join_needs_keys: {
     level: 'problem',
     alert: alert('JoinPending', 'warning'),
-    summary: 'A join failed before both members had fences, and the fence needs the gossip keys to retry it.',
+    summary:
+      'A join between two members failed while one of them had no fence yet. The fence needs the gossip keys to retry it.',
     remedy: 'Give the fence the keys (encryption.keyFiles), or make the app join again.',
     title: 'THE RING MAY BE SPLIT',
     say: (who: Names, remedy: string) =>
-      `a join with ${nameList(who)} failed before both members had fences. The fence cannot retry it, because gossip is encrypted. ${remedy}`,
+      `a join with ${nameList(who)} failed while one of the two members had no fence yet. The fence cannot retry it, because gossip is encrypted. ${remedy}`,
   },
 
   // Warnings.
@@ -779,20 +782,20 @@ const ROWS = {
     summary:
       'A member exchanged gossip with another ring. If that ring has no fences, it may keep sending its data to your instances.',
     remedy:
-      "Run `ringfence check`, or open the other app's ring page, and forget your instances in the other ring. `webhook.awaitGateway` prevents a recurrence.",
+      "Run `ringfence check` to find your instances in the other ring, and forget them on that app's ring page. To prevent a recurrence, set `webhook.awaitGateway`.",
     object: { reason: 'MetOtherRing' },
     say: (who: string) =>
-      `This ring exchanged gossip with ${who}, a member of another ring. The fences remove that ring's members from this ring. If the other ring has no fences, it may still list your members and instances, and send its data to your instances. Run "ringfence check", or open /ring or /ingester/ring on the foreign member, and forget your instances in the other ring.`,
+      `This ring exchanged gossip with ${who}, a member of another ring. Your fences remove the foreign members from this ring. If the other ring has no fences, it may still list your members and instances, and send its data to your instances. To find your instances in the other ring, run "ringfence check", or open /ring or /ingester/ring on the foreign member. Then forget your instances in that ring.`,
   },
   state_near_limit: {
     level: 'warning',
     alert: alert('StateNearLimit', 'warning', '15m'),
     summary:
-      "The app's state, such as Alertmanager's silences, is above 75% of a limit. Above the limit, fences at accept or higher reject it, and new members cannot join.",
+      "The app's state, such as Alertmanager's silences, is above 75% of a size limit. Above the limit, new members cannot join at accept or higher.",
     remedy: 'Raise `limits.userStateBytes`, or the limit listed in the finding, on every fence.',
     object: { reason: 'StateNearLimit' },
     say: ({ size, isOver, raise }: { size: string; isOver: boolean; raise: string }) =>
-      `The app's state is ${size}, which is ${isOver ? 'above' : 'close to'} the limit. Fences at accept or higher reject a state above the limit, so new members cannot join. To allow a larger state, ${raise}.`,
+      `The app's state is ${size}, which is ${isOver ? 'above' : 'close to'} the size limit for a push/pull. Fences at accept or higher reject a state above the limit, so new members cannot join. To allow a larger state, ${raise}.`,
   },
   foreign_partition_owners: {
     level: 'warning',
@@ -807,19 +810,21 @@ const ROWS = {
   },
   partition_ring_unread: {
     level: 'warning',
-    summary: 'A partition ring is malformed or too large. The fences forward it, but may miss its problems.',
-    remedy: "On the app's partition ring page, check that a live ingester owns each partition.",
+    summary:
+      'A partition ring is malformed or too large. The fences forward it, but may not detect problems with its partitions.',
+    remedy: 'Check in the app that a live ingester owns each partition.',
     say: ({ keys, reasons }: Record<'keys' | 'reasons', Names>, remedy: string) =>
       `The partition ring ${nameList(keys)} could not be read (${nameList(reasons)}), and was forwarded unchanged. ${remedy}`,
   },
   admits_by_label: {
     scope: 'leader',
     level: 'warning',
-    summary: "Some members are not on the allowlist, so any sender with the ring's cluster label is allowed.",
+    summary:
+      "Some members are not on the allowlist. To avoid cutting them off, the fences allow any sender with the ring's cluster label.",
     remedy: "Add their addresses to the GossipRing's `spec.admit.cidrs`.",
     object: { reason: 'OutsideMembers' },
     say: (who: readonly string[]) =>
-      `Any sender with this ring's cluster label is allowed, because the ring has or had members at ${nameList(who)}, which the allowlist does not include. A ring with the same name in another cluster could merge with this one. Add your members' addresses to spec.admit.cidrs. After this warning clears, remove any addresses that are no longer yours.`,
+      `Any sender with this ring's cluster label is allowed, to avoid cutting off members that are not on the allowlist. Such members have been seen at ${nameList(who)}. A ring with the same name in another cluster could merge with this one. Add your members' addresses to spec.admit.cidrs. After this warning clears, remove any addresses that are no longer yours.`,
   },
   nat_limits_protection: {
     level: 'warning',
@@ -833,7 +838,7 @@ const ROWS = {
     summary:
       "A sender with the ring's cluster label was rejected, because it is neither a pod of the ring nor on the allowlist.",
     remedy:
-      "If it is yours, add its address to the GossipRing's `spec.admit.cidrs`. Otherwise correct its join addresses.",
+      "If the sender is your member, add its address to the GossipRing's `spec.admit.cidrs`. Otherwise correct its join addresses.",
     object: { reason: 'NamesakeRefused' },
     say: (who: readonly string[]) =>
       `Rejected gossip from ${nameList(who)}: it has this ring's cluster label, but does not come from one of the ring's pods. A ring with the same name may be running in another cluster. If the sender is your member, add its address to spec.admit.cidrs.`,
@@ -842,7 +847,7 @@ const ROWS = {
     level: 'warning',
     summary: 'Members also gossip on a second port that has no fence, so another cluster can join through that port.',
     remedy:
-      'Add the annotation `ringfence.dev/extra-ports` to their namespace or pod template. The port becomes a separate ring.',
+      "Add the annotation `ringfence.dev/extra-ports` to their namespace or pod template. That port's gossip then forms a separate ring.",
     object: { reason: 'SecondPortUnfenced' },
     say: withFullStop,
   },
@@ -865,7 +870,7 @@ const ROWS = {
   kept_out: {
     level: 'warning',
     summary: 'An address on the allowlist sends unlabelled gossip, which enforce rejects.',
-    remedy: 'If it is yours, give it a fence at stage label or higher.',
+    remedy: 'If the sender is one of your members, give it a fence at stage label or higher.',
     title: 'UNLABELLED GOSSIP REJECTED',
     say: ({ who, frames, spanMs, more }: { who: string; frames: number; spanMs: number; more: number }) =>
       sentences(
@@ -878,22 +883,22 @@ const ROWS = {
     alert: alert('AdmissionStale', 'warning'),
     summary:
       'DNS or the API server is failing, or an `admit.dns` name has no addresses, so new members may be rejected.',
-    remedy: 'Correct the name, or restore access to the server.',
+    remedy: 'Correct the name in `admit.dns`, or restore access to DNS or the API server.',
     isLoggedAtOnce: true,
     say: withFullStop,
   },
   release_refused: {
     level: 'warning',
-    summary: 'Another release in the same namespace tried to connect to this ring, and was rejected.',
+    summary: 'Another Helm release in the same namespace tried to connect to this ring, and was rejected.',
     remedy:
-      'If they should be one ring, give their pods the same `ringfence.dev/cluster` annotation. Otherwise do nothing.',
+      'If the two releases should form one ring, give their pods the same `ringfence.dev/cluster` annotation. Otherwise do nothing.',
     say: ({ release, ring }: InRing<{ release: string }>) =>
       `${release} tried to connect to ${ring} in the same namespace, and was rejected. If they should be one ring, as in a migration between charts, add the annotation ringfence.dev/cluster=${shellWord(ring)} to the pod template of ${release}. Otherwise do nothing.`,
   },
   not_admitted: {
     level: 'warning',
-    summary: 'Peers are rejected only because they are not in DNS or the pod list.',
-    remedy: 'If they are yours and this persists, add them to `admit`.',
+    summary: 'Some peers are rejected only because neither DNS nor the pod list includes them.',
+    remedy: 'If your own members keep being rejected, add them to `admit`.',
     isLoggedAtOnce: true,
     say: (who: string) => `NOT ON THE ALLOWLIST: ${who}.`,
   },
@@ -919,7 +924,7 @@ const ROWS = {
   },
   stale_destination: {
     level: 'warning',
-    summary: "An app still sends to a previous member's address, which may have been reassigned.",
+    summary: "An app still sends gossip to a former member's address, which may have been reassigned.",
     remedy: 'If the member is permanently gone, make the app forget it.',
     title: 'STALE DESTINATION',
     isLoggedAtOnce: true,
@@ -932,9 +937,9 @@ const ROWS = {
   marks_missing: {
     level: 'warning',
     summary:
-      'Gossip from some members arrives without DSCP marks, which weakens the kernel fallback while a fence is down.',
+      'Gossip from some members arrives without DSCP marks. While a fence is down, nftables needs these marks to detect reassigned addresses.',
     remedy:
-      "Check whether the sender's fence is missing, outdated, at observe or configured not to set DSCP, and whether the network resets DSCP (docs/design/hold.md).",
+      "Check the sender's fence: it may be missing, outdated, at observe or configured not to set DSCP. Also check whether the network resets DSCP (docs/design/hold.md).",
     say: ({ who, losses }: { who: string; losses: Names }, remedy: string) =>
       `NO DSCP MARKS from ${who}: ${losses.join('; and ')}. ${remedy}`,
   },
@@ -966,14 +971,14 @@ const ROWS = {
     scope: 'check',
     level: 'warning',
     summary: 'Apps do not verify the cluster label, and no fence enforces it.',
-    remedy: 'Turn on verification, or advance the ring to enforce.',
+    remedy: 'Turn on cluster label verification in the apps, or advance the ring to enforce.',
     say: withFullStop,
   },
   protection_unknown: {
     scope: 'check',
     level: 'warning',
     summary: 'It is unknown whether a cluster label or fences protect the ring.',
-    remedy: "The finding's message explains what is missing.",
+    remedy: "See the finding's message for what could not be checked.",
     say: withFullStop,
   },
 
@@ -986,7 +991,7 @@ const ROWS = {
   other_ports_open: {
     level: 'note',
     say: (ports: readonly number[]) =>
-      `The fence does not filter the app's connections to ports other than ${ports.join(', ')}. If the rejected peers gossip on another port, add that port to transparent.peerPorts.`,
+      `The fence does not filter the app's connections to ports other than ${ports.join(', ')}. If peers are rejected as unlabelled and they gossip on another port, add that port to transparent.peerPorts.`,
   },
   inactive_partition_without_owner: {
     level: 'note',
@@ -996,7 +1001,7 @@ const ROWS = {
   hash_ring_unused: {
     level: 'note',
     say: (keys: Names) =>
-      `No instance in the hash ring ${nameList(keys)} has a recent heartbeat. That is normal if its component was turned off or moved to another key.`,
+      `No instance in the hash ring ${nameList(keys)} has a recent heartbeat. That is normal if the component that used this hash ring was turned off, or now uses another KV key.`,
   },
   codec_unread: {
     level: 'note',
@@ -1026,7 +1031,7 @@ const ROWS = {
   replies_unlabelled: {
     level: 'note',
     say: () =>
-      'Connections that the app opens are protected only by the allowlist: TCP replies carry no cluster label, and a foreign member that skips label verification replies to anyone.',
+      'Only the allowlist protects the connections that the app opens. The fence cannot check the cluster label of a TCP reply, because replies carry none. A foreign member replies to anyone if it skips label verification.',
   },
   kernel_path_closed: {
     level: 'note',
@@ -1036,8 +1041,8 @@ const ROWS = {
     level: 'note',
     say: (isUsed: boolean) =>
       isUsed
-        ? "The kernel path is open: to save CPU, most connections bypass the fence if the other member's kernel path is open too. The malformed-message filter and the traffic metrics see only a sample of those connections."
-        : 'The kernel path is open, but no connection has used it to bypass the fence yet. If this persists, either the other members have it closed, or their DSCP marks are not arriving.',
+        ? 'The kernel path is open: most connections bypass the fence to save CPU. A connection bypasses the fence only if the kernel path of the peer is open too. The malformed-message filter and the traffic metrics see only a sample of these connections.'
+        : 'The kernel path is open, so connections may bypass the fence, but none has done so yet. If this persists, either the kernel path is closed on the other members, or their packets arrive without the required DSCP marks.',
   },
   ceiling_ahead: { level: 'note', say: (why: string) => why },
   ceiling_reached: { level: 'note', hasOwnPlace: true, say: (why: string) => why },
@@ -1055,7 +1060,7 @@ const ROWS = {
   warming_up: {
     level: 'note',
     say: () =>
-      'Warming up: a foreign member that joined before this fence started is detected only when that member or its fence sends a different cluster label.',
+      'Warming up: a foreign member may have joined before this fence started. This fence detects such a member only when a different cluster label arrives from it.',
   },
   peers_undecryptable: {
     level: 'note',

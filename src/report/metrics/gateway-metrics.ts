@@ -46,7 +46,7 @@ export const GATEWAY_METRICS: readonly MetricSpec<GatewayState>[] = [
   {
     name: 'ringfence_ring_verdict',
     type: 'gauge',
-    help: "Always 1, with the ring's verdict across all nodes as a label. Only the leader exports it.",
+    help: "Always 1. The verdict label shows the ring's health across all nodes. Only the leader exports this metric.",
     read: ofRings(({ verdict }) => one(1, { verdict: verdict.kind })),
   },
   {

@@ -61,7 +61,8 @@ export const RING_SERIES_MAX = 170;
 
 const DETAIL = { leftOutBecause: 'it is a per-fence detail, and the number of series per ring is limited' } as const;
 const ONE_WATCH = {
-  leftOutBecause: 'one watch serves all rings, and ringfence_gateway_api_problem reports its state',
+  leftOutBecause:
+    'a gateway watches the pods of all rings together, and ringfence_gateway_api_problem reports the state of that watch',
 } as const;
 
 /**
@@ -80,7 +81,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_fences',
     type: 'gauge',
-    help: 'Number of fences in the ring. A sidecar exports one series per fence, with the ring as a label.',
+    help: 'Number of fences in the ring. A sidecar exports one series per fence. The "ring" label names the ring.',
     read: ({ id, fences }) => [one(fences.length, { ring: id })],
   },
   {
@@ -138,7 +139,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_would_strand_total',
     type: 'counter',
-    help: 'Outbound packets and connections that a later stage would label, although the peer is not known to accept the cluster label.',
+    help: 'Outbound packets and connections to peers that are not known to accept the cluster label. At a later stage, the fence would add the label to this traffic.',
     ofFence: ({ fence, counters }) =>
       counters.wouldStrand
         .filter(({ stage }) => stage !== 'observe' && canEnter(fence, stage))
@@ -152,13 +153,13 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_fallbacks_total',
     type: 'counter',
-    help: 'Unlabelled packets and connections from peers that recently sent the cluster label, usually after a restart or rollback.',
+    help: 'Unlabelled packets and connections from peers that recently sent the cluster label. The usual cause is that the peer was restarted or rolled back.',
     read: ({ counters }) => [one(counters.fallbacks)],
   },
   {
     name: 'ringfence_knocks_total',
     type: 'counter',
-    help: 'Inbound packets and connections with a cluster label or sender that is not allowed. Includes traffic that was forwarded anyway at observe.',
+    help: 'Inbound packets and connections that have a disallowed cluster label, or come from a disallowed sender. Includes traffic that was forwarded anyway at observe.',
     read: ({ id, counters }) => [one(countForeignTraffic(counters), { ring: id })],
   },
   {
@@ -285,13 +286,13 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_away_seconds',
     type: 'gauge',
-    help: 'Time in the last hour during which a fence was down, frozen or starved of CPU, and the kernel fallback handled its gossip. Absent without the kernel fallback.',
+    help: 'Time in the last hour during which the kernel fallback (nftables rules) handled gossip, because a fence was down, frozen or starved of CPU. Absent if there are no such rules.',
     read: ({ fences }) => most(fences.flatMap(({ absences }) => absences ?? []).map(({ ms }) => ms / 1000)),
   },
   {
     name: 'ringfence_away_frames',
     type: 'gauge',
-    help: 'Packets and connections that the kernel fallback forwarded without inspection or dropped in the last hour. Absent without the kernel fallback.',
+    help: 'Packets and connections that the kernel fallback (nftables rules) handled in the last hour, while a fence was down or unresponsive. The rules either dropped them or forwarded them without inspection. Absent if there are no such rules.',
     read({ fences }) {
       const all = fences.flatMap(({ absences }) => absences ?? []);
       const sum = (key: 'passed' | 'dropped') => all.reduce((total, absences) => total + absences[key], 0);
@@ -301,7 +302,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_kernel_path_open',
     type: 'gauge',
-    help: 'Fences with an open kernel path. Most connections between members bypass these fences, to save CPU.',
+    help: 'Fences that currently let most connections between members bypass them, to save CPU (transparent.kernelPath).',
     read({ fences }) {
       const paths = fences.flatMap(({ kernelPath }) => kernelPath ?? []);
       return paths.length === 0 ? [] : [one(paths.filter(({ whyClosed }) => whyClosed === undefined).length)];
@@ -310,14 +311,14 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_kernel_path_connections_total',
     type: 'counter',
-    help: 'Connections in either direction that used the kernel path. The frame and byte counters do not include them.',
+    help: 'Connections in either direction that bypassed the fence to save CPU (transparent.kernelPath). The frame and byte counters do not include them.',
     read: ({ fences, counters }) =>
       fences.some(({ kernelPath }) => kernelPath !== undefined) ? [one(counters.inKernel)] : [],
   },
   {
     name: 'ringfence_flood_guard_active',
     type: 'gauge',
-    help: '1 while the kernel drops foreign packets because of a flood (overload_dropped_total, kernel_filter). Absent if the kernel cannot filter.',
+    help: '1 while the kernel drops foreign packets because of a flood. ringfence_overload_dropped_total counts these packets with the reason kernel_filter. Absent if the kernel cannot filter.',
     ofFence: ({ fence }) => maybeOne(fence.path.floodGuard()),
     ofRing: DETAIL,
   },
@@ -349,7 +350,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_app_idle',
     type: 'gauge',
-    help: 'Idle fences: the app has never opened its gossip port, and the fence is within one stage of its ring.',
+    help: 'Idle fences. A fence is idle if its app has never opened the gossip port, and its stage is at most one above or below the stages of the other fences in the ring.',
     read: ({ fences }) => [one(fences.filter(({ isIdle }) => isIdle).length)],
   },
   {
@@ -392,7 +393,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_admission_pods_last_success_timestamp_seconds',
     type: 'gauge',
-    help: 'When the admit.pods watch was last known to work, in seconds since the epoch; 0 if it never listed a pod. Known pods stay on the allowlist.',
+    help: 'When the admit.pods watch was last known to work, in seconds since the epoch; 0 if it never listed a pod. If the watch fails, known pods stay on the allowlist.',
     ofFence: ({ fence }) =>
       podLists(fence).map(({ lastSuccessMs }) => one(wallTime(fence.env.clock, lastSuccessMs) / 1000)),
     ofRing: ONE_WATCH,
@@ -407,7 +408,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_left_dns_peers',
     type: 'gauge',
-    help: 'Addresses that the app still sends to, although they were removed from DNS or admit.pods within memory.window.',
+    help: 'Addresses that were recently removed from DNS or admit.pods, but that the app still sends to. An address counts for up to memory.window after its removal.',
     ofFence: ({ fence }) => [one(fence.adoption.evidence.staleDestinations().length)],
     ofRing: DETAIL,
   },
@@ -452,7 +453,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_merge_suspects',
     type: 'gauge',
-    help: "Members and hash ring instances that may be foreign, because they have a merge warning or appear in another cluster's gossip.",
+    help: "Members and hash ring instances that may be foreign. Either ringfence_merge_warnings counts them, or they appear in another cluster's gossip.",
     read: (report) => (report.inspects ? [one(countSuspects(report))] : []),
   },
   {
@@ -464,7 +465,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_quarantined_total',
     type: 'counter',
-    help: "Gossip entries that quarantine removed: foreign members' alive messages, their hash ring instances, and their suspect or dead messages about this ring's members.",
+    help: 'Gossip entries that quarantine removed. It removes the alive messages and hash ring instances of foreign members. It also removes messages in which a foreign member reports a member of this ring as suspect or dead.',
     ofFence: ({ counters }) => oneEach('action', counters.quarantined),
     ofRing: ({ counters }) => oneEach('action', counters.quarantined).filter(({ value }) => value > 0),
   },
@@ -513,7 +514,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'ringfence_sealed_peers',
     type: 'gauge',
-    help: "Peer addresses with encrypted gossip within memory.window, by state: together (the peer and the app can decrypt each other's gossip), apart (one of them cannot) or unknown.",
+    help: "Peer addresses whose gossip was encrypted within memory.window, by state. The state is together if the peer and the app can decrypt each other's gossip, apart if one of them cannot, and otherwise unknown.",
     ofFence: ({ fence: { inspection }, nowMs }) =>
       countEach(
         'state',

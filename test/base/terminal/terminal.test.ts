@@ -65,7 +65,7 @@ t.test('a table gives its keys room first, in 80 columns of a pipe', async (t) =
   ];
   const block = table({ heads: ['NAME', 'ADDRESS', 'STATE', 'ZONE', 'WHY'], keys: ['NAME', 'STATE'], rows });
   t.strictSame(at(PLAIN.columns, block), [
-    '  all with zone: a',
+    '  (all rows) zone: a',
     `  NAME${' '.repeat(41)}STATE`,
     `  ${name}  alive`,
     `      address: ${address}`,

@@ -201,7 +201,7 @@ t.test('no removal is offered while a gateway runs, waits, or cannot be seen', a
     });
   }
   matches(t, await check(t, { pods, gossiprings, forbidden: /v1\/pods$/ }, 'namespaces: [default]'), {
-    rings: [{ verdict: 'unknown', findings: [{ text: /whether its gateways are still running/ }] }],
+    rings: [{ verdict: 'unknown', findings: [{ text: /gateways are still running/ }] }],
     removal: null,
   });
 });
@@ -368,7 +368,7 @@ const BY_TEAM = 'selector: team=ops, ports: [9094], cluster: alerts';
 t.test('Alertmanagers that a selector has found, and that have not found each other', async (t) => {
   const [first] = (await check(t, { pods: loneAlertmanagers(3) }, BY_TEAM)).rings;
   matches(t, first, { verdict: 'split', read: 3 });
-  matches(t, first?.findings[0]?.text, /not found each other.*own notifications.*--cluster\.peer/);
+  matches(t, first?.findings[0]?.text, /not found each other.*own alert notifications.*--cluster\.peer/);
 
   const pod = played(makePod('alerts-0', { team: 'ops' }, [['web', 8080]], {}));
   pod.pages['8080/api/v2/status'] = JSON.stringify({ cluster: { status: 'disabled', peers: [] } });
@@ -419,7 +419,9 @@ t.test('pods that are selected and do not gossip change no verdict, unless no po
   matches(t, (await check(t, { pods: [a[2]] })).rings, [{ verdict: 'no_gossip', members: 0, idle: 1 }]);
   matches(t, await findings(t, { pods: idle }), [/^unknown: a-3 could not be read/], 'no pod has the page');
   const pending = ring('a', 1, 'a', { status: { phase: 'Pending' } });
-  matches(t, await findings(t, { pods: [a[2], ...pending] }), [/^unknown: None of its running pods gossips/]);
+  matches(t, await findings(t, { pods: [a[2], ...pending] }), [
+    /^unknown: Some of its pods are not running. The running pods do not gossip/,
+  ]);
   gossip([a[0], a[1]], ...idle.slice(1).map(({ self }) => self));
   matches(t, await findings(t, { pods: a }), [/^unknown: a-3 could not be read/], 'the members list it');
 });

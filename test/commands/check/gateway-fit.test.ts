@@ -43,7 +43,7 @@ t.test('a platform that works is named with its evidence', async (t) => {
   for (const [kernelVersion, note] of [
     ['6.1.0-40-amd64', /^On node-1: Debian is covered by the tests/],
     ['6.6.85.1-2.azl3', /^On node-1: AKS with Azure Linux 3 should work, .* same modules missing/],
-    ['5.15.0-1051-aws', /^On node-1: Ubuntu should work .* has not been tested/],
+    ['5.15.0-1051-aws', /^On node-1: Ubuntu has not been tested, .* it will work/],
   ] as const)
     matches(t, fit([node('node-1', { kernelVersion })]), { fit: 'yes', notes: [note, /privileged/] });
 });

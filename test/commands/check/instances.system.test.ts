@@ -165,7 +165,7 @@ t.test('a key that no component uses any more is a note', async (t) => {
     'collectors/store-gateway': { ingesters: { 'old-0': GONE(86_400) } },
   };
   store(a, values, { '/store-gateway/ring': 'multi-zone/store-gateway' });
-  matches(t, await firstRing(t, a), { verdict: 'well', notes: [/to use collectors\/store-gateway any more/] });
+  matches(t, await firstRing(t, a), { verdict: 'well', notes: [/no longer seems to use collectors\/store-gateway/] });
 
   const pending = ring('a', 1, 'a', { name: 'old-0', status: { phase: 'Pending' } });
   matches(t, await firstRing(t, [...a, ...pending]), { verdict: 'unknown', notes: [] }, 'its pod does not start');

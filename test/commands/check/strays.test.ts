@@ -53,7 +53,7 @@ t.test("pods that only lack a selected ring's labels are no merge", async (t) =>
 
 t.test('a failed search for other pods leaves the check incomplete', async (t) => {
   const report = await check(t, { pods: ring('a', 2), forbidden: /phase=Running/ });
-  matches(t, report, { rings: [{ verdict: 'well' }], unchecked: [/search for members .* failed/] });
+  matches(t, report, { rings: [{ verdict: 'well' }], unchecked: [/search of all pods failed/] });
 });
 
 t.test('an app without a known page stays unchecked, after two of its pods were asked', async (t) => {

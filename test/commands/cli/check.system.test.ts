@@ -89,13 +89,13 @@ MERGED     c.default  1 member
   - The cluster label is missing on all of its members, so any other unlabelled ring can merge with this one.
 gossip ok  a.default  2 members, label 'a?[2J'
 
-Only gossip and hash rings were checked, not the apps.
-Blocked gossip ports cannot be ruled out in a.default. Detecting them needs a GossipRing that covers all members, and the check found none.
+Only gossip and hash rings were checked, not whether the apps work.
+Blocked gossip ports cannot be ruled out in a.default. To detect blocked ports, the check needs to read the ring's GossipRing, and gateways must fence every member.
 
 docs/start/check.md explains what to do about each verdict.
 
 Gateways could run on this cluster.
-  - On node-1: Ubuntu should work according to its kernel configuration, but has not been tested.
+  - On node-1: Ubuntu has not been tested, but its kernel configuration suggests that it will work.
   - A gateway needs the Pod Security level privileged, and effectively has root access to its node. This check cannot see kernel modules or admission policies.
 To install the gateways at stage observe, which only monitors gossip, push the image as $IMAGE and run:
   kubectl create namespace ringfence && kubectl label --overwrite namespace ringfence pod-security.kubernetes.io/enforce=privileged && helm install ringfence deploy/chart -n ringfence --wait --set image.repository="$IMAGE"
@@ -132,7 +132,7 @@ t.test('the headline mentions rings without gossip and skipped pods', async (t) 
   cluster.pods = [...ring('a', 1), ...idle];
   matches(t, await check(), {
     code: 0,
-    stdout: /^Found no gossip or hash ring problem in 2 rings in prod\. In 1 of them no pod gossips/,
+    stdout: /^Found no gossip or hash ring problem in 2 rings in prod\. 1 ring has no pod that gossips/,
   });
   cluster.pods = [...cluster.pods, ...['x', 'y'].map((name) => played(makePod(name, {}, [['', 7946]], {})))];
   const { code, stdout } = await check();
@@ -147,7 +147,7 @@ t.test('blocked ports are mentioned only for a ring of several members without a
   const { check } = await prepare(t, { pods, gossiprings: [ringObject('a', 'enforce')] });
   const { code, stdout } = await check();
   t.equal(code, 0);
-  matches(t, stdout, /^Only gossip and hash rings were checked, not the apps\.$/m);
+  matches(t, stdout, /^Only gossip and hash rings were checked, not whether the apps work\.$/m);
   lacks(t, stdout, 'Blocked');
 });
 

@@ -115,7 +115,7 @@ t.test('findings: what touches is named with its evidence', async (t) => {
     capture(datagram(A, C, labelled('blue', alive('x', C))), datagram(B, C, labelled('green', alive('x', C)))),
   );
   t.strictSame(sentences(merged.report), [
-    'merged_tuple: x at 10.0.0.3:7946 is alive in gossip with label "blue" and label "green": the rings have merged, or one member belongs to both',
+    'merged_tuple: frames with label "blue" and label "green" report that x at 10.0.0.3:7946 is alive: the rings have merged, or one member belongs to both',
   ]);
   matches(t, merged.findings[0]?.evidence, [
     { frame: 1, at: '2026-11-22T14:00:00.000Z', from: at(A), label: 'blue', what: 'alive' },
@@ -135,12 +135,12 @@ t.test('findings: what touches is named with its evidence', async (t) => {
     [
       'unlabelled frames reach a labelled member, known before',
       capture(datagram(A, C, labelled('blue', ping(1))), datagram(B, A, ping(1)), datagram(B, A, ping(2))),
-      [`crosses_labels: frames with no label from ${at(B)} reach ${at(A)}, which sends with label "blue"`],
+      [`crosses_labels: ${at(B)} sends frames with no label to ${at(A)}, but ${at(A)} uses label "blue"`],
     ],
     [
       'and one that shows its label only later',
       capture(datagram(B, A, ping(1)), datagram(A, C, labelled('blue', ping(1)))),
-      [`crosses_labels: frames with no label from ${at(B)} reach ${at(A)}, which sends with label "blue"`],
+      [`crosses_labels: ${at(B)} sends frames with no label to ${at(A)}, but ${at(A)} uses label "blue"`],
     ],
     [
       'an answer across labels',
@@ -149,16 +149,16 @@ t.test('findings: what touches is named with its evidence', async (t) => {
         exchange(A, B, labelled('blue', pushPull([['a', A]])), pushPull([['b', B]])),
       ),
       [
-        `crosses_labels: frames with label "blue" from ${at(A)} reach ${at(B)}, which sends with label "green"`,
-        `answered_across_labels: ${at(B)}, which sends with label "green", answered a push/pull that had label "blue", so the other ring now knows its members`,
+        `crosses_labels: ${at(A)} sends frames with label "blue" to ${at(B)}, but ${at(B)} uses label "green"`,
+        `answered_across_labels: ${at(B)} uses label "green", but answered a push/pull that had label "blue". The response revealed its ring's members to the other ring`,
       ],
     ],
     [
       'an answer of one that shows its label only later',
       capture(exchange(A, B, pushPull([['a', A]]), pushPull([['b', B]])), datagram(B, C, labelled('green', ping(1)))),
       [
-        `crosses_labels: frames with no label from ${at(A)} reach ${at(B)}, which sends with label "green"`,
-        `answered_across_labels: ${at(B)}, which sends with label "green", answered a push/pull that had no label, so the other ring now knows its members`,
+        `crosses_labels: ${at(A)} sends frames with no label to ${at(B)}, but ${at(B)} uses label "green"`,
+        `answered_across_labels: ${at(B)} uses label "green", but answered a push/pull that had no label. The response revealed its ring's members to the other ring`,
       ],
     ],
     [
@@ -167,7 +167,7 @@ t.test('findings: what touches is named with its evidence', async (t) => {
         datagram(B, C, labelled('green', ping(1))),
         exchange(A, B, labelled('blue', pushPull([])), encodeErrorFrame('no')),
       ),
-      [`crosses_labels: frames with label "blue" from ${at(A)} reach ${at(B)}, which sends with label "green"`],
+      [`crosses_labels: ${at(A)} sends frames with label "blue" to ${at(B)}, but ${at(B)} uses label "green"`],
     ],
     [
       'one name in turns',
@@ -255,9 +255,7 @@ t.test('encryption: with keys it is read, without it is said', async (t) => {
   t.strictSame(wrong.members, []);
   matches(t, wrong.capture.notes, [/^4 frames are encrypted and the given keys decrypt nothing/]);
   const twoRings = [keyring, other].map((keys) => datagram(A, B, sealPacket(keys, ping(1), new Uint8Array(0), 1, 0)));
-  matches(t, inspected(capture(twoRings), { keyring }).report.capture.notes, [
-    /the given keys decrypt only other frames/,
-  ]);
+  matches(t, inspected(capture(twoRings), { keyring }).report.capture.notes, [/the keys work for other frames/]);
 });
 
 t.test('what the capture lacks is said', async (t) => {

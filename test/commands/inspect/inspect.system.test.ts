@@ -19,7 +19,7 @@ const MERGE = capture(
   datagram(A, B, labelled('blue', alive('x', A))),
   datagram(B, A, labelled('green', alive('x', A))),
 );
-const FINDING = /^! x at 10\.0\.0\.1:7946 is alive in gossip with label "blue" and label "green"/m;
+const FINDING = /^! x at 10\.0\.0\.1:7946 is reported alive by frames with label "blue" and label "green"/m;
 
 t.test('people get a line for each frame, tables and findings', async (t) => {
   const file = join(t.testdir({ 'a.pcap': MERGE }), 'a.pcap');

@@ -78,14 +78,14 @@ t.test('nobody answers: the lowest, before the first frame has waited too long',
   await clock.pass(1_799);
   t.strictSame(begun, []);
   await clock.pass(1);
-  t.strictSame(begun, [['observe', 'default', 'no peer has a reachable fence (1 queried)']]);
+  t.strictSame(begun, [['observe', 'default', 'no peer has a reachable fence (1 peer was queried)']]);
   const running = starterWith({}, { foundRunning: true });
   running.seen('10.0.0.1');
   await running.clock.pass(100);
   matches(
     t,
     running.begun,
-    [['observe', 'default', 'no peer has a reachable fence (1 queried)']],
+    [['observe', 'default', 'no peer has a reachable fence (1 peer was queried)']],
     'an app that was found running waits for no further peer',
   );
   const alone = starterWith({});

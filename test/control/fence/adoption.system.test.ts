@@ -21,7 +21,7 @@ t.test('the state file: kept at every change, taken at the next start, not for a
   mkdirSync(join(where.dir, 'state'));
   where.write(AT_ONCE, { stateFile });
   const first = await run(t, where);
-  await said(first, /^stage observe from the default \(the lowest possible stage\)$/);
+  await said(first, /^stage observe from the default for a new fence$/);
   t.equal(await force(where, 'accept'), 200);
   const kept = () => JSON.parse(readFileSync(stateFile, 'utf8')) as { fences: { traces: { stage: string } } };
   await eventually('it is written', async () => kept().fences.traces.stage === 'accept');
@@ -228,7 +228,7 @@ t.test(
     });
     await pushPull(where);
     await eventually('auto settles', async () =>
-      /^accept: safe; auto advances once/.test((await adoption(where)).waitsFor ?? ''),
+      /^accept: safe; the fence advances once/.test((await adoption(where)).waitsFor ?? ''),
     );
     t.equal(await metric(where, 'ready_to_advance{fence="traces",to="accept"}'), 1);
     const known = async () => {
@@ -260,7 +260,7 @@ t.test(
       await new Promise((resolve) => setTimeout(resolve, 3_000));
       // The status gives the same moment by the corrected clock.
       const corrected = new Date(Date.parse(since) + ms).toISOString();
-      const waitsFor = /^accept: safe; auto advances once/;
+      const waitsFor = /^accept: safe; the fence advances once/;
       matches(t, await adoption(where), { stage: 'observe', waitsFor, since: corrected });
       t.ok(await known(), 'memory keeps the peer');
       t.strictSame(await ask(where, PING), PING, 'gossip passes');

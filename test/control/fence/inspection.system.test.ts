@@ -106,7 +106,7 @@ t.test('members, a rejected table, and a merge', async (t) => {
   );
   await eventually('and a line in the log', async () => running.output().includes('RINGS MERGED: b-'));
   const { stdout } = await ringfence(['status', '--verbose', '--admin', admin]);
-  matches(t, stdout, /members {8}alive 3, suspect 0, dead 0, left 0; foreign members seen 1/);
+  matches(t, stdout, /members {8}alive 3, suspect 0, dead 0, left 0; .* lists 1 member/);
   matches(t, stdout, /merge alarms {3}1\n.*RINGS MERGED: b-/);
   lacks(t, stdout + running.output(), '\u001b[31m', 'nothing that others chose reaches the terminal');
 });

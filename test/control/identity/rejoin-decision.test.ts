@@ -97,7 +97,7 @@ t.test('a member of a third half explains its old instance only if it is proven'
   const here = alone(A, { key: 'ring', id: 'c', ip: '10.0.3.9' });
   const refusal = (...proven: Tuple[]) => refusalOfRejoin(here, alone(B), [alone(C)], factsOf({ foreign: [], proven }));
   t.equal(refusal(A, B, C), undefined);
-  matches(t, refusal(A, B), /^this half has the instance c in ring/);
+  matches(t, refusal(A, B), /^this half has the instance c in the hash ring ring\./);
 });
 
 t.test('two members of one name are a sign of two rings', async (t) => {

@@ -354,7 +354,7 @@ t.test('an instance that was in another ring before is warned of at once', async
   );
   t.equal(warnings.length, 1);
   matches(t, warnings.map(warningText), [
-    /b-1 at .*not in admit.cidrs; it was in another ring before; if it is not yours/,
+    /b-1 at .*not in admit.cidrs. The instance was in another ring before\. If the instance is not yours/,
   ]);
 });
 

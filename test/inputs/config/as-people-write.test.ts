@@ -189,7 +189,7 @@ t.test('other spellings are refused with their line, the cause and the right one
     ['transparent: { port: 7946', 'never closed: add }'],
     ['transparent: { proxy_port: 1 }', 'did you mean proxyPort?'],
     ['limits: { holdBytes: 16MB }', '16MiB'],
-    ['limits: { streams: 1,024 }', 'a comma ends a value'],
+    ['limits: { streams: 1,024 }', 'a comma here as the end of a value'],
     ['stage: {{ .Values.stage }}', 'an unrendered template'],
     ['stage = accept', '"stage: VALUE"'],
     ['stage accept', 'a key is missing its colon'],

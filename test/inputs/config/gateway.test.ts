@@ -73,7 +73,7 @@ const BAD: readonly (readonly [text: string, ...lines: string[]])[] = [
   ['gateway:\n  ports: [0]', 'g.yaml:2: gateway.ports[0]: must be at least 1, not 0'],
   [
     'gateway:\n  ports: ["70000"]',
-    'g.yaml:2: gateway.ports[0]: must be a port from 1 to 65535, or the name of a container port (* and ?)',
+    'g.yaml:2: gateway.ports[0]: must be a port from 1 to 65535, or the name of a container port, which may contain the wildcards * and ?',
   ],
   [
     'gateway:\n  cluster: "{app.kubernetes.io/instance.{namespace}"',
@@ -112,7 +112,7 @@ const BAD: readonly (readonly [text: string, ...lines: string[]])[] = [
   ],
   [
     'gateway:\n  stage: observe\n  rings:\n    - { ring: "*" }\n    - { ring: loki.*, app: { sends: own } }',
-    'g.yaml:5: gateway.rings[1].stage: observe is not possible: the app and the members without a fence differ in their use of the cluster label (settings app.sends: own, app.takes: none, wire: none), and observe does not add or strip the label; start at accept',
+    'g.yaml:5: gateway.rings[1].stage: observe is not possible: the fence must add or strip the cluster label, and it does neither at observe. The app and the unfenced members use the label differently, according to these settings: app.sends: own, app.takes: none, wire: none; start at accept',
   ],
   [
     'gateway:\n  encryption: { reseal: on }',

@@ -133,7 +133,10 @@ t.test('where a fence starts', async (t) => {
   );
   matches(t, auto.fences[0], { stage: undefined, auto: true, floor: 'observe' });
   t.strictSame(auto.notes, [
-    { level: 'info', text: `f:2: fences[0]: auto: the initial stage comes from the state file, then ${asked}` },
+    {
+      level: 'info',
+      text: `f:2: fences[0]: the stage is auto: the initial stage comes from the state file, then ${asked}`,
+    },
   ]);
   t.equal(start('transparent: {}, wire: own, app: { sends: own, takes: any }').fences[0]?.floor, 'observe');
   const native = start(
@@ -209,7 +212,7 @@ t.test('what deserves a warning', async (t) => {
   const past = [
     {
       level: 'warn',
-      text: /^f:1: fences\[0\]\.wire: in listen mode the app's outbound connections bypass the fence, so/,
+      text: /^f:1: fences\[0\]\.wire: in listen mode the app's outbound connections bypass the fence\. /,
     },
   ];
   matches(t, notesOf({ listen: '127.0.0.1:7946', app }), past);
@@ -653,7 +656,7 @@ const RULES: readonly Case[] = [
   one(
     'a portable transparent fence',
     fence('transparent: {}\n    engine: portable'),
-    'f.yaml:5: fences[0].engine: a transparent fence has no portable engine: remove this setting, or use listen',
+    'f.yaml:5: fences[0].engine: transparent mode does not support engine: portable. Remove this setting, or switch to listen mode',
   ),
   one(
     'proxyPort equal to port',
@@ -678,7 +681,7 @@ const RULES: readonly Case[] = [
   one(
     'observe with a label mode to translate',
     fence(...TRANSPARENT, 'stage: observe', 'wire: own'),
-    'f.yaml:5: fences[0].stage: observe is not possible: the app and the members without a fence differ in their use of the cluster label (settings app.sends: none, app.takes: none, wire: own), and observe does not add or strip the label; start at accept',
+    'f.yaml:5: fences[0].stage: observe is not possible: the fence must add or strip the cluster label, and it does neither at observe. The app and the unfenced members use the label differently, according to these settings: app.sends: none, app.takes: none, wire: own; start at accept',
   ),
   one(
     'two fences of one name',
@@ -812,14 +815,14 @@ const ADOPTION: readonly Case[] = [
     one(
       `${name} in DNS`,
       fence(...TRANSPARENT, `admit: { dns: ["${name}"] }`),
-      `f.yaml:5: fences[0].admit.dns[0]: must start with the name, or with dns+, dnssrv+, dnssrvnoa+ as in dns+gossip-ring.traces.svc.cluster.local:7946, not "${name}"`,
+      `f.yaml:5: fences[0].admit.dns[0]: must be a DNS name, either without a prefix or with one of dns+, dnssrv+, dnssrvnoa+, as in dns+gossip-ring.traces.svc.cluster.local:7946, not "${name}"`,
     ),
   ),
   ...['ring.test:', 'dns+ring.test:65536', 'ring.test:gossip'].map((name) =>
     one(
       `${name} in DNS`,
       fence(...TRANSPARENT, `admit: { dns: ["${name}"] }`),
-      `f.yaml:5: fences[0].admit.dns[0]: must have a port after its colon, as in gossip-ring.traces.svc.cluster.local:7946, or no colon, not "${name}"`,
+      `f.yaml:5: fences[0].admit.dns[0]: must have a port after its colon, as in gossip-ring.traces.svc.cluster.local:7946; if you need no port, remove the colon, not "${name}"`,
     ),
   ),
   one(

@@ -360,7 +360,7 @@ t.test('an answer with too many addresses is none; what leaves is bounded as wel
   dns.set('a', many('10.2', ADDRESSES_MAX));
   await clock.pass(REFRESH_MS);
   t.equal(resolver.addresses().length, ADDRESSES_MAX + LEFT_MAX);
-  matches(t, told.at(-1), /more than 10000 addresses were removed from DNS within admit\.grace/);
+  matches(t, told.at(-1), /more than 10000 addresses were removed from DNS within .*admit\.grace/);
 });
 
 t.test('an address that comes back, or comes anew, is said so; first answers and what stays are not', async (t) => {

@@ -151,7 +151,7 @@ t.test('a known app is left to another installation, unless its ring has advance
   const upgraded = start(t, 'observe');
   upgraded.world.otherGateways = otherGateways;
   t.strictSame(await upgraded.rings([...KNOWN, pod('c', 'loki', MEMBER)]), ['c r.default']);
-  matches(t, upgraded.states().sort()[0], /^default\/a alone: may be fenced by the gateway other\/gateway of/);
+  matches(t, upgraded.states().sort()[0], /^default\/a alone: may already be fenced by the gateway other\/gateway of/);
   const first = start(t, 'enforce');
   await first.rings(KNOWN);
   first.world.otherGateways = otherGateways;

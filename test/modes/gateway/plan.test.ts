@@ -101,14 +101,14 @@ t.test('a pod without a fence: why, whose mistake that is, and whether its addre
     [spec({ hostNetwork: true }), /^uses hostNetwork/, false, rings],
     [sidecar('ringfence'), /^already has a fence in a sidecar$/, false, rings],
 
-    [annotation('fence', 'off'), /^has opted out \(ringfence\.dev\/fence: off\)$/, false, rings],
+    [annotation('fence', 'off'), /^has opted out: .* annotation ringfence\.dev\/fence: off$/, false, rings],
     [annotation('fence', 'no'), /ringfence\.dev\/fence must be one of on, off, true, false, not "no"$/, true, rings],
     [annotation('sends', 'x'), /ringfence\.dev\/sends must be one of none, own, not "x"$/, true, rings],
     [annotation('port', '0'), /^has an invalid annotation: ringfence\.dev\/port must be 1 to 65535/, true, undefined],
     [annotation('cluster', '{'), /ringfence\.dev\/cluster must be text with/, true, undefined],
     [
       { labels: { 'app.kubernetes.io/instance': '' } },
-      /^lacks the label app\.kubernetes\.io\/instance, needed for its ring's name \(\{app.*\}\): set the name with ringfence\.dev\/cluster$/,
+      /^lacks the pod label app\.kubernetes\.io\/instance, .* template \{app.*\} needs: set the ring's name with ringfence\.dev\/cluster$/,
       true,
       undefined,
     ],
@@ -151,7 +151,7 @@ t.test('settings that exclude each other are named', async (t) => {
 });
 
 t.test('a label of a name that every object has is missing all the same', async (t) => {
-  matches(t, plan(tempoPod(), 'cluster: "{constructor}"').skipped, { why: /^lacks the label constructor/ });
+  matches(t, plan(tempoPod(), 'cluster: "{constructor}"').skipped, { why: /^lacks the pod label constructor/ });
 });
 
 t.test('a pod with a suspicious label gets its fence under that label, and a warning', async (t) => {

@@ -76,7 +76,7 @@ t.test('during the upgrade the old rings keep their fences, and the new ones sta
   matches(
     t,
     states().filter((one) => one.startsWith('default/bitnami ')),
-    [/while the gateway ringfence\/old of an earlier release is running/],
+    [/while the gateway ringfence\/old runs an earlier release/],
   );
   matches(
     t,

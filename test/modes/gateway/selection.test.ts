@@ -238,7 +238,10 @@ t.test('a known app that another ring may admit gets no ring of its own', async 
     const settings = `rings: [{ ring: mimir.default, admit: { ${admit} } }]`;
     t.strictSame(ringsOf(pods, settings), ['mimir.default: m:7946']);
     const skipped = {
-      plan: { fences: [], skipped: { why: /^may be a member of the ring mimir.default, because that ring's admit/ } },
+      plan: {
+        fences: [],
+        skipped: { why: /^may be a member of the ring mimir.default, because that ring's allowlist/ },
+      },
     };
     matches(t, survey(pods, settings).others, [skipped, skipped]);
   }

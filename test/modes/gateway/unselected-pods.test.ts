@@ -34,9 +34,9 @@ function setUp(selector?: string[]) {
 t.test('a pod is named with the label or the setting that would add it', async (t) => {
   t.equal(
     await setUp().ask('10.0.0.1'),
-    '10.0.0.1 is default/reader, which is not selected (if it is a member, label it app.kubernetes.io/part-of=memberlist and set its ring with ringfence.dev/cluster)',
+    '10.0.0.1 is default/reader, which is not selected for fencing (if that pod is a member, label it app.kubernetes.io/part-of=memberlist and name its ring in the annotation ringfence.dev/cluster)',
   );
-  matches(t, await setUp(['a=b']).ask('10.0.0.1'), /if it is a member, add it to gateway\.selector and/);
+  matches(t, await setUp(['a=b']).ask('10.0.0.1'), /if that pod is a member, add it to gateway\.selector and/);
 });
 
 t.test('the API server is asked seldom, however many addresses there are', async (t) => {

@@ -122,7 +122,7 @@ t.test('a label that another ring has too is taken, and proves nothing', async (
   );
   matches(t, enforced({ allowedOnlyByLabel: ['10.9.0.1'] }), {
     isLabelShared: undefined,
-    labelProblem: containing('the allowlist does not include 10.9.0.1'),
+    labelProblem: containing('not on the allowlist: 10.9.0.1'),
   });
   t.equal(enforced({ allowedOnlyByLabel: undefined }).isLabelShared, undefined, 'nor while the members are not known');
   for (const fences of [[], [{ ...fence(undefined, 'observe', before), starting: true }]])
@@ -136,7 +136,7 @@ t.test('a label that another ring has too is taken, and proves nothing', async (
   matches(t, enforced({ before: shared, othersWith: () => [] }), { isLabelShared: undefined, labelProblem: undefined });
   matches(t, decided([fence('copied', 'enforce')], { othersWith }), {
     ...{ label: undefined, isLabelShared: undefined },
-    labelProblem: containing("this ring's apps set the same label"),
+    labelProblem: containing("This ring's apps set that label too"),
   });
 });
 

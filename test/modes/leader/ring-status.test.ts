@@ -183,7 +183,7 @@ t.test('only a stage in the spec or a written quarantine parts two living releas
   const waiting = statusOf(on(merged), { podStages });
   t.equal(waiting.step, undefined);
   matches(t, waiting.next?.against, [
-    /^The ring gossips with another release.* To keep both releases in one ring, .* To separate them, .* in both specs$/,
+    /^The ring gossips with another Helm release.* To keep both releases in one ring, .* To separate them, .* of each release$/,
   ]);
   t.equal(
     statusOf(on(merged), { podStages, spec: { stage: 'auto' } }).step,

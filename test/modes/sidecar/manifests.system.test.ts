@@ -69,7 +69,7 @@ t.test('what would go wrong later is said now', async (t) => {
   };
   const labelling = member({ cluster: 'ring' }, { containers: [{ ...APP, args: ['--cluster.label=mine'] }] });
   const cases: [Json[], RegExp][] = [
-    [[workload(member({ stage: 'enforce' }))], /CUTS IT OFF.*auto/],
+    [[workload(member({ stage: 'enforce' }))], /CUTS OFF.*auto/],
     [[workload(labelling, 'Job', { namespace: 'a' })], /stays at observe .*: add --set cluster=mine$/],
     [
       [workload(member({}, { containers: [{ ...APP, args: ['--cluster.label=mine'] }] }), 'Job', { namespace: 'a' })],
@@ -83,7 +83,7 @@ t.test('what would go wrong later is said now', async (t) => {
       [workload(member({}, { containers: [{ ...APP, ports: [{ containerPort: 7946, hostPort: 7946 }] }] }))],
       /hostPort.*admit-cidrs/,
     ],
-    [[workload(), policy(7946)], /port 9746 blocked/],
+    [[workload(), policy(7946)], /may block port 9746/],
     [[workload(), policy(7946), policy(9746)], /^$/],
     [[workload(member(), 'Pod', { uid: '1' })], /already exists/],
     [[workload(member(), 'Job', { annotations: { 'ringfence.dev/stage': 'auto' } })], /move it to the pod template/],
@@ -269,7 +269,7 @@ t.test("a workload that is left out is warned of if it runs the members' image, 
     other('pager', { image: 'pager', ports }, { 'app.kubernetes.io/name': 'alertmanager' }),
   ]);
   matches(t, missed, [
-    /^Deployment reader GETS NO FENCE, but runs the same image as its release's members/,
-    /^Deployment pager GETS NO FENCE, but forms a second ring .* ringfence\.dev\/cluster: "\{app/,
+    /^Deployment reader GETS NO FENCE, but runs the same image as the ring members in its Helm release/,
+    /^Deployment pager GETS NO FENCE, but belongs to a second ring .* ringfence\.dev\/cluster: "\{app/,
   ]);
 });

@@ -137,7 +137,7 @@ t.test('bad input is refused with its place and cause', async (t) => {
     [`${POD}---\na:\n\tb: 1\n`, /^in.yaml:7: not valid YAML or JSON: Tabs/],
     [`${POD}  namespace: {{ .Release.Namespace }}\n`, /^in.yaml:5: .*render it first/],
     ['{"kind": "Pod", "spec": {', /not valid YAML or JSON/],
-    [POD.replaceAll('\n', '\r'), /CR alone/],
+    [POD.replaceAll('\n', '\r'), /has CR line endings/],
     [POD.replace(' ', '\u00a0'), /non-breaking space/],
     ['replicas: 3\n', /no document has a kind/],
     ['&list {kind: List, items: [*list]}', /refers to itself/],

@@ -165,7 +165,7 @@ t.test('a known app keeps its sidecar beside a gateway that knows the app too', 
   const { gateway } = parseConfig('gateway: {}', 'file', {});
   const { outcome, warnings } = decideOn(member(undefined, { containers }, named('alertmanager')), {}, { gateway });
   t.equal(outcome, 'injected');
-  matches(t, warnings?.at(-1), /annotate it with ringfence\.dev\/cluster: alertmanager\.r\.traces$/);
+  matches(t, warnings?.at(-1), /annotate the pod with ringfence\.dev\/cluster: alertmanager\.r\.traces$/);
 });
 
 t.test('a pod that runs a known app and is left out is warned of', async (t) => {

@@ -191,7 +191,7 @@ t.test('the status has the next step, and says loudly what is not protected', as
   matches(t, status?.notes, [
     /^NOT PROTECTED YET: stage accept/,
     'PARTLY LABELLED RING: 1 of 2 other members sent the cluster label in the last 10 min.',
-    /TCP replies carry no cluster label/,
+    /TCP reply/,
     /^Inspection is off/,
   ]);
   const safe = await statusOf(knownFence({}, { situation: situation([row()]) }));

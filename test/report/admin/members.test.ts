@@ -128,7 +128,7 @@ t.test('a fence without inspection has no ring, and says so', async (t) => {
   t.strictSame((await get('/api/v1/members', adminFence())).value, { fences: [{ name: 'traces', ring: null }] });
   const status = (await get('/api/v1/status', adminFence())).value as Status;
   t.equal(status.fences[0]?.ring, null);
-  matches(t, status.fences[0]?.notes, [/^NOT PROTECTED YET: stage accept/, /TCP replies/, /^Inspection is off/]);
+  matches(t, status.fences[0]?.notes, [/^NOT PROTECTED YET: stage accept/, /TCP reply/, /^Inspection is off/]);
 });
 
 t.test('the status counts and spells out', async (t) => {

@@ -47,7 +47,7 @@ t.test('the running app in the largest half is used, and names are escaped', asy
   t.strictSame(asked, ['large', 'other']);
 });
 
-t.test('nothing is joined for a remote client, a wrong body, or pods that may be several rings', async (t) => {
+t.test('nothing is joined for a remote client, a wrong body, or pods that several separate rings', async (t) => {
   const { view, asked } = scene();
   matches(t, await post(view, '{"ring":"tempo"}', { remoteAddress: '10.0.0.7' }), { status: 403 });
   for (const body of ['', '[]', 'null', '{"ring":1}', '{"ring":"tempo","stage":"observe"}', '{}']) {
@@ -55,6 +55,6 @@ t.test('nothing is joined for a remote client, a wrong body, or pods that may be
   }
   matches(t, await post(view, '{"ring":"mimir"}'), { status: 404, error: /loki, tempo$/ });
   const gateway = gatewayState({ doubts: () => new Map([['tempo', 'its members belong to several apps']]) });
-  matches(t, await post({ ...view, gateway }, '{"ring":"tempo"}'), { status: 409, error: /may be several rings/ });
+  matches(t, await post({ ...view, gateway }, '{"ring":"tempo"}'), { status: 409, error: /several separate rings/ });
   t.strictSame(asked, []);
 });

@@ -65,17 +65,17 @@ const LOUD = /^NOT PROTECTED YET: stage accept allows unlabelled gossip/;
 t.test('the status says what a fence does not protect', async (t) => {
   const notes = async (change: Parameters<typeof adminFence>[0]) =>
     (JSON.parse((await get('/api/v1/status', processOf(adminFence(change)))).body) as Status).fences[0]?.notes;
-  matches(t, await notes({}), [LOUD, /TCP replies/, /^Inspection is off/]);
+  matches(t, await notes({}), [LOUD, /TCP reply/, /^Inspection is off/]);
   matches(t, await notes({ context: { admission: () => createAdmission(NO_ADMISSION_RULES) } }), [
     LOUD,
     /^No allowlist/,
-    /TCP replies/,
+    /TCP reply/,
     /^Inspection is off/,
   ]);
   matches(t, await notes({ config: { labelWarning: 'SUSPICIOUS LABEL' } }), [
     'SUSPICIOUS LABEL',
     LOUD,
-    /TCP replies/,
+    /TCP reply/,
     /^Inspection is off/,
   ]);
   const mode = { kind: 'listen', listen: ANY, app: ANY } as const;
@@ -87,7 +87,7 @@ t.test('the status says what a fence does not protect', async (t) => {
   ]);
   const why = 'a.crt: the certificate has expired';
   const tls = { notAfterMs: () => 1_000, problem: () => why };
-  matches(t, await notes({ tls }), [`TLS: ${why}.`, LOUD, /TCP replies/, /^Inspection is off/]);
+  matches(t, await notes({ tls }), [`TLS: ${why}.`, LOUD, /TCP reply/, /^Inspection is off/]);
   const status = async (change: Parameters<typeof adminFence>[0]) =>
     (JSON.parse((await get('/api/v1/status', processOf(adminFence(change)))).body) as Status).fences[0]?.tls;
   t.strictSame(await status({ tls }), { notAfter: '1970-01-01T00:00:01.000Z', problem: why });

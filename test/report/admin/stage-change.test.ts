@@ -107,7 +107,7 @@ t.test('what cannot be is refused, force or not', async (t) => {
   const translating = adminFence({ config: TRANSLATES });
   matches(t, await route(processOf(translating), post({ stage: 'observe', force: true }), ''), {
     status: 409,
-    body: /observe does not add or strip/,
+    body: /must add or strip the cluster label/,
   });
   t.equal(translating.stage(), 'accept');
 });

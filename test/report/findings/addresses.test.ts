@@ -59,11 +59,7 @@ t.test('a ring behind allowed host ports is told how far it can be protected', a
   });
   const [ring] = (await overviewAt(processOf(fence))).rings;
   matches(t, ring?.verdict.head, /healthy, and partly protected$/);
-  matches(
-    t,
-    ring?.notes.join(),
-    /peer-0 \(192\.168\.0\.0:7946\) through a host port.*above accept cannot be confirmed/,
-  );
+  matches(t, ring?.notes.join(), /peer-0 \(192\.168\.0\.0:7946\) through a host port.*safe to advance beyond accept/);
 });
 
 t.test('nobody is told to open a port for a member that may be foreign', async (t) => {
@@ -96,8 +92,9 @@ t.test('for any mix of situations, the status is consistent', async (t) => {
 
     // No member is in both halves of a split.
     const [, here = '', apart = ''] =
-      /One half has (.*)\. These members are running, but are not in that half: (.*)\. To join/.exec(textOf('split')) ??
-      [];
+      /One half of the ring contains (.*)\. The following members are running, but are not in that half: (.*)\. To join/.exec(
+        textOf('split'),
+      ) ?? [];
     for (const member of apart.split(/, | and /).filter(Boolean)) {
       const sameHere = here.split(/, | and /).filter((one) => one === member || member.startsWith(`${one} (`));
       assert.deepEqual(sameHere, [], textOf('split'));

@@ -20,7 +20,7 @@ t.test('a large state is reported with the setting, until the limit is raised', 
     stateSizeFinding(near)?.text,
     /is 16 MiB, which is close to .* raise limits.userStateBytes \(now 20 MiB\)/,
   );
-  matches(t, stateSizeFinding(fenceWith(22 * MIB))?.text, /is 22 MiB, which is above the limit/);
+  matches(t, stateSizeFinding(fenceWith(22 * MIB))?.text, /is 22 MiB, which is above the size limit/);
   t.equal(stateSizeFinding(fenceWith(22 * MIB, { limits: { userStateBytes: 30 * MIB } })), undefined);
   t.equal(stateSizeFinding(fenceWith(22 * MIB, { shield: false })), undefined);
   near.pass(near.config.memory.windowMs + 1);

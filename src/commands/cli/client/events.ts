@@ -112,6 +112,6 @@ function updateOf(event: string): Update | undefined {
   if (kind !== 'time' && kind !== 'overview') return undefined;
   const data: unknown = JSON.parse(field('data:'));
   if (kind === 'time') return { kind, nowMs: Date.parse(String(fieldsOf(data)['now'])) };
-  if (!isOverview(data)) throw new Error(`the event is not an overview: ${NO_FENCE}`);
+  if (!isOverview(data)) throw new Error(`the event does not contain ring status: ${NO_FENCE}`);
   return { kind, overview: data };
 }

@@ -1,5 +1,6 @@
 /**
- * Finds the gateways on other nodes, for `--fleet`. `kubectl exec` may pick any node, and a ring may have no pod there.
+ * Finds the gateways on other nodes, for `--fleet`. A command needs them because `kubectl exec` may run it on any node,
+ * including one that has no pod of the ring.
  */
 
 import { isIP } from 'node:net';
@@ -45,9 +46,9 @@ export interface GatewayAt {
 }
 
 export interface GatewayFences {
-  /** The URL of the gateway's admin API. */
+  /** The URL at which this gateway serves its admin API. */
   readonly admin: string;
-  /** Its fences, in the brief form of /api/v1/adoption. */
+  /** The gateway's fences, as /api/v1/adoption?brief=true returns them. */
   readonly fences: readonly Fields[];
 }
 
@@ -64,12 +65,16 @@ export interface RingChoice {
   readonly ring?: string | undefined;
 }
 
-/** Returns the process at --admin. If that is a gateway with no pod of the ring, returns a gateway that has one. */
+/**
+ * Returns the admin API URL and the fences of the process that --admin points to. If that process is a gateway whose
+ * node has no pod of the ring, returns the URL and fences of a gateway that has such a pod.
+ */
 export async function findRing({ admin, token, ring }: RingChoice): Promise<GatewayFences> {
   const { answer, fences } = await askAdoption({ admin, token, path: ADOPTION_PATH });
   const isOfRing = ({ cluster }: Fields) => cluster === ring;
   if (ring === undefined || answer['node'] === undefined || fences.some(isOfRing)) return { admin, fences };
-  // Only the full response lists the gateways. Request it for a single fence to keep it small.
+  // Only the full /api/v1/adoption response lists the gateways. Ask about a single fence, so that the response stays
+  // small.
   const [one] = fences;
   const full = await askAdoption({ admin, token, path: adoptionPath(one && String(one['name'])) });
   const { answered, missing } = await askOtherGateways(admin, answer['node'], {
@@ -109,7 +114,7 @@ export async function listGateways(
   timeoutMs: number,
 ): Promise<readonly GatewayAt[] | string> {
   const selection = openSelection(GATEWAY_PODS, SYSTEM_CLOCK);
-  if ('why' in selection) return "run this command in a gateway's pod (kubectl exec) to query them";
+  if ('why' in selection) return "run this command in a gateway's pod (kubectl exec) to include them";
   const signal = AbortSignal.timeout(timeoutMs);
   try {
     const pods = await listPods(selection.api, GATEWAY_PODS.selector, selection.namespaces, signal);
@@ -164,7 +169,9 @@ export async function askOtherGateways(
   return { answered: [...answered.values()], missing: [...missing.sort(), ...notAsked] };
 }
 
-/** Returns every fence with its gateway. Fences that know members come first. */
+/**
+ * Returns every fence with its gateway. A fence knows no members until its app has gossiped, so such fences come last.
+ */
 export function fencesOf(gateways: readonly GatewayFences[]): readonly { gateway: GatewayFences; fence: Fields }[] {
   return gateways
     .flatMap((gateway) => gateway.fences.map((fence) => ({ gateway, fence })))

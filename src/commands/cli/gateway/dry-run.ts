@@ -144,5 +144,5 @@ function memberText({ pod, port, fence, plan }: SurveyedMember): string {
 
 function siblingText({ pod, port, fence, plan }: SurveyedMember): string {
   const then = fence === undefined ? `get no fence, because it ${plan.skipped?.why}` : `get a fence, on ${pod.node}`;
-  return `a member if it listens on port ${port}; it would then ${then}`;
+  return `if this pod listens on port ${port}, it is a member and would ${then}`;
 }

@@ -74,7 +74,7 @@ function notes(outcomes: readonly WorkloadOutcome[], { uninject }: ManifestOptio
     ],
     [
       outcomes.some(({ action, workload }) => action === 'removed' && workload.object.metadata['uid'] !== undefined),
-      'Use kubectl replace: kubectl apply removes only what an earlier apply added.',
+      'Use kubectl replace for these manifests. kubectl apply may leave the sidecar in place, because it removes only what an earlier apply added.',
     ],
     [
       fenced.some(({ context }) => context.namespace === undefined),
@@ -93,7 +93,7 @@ function notes(outcomes: readonly WorkloadOutcome[], { uninject }: ManifestOptio
       fenced.some(
         (target) => !isListenMode(target) && target.context.namespaceLabels?.[POD_SECURITY_LABEL] === undefined,
       ),
-      `The Pod Security levels baseline and restricted reject these pods (NET_ADMIN, NET_RAW). The error appears only in the events of the pods' controller, such as a ReplicaSet. Check the namespace's level first: kubectl get namespaces -L ${POD_SECURITY_LABEL}`,
+      `The Pod Security levels baseline and restricted reject these pods, because the pods need NET_ADMIN and NET_RAW. The error appears only in the events of the pods' controller, such as a ReplicaSet. Check the namespace's level first: kubectl get namespaces -L ${POD_SECURITY_LABEL}`,
     ],
     [
       outcomes.some(({ sidecar }) => injectedWith(sidecar?.pod)?.image === DEFAULT_IMAGE),

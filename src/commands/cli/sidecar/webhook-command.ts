@@ -14,7 +14,7 @@ export function addWebhookCommand(program: Command, finish: (code: Promise<numbe
     .option('--api-server <url>', 'the URL of kubectl proxy, when running outside a pod')
     .option(
       '--gateway-config <file>',
-      "the gateways' configuration, so that the webhook knows which pods already have a gateway's fence",
+      "the gateways' configuration, so that the webhook knows which pods a gateway already protects",
     );
   addSidecarFlags(command, 'skip')
     .addOption(

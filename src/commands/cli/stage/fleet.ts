@@ -215,7 +215,7 @@ function needToken({ token }: FleetFlags, { members }: Fleet, goal: Goal, there:
   throw new Refusal([
     toned('bad', why),
     ...others.map(({ name, address }) => `  ${name ?? '-'} ${address}`),
-    ['without a token, run this command on this fence and on each member listed above: ', there],
+    ['if you have no token, run the following command here and on each member listed above: ', there],
   ]);
 }
 

@@ -17,7 +17,7 @@ const NAME_WIDTH = 14;
 
 /** Information about the fence from other API endpoints, if they responded. */
 interface Context {
-  /** The next step with all its obstacles. /api/v1/status has only the first few. */
+  /** The next stage change, with everything that blocks it. /api/v1/status lists only the first few blockers. */
   readonly step: unknown;
   readonly ring: RingOverview | undefined;
   /** The verdict at the top of the output. */
@@ -62,8 +62,8 @@ function counts(record: object): string {
 }
 
 /**
- * Returns the rows for merge alarms and merge warnings. If `areFound` is true, only rows with a non-zero count are
- * returned, and otherwise only those with a zero count.
+ * Returns the rows that count merge alarms and merge warnings. If `areFound` is true, returns the rows whose count is
+ * above 0. If it is false, returns the rows whose count is 0.
  */
 function mergeLines({ ring }: FenceStatus, areFound: boolean): Block[] {
   if (ring === null) return [];
@@ -93,13 +93,14 @@ function figureLines(fence: FenceStatus): Block[] {
   ];
   if (Object.keys(inspectionSkipped).length > 0) lines.push(row('not inspected', counts(inspectionSkipped)));
   if (ring === null) return lines;
-  const seen = `foreign members seen ${ring.foreignSightings}, KV keys ${ring.kvKeys}, hash ring instances ${ring.instances}`;
+  const seen = `other clusters' gossip lists ${count(ring.foreignSightings, 'member')}; this ring has ${count(ring.kvKeys, 'KV key')} and ${count(ring.instances, 'hash ring instance')}`;
   return [...lines, row('members', `${counts(ring.members)}; ${seen}`)];
 }
 
 /**
- * Returns the rows for fence downtime, and for whether arriving gossip carries the DSCP mark. Recent downtime is
- * reported in a note, and gets a row only after that note has expired. Older Ringfence releases report neither value.
+ * Returns the rows that show fence downtime, and whether arriving gossip carries the DSCP mark. Recent downtime is
+ * already shown as a note elsewhere in the output, so its row appears only after that note has expired. Older Ringfence
+ * releases report neither value.
  */
 function holdLines({ away, marks }: FenceStatus): Block[] {
   const { seconds, passed, dropped, note } = fieldsOf(away);
@@ -127,7 +128,12 @@ function settingLines({ app, quarantine, encryption, ...fence }: FenceStatus): B
   ];
   const { on, foreigners, stripped, dropped } = quarantine;
   if (on)
-    lines.push(row('quarantine', `on: ${foreigners} foreign members, ${stripped} entries removed, ${dropped} dropped`));
+    lines.push(
+      row(
+        'quarantine',
+        `on: ${foreigners} foreign members are quarantined; removed ${stripped} gossip entries about them, and ${dropped} other messages`,
+      ),
+    );
   const { keys, reseal, problem } = encryption;
   if (keys > 0) lines.push(row('encryption', [`${keys} keys, reseal ${reseal ? 'on' : 'off'}`, problemText(problem)]));
   return lines;

@@ -110,10 +110,10 @@ function deniedLines({ outsiders, knocks }: RingOverview): Block[] {
     ? [
         line(
           toned('warn', 'allowed'),
-          `${senders}. Some was allowed, because observe does not filter. Advance to accept to reject it.`,
+          `${senders}. Some of this traffic was allowed, because observe does not filter. Advance to accept to reject it.`,
         ),
       ]
-    : [line('rejected', `${senders}. Some was allowed while the ring was at observe.`)];
+    : [line('rejected', `${senders}. Some of this traffic was allowed while the ring was at observe.`)];
 }
 
 /**

@@ -57,24 +57,29 @@ export const CAPTURE_SENTENCES = {
   byte_order: 'a pcapng section has no byte-order mark',
   interface_unknown: 'a pcapng packet refers to an undefined interface',
   interfaces_limit: 'a pcapng section has too many interfaces',
-  no_hex: 'text without a packet in hex: take a capture with tcpdump -w FILE, or print one with tcpdump -x',
+  no_hex:
+    'text that contains no hex dump of a packet: take a capture with tcpdump -w FILE, or print the packets with tcpdump -x',
   app_log:
     'a log, not a capture: look up memberlist\'s lines in docs/oncall/messages.md. To find merged or split rings, run "ringfence check" on Kubernetes, or take a capture with tcpdump -w FILE',
   member_list:
     'a member list, not a capture: on Kubernetes, "ringfence check" compares member lists with the pods to find merged or split rings. Elsewhere, take a capture with tcpdump -w FILE. docs/oncall/messages.md explains the app\'s log messages',
-  summaries_only: 'summaries of packets without their bytes: run tcpdump or tshark with -w FILE, or with -x',
-  base64: 'base64, not hex: decode a capture with base64 -d, and one packet with base64 -d | xxd',
+  summaries_only:
+    "packet summaries that do not include the packets' bytes: run tcpdump or tshark with -w FILE, or with -x",
+  base64: 'base64, not hex: if it is a capture, decode it with base64 -d. If it is one packet, use base64 -d | xxd',
   hex_line: 'hex with other characters among its digits: copy the line again',
   hex_odd: 'a packet with an odd number of hex digits: copy it again',
-  hex_offset: 'a row whose offset does not follow from the rows before it: copy the whole dump of each packet',
-  hex_repeat: 'a dump that abbreviates repeated rows as *, and has no offsets to count them by: run od with -v',
+  hex_offset: 'a hex dump row whose offset does not continue from the previous row: copy the whole dump of each packet',
+  hex_repeat:
+    'a dump in which * replaces repeated rows. It has no offsets, so the number of rows is unknown: run od with -v',
   hex_octal: 'a dump in octal or decimal: run od with -Ax -tx1',
   hex_bits: 'a dump in bits: run xxd without -b',
   hex_cut: 'a truncated or altered gossip packet: copy all of its bytes',
   hex_of_file:
     'hex of a whole capture file: convert it back with xxd -r (for bare digits, xxd -r -p), and pass the result',
-  hex_of_fields: "tshark's JSON with the hex of every field: pass the capture file, or print it with tshark -x alone",
-  hex_of_stream: 'the payload of a connection without its frames: pass the capture file, or print it with tshark -x',
+  hex_of_fields:
+    'JSON output from tshark, with separate hex for each field: pass the capture file, or print it as plain text with tshark -x',
+  hex_of_stream:
+    'the payload of a TCP connection without the packet headers: pass the capture file, or print it with tshark -x',
   hex_unknown:
     'hex that is neither a network frame nor a gossip packet: copy a whole frame or a UDP payload, byte by byte',
   hex_length: 'a line or a frame of hex text is too long',

@@ -184,7 +184,7 @@ export function frameText({ frame, at, protocol, source, destination, transport,
 export function summaryText({ capture, labels, members, findings, problems }: Report): string {
   const { counts } = capture;
   const names = labels.map((row) => label(row.label)).join(', ') || 'none';
-  return `${counts.frames} frames, ${counts.udp + counts.tcp} of gossip; labels: ${names}; ${members.length} members, ${findings.length} findings, ${problems.length} problems`;
+  return `${counts.frames} frames, ${counts.udp + counts.tcp} of them gossip; labels: ${names}; ${members.length} members, ${findings.length} findings, ${problems.length} problems`;
 }
 
 const label = (text: LabelText): string => text ?? '(none)';

@@ -57,5 +57,5 @@ function rowsOf({ members }: IndirectJoin, evidence: readonly Evidence[]): reado
 /** Describes the join in one escaped line, without its address. */
 export function joinText({ direction, members: [member] }: IndirectJoin): string {
   const who = direction === 'inbound' && member !== undefined ? escapeText(member.name) : 'the app';
-  return `${who} joined through this address, so its join would be rejected after a restart (peer_not_admitted): ${REMEDIES.peer_not_admitted}, or restart ${who} without that join address`;
+  return `${who} joined through this address, which is not on the allowlist. If ${who} restarts, the same join would be rejected (peer_not_admitted): ${REMEDIES.peer_not_admitted}, or remove it from the join addresses and restart ${who}`;
 }

@@ -51,10 +51,10 @@ export function whyKernelPathIsClosed(situation: Situation, facts: KernelPathFac
 
 function settingsObstacle({ inspects }: Situation, facts: KernelPathFacts): string | undefined {
   if (!facts.dscpMarks || facts.whenDown === 'closed')
-    return 'the fence sends no DSCP marks (transparent.dscpMarks, transparent.whenDown)';
+    return 'the fence sends no DSCP marks (transparent.dscpMarks is false, or transparent.whenDown is closed)';
   if (!inspects) return 'inspection is off';
   if (!facts.isAppUp) return 'the app is not running';
-  if (!facts.isDskit) return "the app has not used dskit's TCP transport without TLS";
+  if (!facts.isDskit) return 'the fence has not seen the app gossip over TCP without TLS, as Loki, Tempo and Mimir do';
   return facts.isAdvancing ? 'the fence must inspect all traffic to check that the next stage is safe' : undefined;
 }
 

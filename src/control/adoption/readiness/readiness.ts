@@ -187,7 +187,7 @@ function stepOfUnusedFence(to: Stage, ringStages: readonly Stage[]): Step {
     against.push(
       missingEvidence(
         'members_unknown',
-        "the app does not gossip, and the ring's stage is unknown until the fence of a gossiping member is found",
+        "the app does not gossip, and this fence does not know the ring's stage yet. It must first find the fence of a member that does gossip",
       ),
     );
   if (far !== undefined)
@@ -209,7 +209,7 @@ function idleObjections(to: Stage, { idle = [] }: Situation): Objection[] {
       row,
       'fence_behind',
       false,
-      `does not gossip, but its fence is still at ${fence.stage} and must advance first, in case the app starts to gossip`,
+      `does not gossip, but may start at any time. Its fence is still at ${fence.stage} and must advance first`,
     );
   });
 }
@@ -261,7 +261,7 @@ function missingEvidence(code: ObjectionCode, text: string): Objection {
 }
 
 const CONFIGURED_MODES_TEXT =
-  'the app sets the cluster label itself, but the setting app.takes or the setting wire is none: remove the one that is none';
+  'the app sets the cluster label itself, but the configuration has app.takes: none or wire: none. Remove that setting';
 
 /** Returns the objections to `steps` (all upward) that concern the whole ring, not a single member. */
 function ringObjections(steps: readonly Stage[], situation: Situation): Objection[] {
@@ -374,7 +374,7 @@ function missingTable(situation: Situation): Objection {
 function stepDownRingObjections(to: Stage, situation: Situation): Objection[] {
   if (to === 'observe' && situation.labelModes.appLabel !== undefined) {
     const text =
-      "the app's cluster label differs from the ring's, and observe does not replace it: lower all fences at once with --fleet --force";
+      "the app's cluster label differs from the ring's, and a fence at observe does not rewrite labels: lower all fences at once with --fleet --force";
     return [{ ...missingEvidence('app_label', text), cuts: true }];
   }
   const cutsNobody = to === 'label' || situation.labelModes.wire === 'own';
@@ -409,7 +409,7 @@ function upNotes(
     }
     const stays = to === 'accept' && row.admitted && row.unlabelled !== undefined;
     const what = stays
-      ? 'its address is on the allowlist, so its unlabelled gossip is allowed until stage label'
+      ? 'its address is on the allowlist, so its unlabelled gossip is allowed until the ring reaches the label stage'
       : 'advancing cuts it off, as intended';
     return [`foreign member ${whoText(row)} (${quotedLabel(row.foreignLabel)}): ${what}`];
   });
@@ -443,7 +443,7 @@ export function unmarkedNote(members: readonly Evidence[]): string[] {
   if (members.length === 0) return [];
   const them = members.length === 1 ? 'that member' : 'those members';
   return [
-    `No DSCP marks arrive from ${membersText(members)}. At stage label or higher, gossip with ${them} would stop while the fence at either end is down, because the app does not support the cluster label. This does not block the stage change.`,
+    `No DSCP marks arrive from ${membersText(members)}. Fences set these marks in the IP header, and the kernel fallback relies on them while a fence is down. The app does not support the cluster label. So at stage label or higher, gossip with ${them} would stop while the sender's or the receiver's fence is down. This does not block the stage change.`,
   ];
 }
 
@@ -503,7 +503,10 @@ function listingWords({ listing = 'dns' }: Situation): { readonly listed: string
   return {
     dns: { listed: 'is in DNS', left: 'is no longer in DNS' },
     pods: { listed: 'is a pod of the ring', left: 'is not listed as a pod of the ring' },
-    both: { listed: 'is in DNS or is a pod of the ring', left: 'is neither in DNS nor a pod of the ring' },
+    both: {
+      listed: "is listed in DNS or among the ring's pods",
+      left: "is not listed in DNS or among the ring's pods",
+    },
   }[listing];
 }
 
@@ -514,7 +517,7 @@ function checkAllowlisted(row: Evidence, situation: Situation): Objection | unde
   }
   if (row.admitted || !isMember(row)) return undefined;
   const text =
-    'is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that the member belongs to this ring';
+    "is not on the allowlist: the local fence would reject the member's unlabelled gossip and send the member nothing. This does not apply if the member's own fence confirms that it belongs to this ring";
   // The fence keeps allowing a member for memory.window after the member last sent our label. The step does not cut off
   // such a member at once.
   return objectionTo(row, 'not_admitted', !isWithinWindow(row.ownMs, situation), text);
@@ -533,7 +536,7 @@ function checkAcceptsLabel(row: Evidence, situation: Situation): Objection | und
   const silent = legs.filter(({ silentSinceMs }) => silentSinceMs > 0);
   const suffix = fenceSuffix(row, situation.nowMs);
   if (silent.length === 0 && row.fence !== undefined && isKnownToDropLabel(row, situation)) {
-    const text = 'its fence is at observe and forwards labelled gossip unchanged, which its app drops';
+    const text = 'its fence is at observe and does not strip the cluster label, so its app drops labelled gossip';
     return objectionTo(row, 'fence_behind', true, withAge(text, row.fence, situation.nowMs));
   }
   if (silent.length === 0) {
@@ -592,7 +595,7 @@ function absentMemberObjection(row: Evidence, situation: Situation): Objection {
       row,
       'fence_behind',
       false,
-      `does not gossip, but its fence is at ${unused.stage} and must first get within one stage of the ring, in case the app starts to gossip`,
+      `does not gossip, but may start at any time. Its fence is at ${unused.stage}, and must first come within one stage of the other fences`,
     );
   if (row.state === undefined)
     return objectionTo(row, 'never_seen', false, `${listed}, but has never appeared in gossip`);
@@ -681,7 +684,9 @@ function checkFenceVerified(row: Evidence): Objection | undefined {
   if (fence?.outcome === 'none' || (fence?.outcome === 'fence' && !fence.starting)) return undefined;
   if (fence?.outcome === 'fence') return objectionTo(row, 'fence_unknown', false, 'its fence is starting');
   const why = fence === undefined ? undefined : FENCE_PROBLEM_TEXTS[fence.problem];
-  const asked = admitted ? 'it has not been queried yet' : 'its address is not on the allowlist, so it is not queried';
+  const asked = admitted
+    ? 'its admin API has not been queried yet'
+    : 'its address is not on the allowlist, so it is not queried';
   return objectionTo(row, 'fence_unknown', false, `cannot verify its fence: ${why ?? asked}`);
 }
 
@@ -718,7 +723,7 @@ function checkUnfencedStepDown(row: Evidence, situation: Situation): Objection |
   if (stage === 'accept' && labelModes.takes === 'any') return undefined;
   if (isWithinWindow(row.ownMs, situation)) {
     const text =
-      "sends the cluster label and has no reachable fence, so at the lower stage this member and the local app may drop each other's gossip";
+      "sends the cluster label and has no reachable fence. If the stage is lowered, this member and the local app may drop each other's gossip";
     return objectionTo(row, 'bare_labelled', true, text);
   }
   if (row.unlabelled !== undefined) return undefined;
@@ -771,7 +776,7 @@ export function removable(situation: Situation): Removable {
   }
   return {
     yes: true,
-    why: 'every member uses the cluster label itself, so removing the fence loses only its malformed-message filter and its metrics',
+    why: 'every app uses the cluster label without help from a fence. If you remove this fence, you lose only its malformed-message filter and its metrics',
   };
 }
 

@@ -61,8 +61,8 @@ function limitOf(reason: Reason, limits: StreamShieldLimits | undefined): number
 export const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
   label_over_mtu: "shorten the cluster label, lower the app's packet size, raise the MTU, or force the stage change",
   peer_not_admitted: 'add that address to admit.cidrs',
-  peer_foreign: 'stop the other cluster from sending from the same address',
-  tls_unterminated: 'set app.transport and the certificates under tls, or tls.unterminated: pass',
+  peer_foreign: 'make sure that the other cluster stops using this address',
+  tls_unterminated: 'set app.transport and the certificates under tls, or set tls.unterminated: pass',
   stream_unknown_type: 'check app.transport',
   label_empty: FIX_SENDER,
   label_double: FIX_SENDER,
@@ -214,7 +214,7 @@ const JOIN_MS = 10_000;
 export const SHARED_ADDRESS_MS = 60_000;
 
 /** The usual cause of `peer_foreign` is a recycled address, which needs no fix. */
-const RECYCLED_ADDRESS_TEXT = `another cluster used the address. This clears ${SHARED_ADDRESS_MS / 1_000} s after the last occurrence; if it keeps recurring,`;
+const RECYCLED_ADDRESS_TEXT = `another cluster used the address. This problem clears once that cluster has not used the address for ${SHARED_ADDRESS_MS / 1_000} s. If the problem keeps recurring,`;
 
 export function rejectedTraffic(sources: TrafficSources): RejectedTraffic[] {
   if (sources.rejected.length === 0) return [];
@@ -331,12 +331,11 @@ export function rejectedText(traffic: RejectedTraffic, ago: string): string {
     return `${over} (last seen ${ago} ago). ${fate} ${REMEDIES[reason]}`;
   }
   const what = `${trafficText(count)} ${direction === 'inbound' ? 'from' : 'to'}`;
-  const whose =
-    member.address !== address
-      ? `its other address ${address}`
-      : member.port === undefined
-        ? "this address, which sends this ring's member list,"
-        : 'it';
+  const whose = member.address !== address ? `its other address ${address}` : 'it';
+  const premise =
+    member.address === address && member.port === undefined
+      ? "the sender at this address counts as a member, because it sends this ring's member list. "
+      : '';
   const advice = reason === 'peer_foreign' ? `${RECYCLED_ADDRESS_TEXT} ${REMEDIES[reason]}` : REMEDIES[reason];
-  return `${what} ${whose} would be rejected (${reason}, last seen ${ago} ago): ${advice}`;
+  return `${premise}${what} ${whose} would be rejected (${reason}, last seen ${ago} ago): ${advice}`;
 }

@@ -72,7 +72,7 @@ export function withAge(text: string, fence: { readonly atMs: number }, nowMs: n
 }
 
 export function outdatedText({ stage }: { readonly stage: Stage }): string {
-  return `its fence was at ${stage} before this fence last changed stage, and has not reported since`;
+  return `its fence last reported ${stage}, but that report is older than the latest stage change here`;
 }
 
 /** Returns " (its fence is at accept, reported 40 s ago)", or an empty string if the stage is unknown. */

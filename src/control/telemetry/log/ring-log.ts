@@ -138,7 +138,8 @@ function logAlarms(log: Levels, fence: string, { shown, more, gone }: Changes<Me
 function logWarnings(log: Levels, fence: string, { shown, more, gone }: Changes<MergeWarning>): void {
   const fields = { fence, finding: 'merge_warning' };
   for (const warning of shown) log.warn({ ...fields, kind: warning.kind }, warningText(warning));
-  if (more > 0) log.warn({ ...fields, more }, `${more} more members or instances may belong to another cluster`);
+  if (more > 0)
+    log.warn({ ...fields, more }, `${more} more members or hash ring instances may belong to another cluster`);
   if (gone > 0) log.info({ fence, gone }, `${gone} merge ${gone === 1 ? 'warning' : 'warnings'} cleared`);
 }
 

@@ -36,7 +36,7 @@ export function alarmText({ name, address, port, broughtBy, foreign }: MergeAlar
   // the first, and rejected the second at a later stage. The text must make clear that these are different frames.
   const passed = foreign.broughtBy.rejected && !broughtBy.rejected ? ', which was allowed' : '';
   const when = foreign.broughtBy.atMs < broughtBy.atMs ? 'previously ' : '';
-  return `RINGS MERGED: ${who} is alive in this ring but belongs to cluster "${label}". It was introduced by ${mentionText(broughtBy)}${passed}. Its cluster was ${when}identified by ${mentionText(foreign.broughtBy)}`;
+  return `RINGS MERGED: ${who} is alive in this ring but belongs to cluster "${label}". It was introduced by ${mentionText(broughtBy)}${passed}. The fence ${when}learned this member's cluster from ${mentionText(foreign.broughtBy)}`;
 }
 
 function whyText({ outside, addressRules }: MergeWarning): string {
@@ -54,10 +54,10 @@ export function warningText(warning: MergeWarning): string {
     return `${who} is a member of this ring, but ${why}${broughtBy === undefined ? '' : how}`;
   }
   const end = leaving
-    ? 'quarantine removes it within minutes of its last heartbeat'
-    : `if it is not yours, separate the rings, then forget ${escapeText(name)} on the ring page of one of your members${pagesText(key)}`;
-  const whence = warning.fromOtherRing === true ? '; it was in another ring before' : '';
-  return `${who} is an instance in the hash ring "${escapeText(key)}", but ${why}${whence}; ${end}`;
+    ? 'Quarantine removes the instance within minutes of its last heartbeat'
+    : `If the instance is not yours, separate the rings. Then remove ${escapeText(name)} with the Forget button on the ring page of one of your members${pagesText(key)}`;
+  const whence = warning.fromOtherRing === true ? '. The instance was in another ring before' : '';
+  return `${who} is an instance in the hash ring "${escapeText(key)}", but ${why}${whence}. ${end}`;
 }
 
 /**

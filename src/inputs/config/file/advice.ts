@@ -15,7 +15,7 @@ export function adviceFor(value: unknown, written: unknown, path: Path): string 
   if (value === null) return emptyAdvice(path);
   if (path.at(-1) === 'writeToken')
     return typeof value === 'string' && /[\r\n]$/.test(value)
-      ? 'it ends with a line break: create it with echo -n'
+      ? 'it ends with a line break: create the token with echo -n'
       : undefined;
   if (typeof value === 'object') return collectionAdvice(value, path);
   const text = String(value).slice(0, VALUE_MAX_CHARACTERS);
@@ -23,7 +23,7 @@ export function adviceFor(value: unknown, written: unknown, path: Path): string 
   if (ofTemplate !== undefined) return ofTemplate;
   const hasGap = /^$|^\.|\.\./.test(text) && /^(?!\.|.*\.\.).*\$\{/.test(String(written));
   if (hasGap || hasEmptyHost(text, written)) return 'its variable is empty';
-  if (/<no value>|<nil>/.test(text)) return 'a template had no value for it';
+  if (/<no value>|<nil>/.test(text)) return 'it comes from a template that was rendered with a missing value';
   return notationAdvice(text, path);
 }
 
@@ -38,7 +38,7 @@ function notationAdvice(text: string, path: Path): string | undefined {
   if (type === 'array') return 'use [FIRST, SECOND]';
   if (type === 'object') return mappingAdvice(text, path);
   if (typeof path.at(-1) === 'number' && /[\d.][ ,;]+\d|,/.test(text))
-    return 'use a list with one entry for each: [FIRST, SECOND]';
+    return 'put each value in its own list entry: [FIRST, SECOND]';
   return path.at(-2) === 'cidrs' && /^[a-z][\w-]*\.[a-z]/i.test(text) ? 'names belong in admit.dns' : undefined;
 }
 
@@ -94,7 +94,7 @@ function numberAdvice(text: string): string | undefined {
   if (/^\d+-\d+$/.test(text)) return 'ranges are not supported: list each number';
   const [, amount, unit] = /^(\d{1,9}) ?([KMG])B?$/i.exec(text) ?? [];
   if (unit !== undefined)
-    return `${unit} is ambiguous (1000 or 1024): use the full number, or for bytes ${amount}${unit.toUpperCase()}iB`;
+    return `${unit} is ambiguous (1000 or 1024): use the full number, or ${amount}${unit.toUpperCase()}iB if this is a size in bytes`;
   const port = /^(?:.*:(?=\d+$)|(?=\d+\/))(\d{1,5})/.exec(text)?.[1];
   return port === undefined ? undefined : `use only the port: ${port}`;
 }

@@ -86,7 +86,7 @@ export function suspicionText(label: string, { causes, meant, steps }: Suspicion
   return [
     `SUSPICIOUS LABEL ${quote(label)}: ${causes.join('; ')}.`,
     `You probably meant ${quote(meant)}: ${steps.join(', and ')}.`,
-    'The label is used unchanged, so another ring with the same mistake would share it, and members without the mistake count as foreign.',
+    'Ringfence uses the label unchanged. Another ring with the same mistake would get the same label. Members that have the correct label count as foreign.',
     'Correct it on all members at the same time.',
   ].join(' ');
 }
@@ -103,7 +103,8 @@ function unnest(written: string, { env, causes }: Inquiry): string {
       lookUp(env, name) ? `\${${name}}` : fallback,
     );
   }
-  if (text !== written) causes.add('a variable inside a default is not expanded');
+  if (text !== written)
+    causes.add(`a variable inside another variable's default value, as in \${A:-\${B}}, is not expanded`);
   return text;
 }
 

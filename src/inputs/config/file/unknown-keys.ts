@@ -31,7 +31,8 @@ export function unknownKeyAdvice(path: Path): string {
   const parent = path.slice(0, -1);
   const key = String(path.at(-1)).slice(0, KEY_MAX_CHARACTERS);
   if (key.includes('\ufffd')) return NOT_UTF8;
-  if (/^\d+[a-z]{0,2}$/.test(key)) return 'a comma ends a value: remove commas from numbers, and put lists in [ ]';
+  if (/^\d+[a-z]{0,2}$/.test(key))
+    return 'YAML treats a comma here as the end of a value: remove commas from numbers, and put lists in [ ]';
   const glued = /^(\w+) ?[:=]/.exec(key)?.[1];
   if (glued !== undefined) return `a key needs a colon and a space after it: "${glued}: VALUE"`;
   const known = Object.keys(fieldAt(parent).properties ?? {});

@@ -64,7 +64,7 @@ function textWarning(written: string, value: string, path: Path, env: Env): stri
   if (cause === undefined) return notationWarning(value, path);
   // `cause` may quote part of the value, so it is not shown for secrets.
   const isSecret = path.at(-1) === 'writeToken';
-  return `is used unchanged, but ${isSecret ? `seems to contain stray quotes or a variable that is not in the form \${NAME}` : cause}`;
+  return `is used unchanged, but ${isSecret ? `seems to contain stray quotes or an unexpanded variable. Write variables as \${NAME}` : cause}`;
 }
 
 function notationWarning(value: string, path: Path): string | undefined {

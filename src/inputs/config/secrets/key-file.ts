@@ -98,9 +98,9 @@ function decodeKeys(entries: readonly Entry[]): readonly KeyReadings[] | string 
 function whyNoKey(text: string): string {
   if (/^[0-9a-f]+$/i.test(text)) return `has ${text.length} hex digits; a key has 32, 48 or 64`;
   if (/^[\w+/]{22,43}={0,2}[\s,;]/.test(text)) return 'has extra text after the key; put each key on its own line';
-  if (/^(export )?\w+ *[=:] *[^=]{16}/.test(text)) return 'looks like a setting with its name; use only the value';
+  if (/^(export )?\w+ *[=:] *[^=]{16}/.test(text)) return 'looks like NAME=VALUE or NAME: VALUE; use only the value';
   const bytes = fromBase64(text)?.length;
-  if (bytes !== undefined) return `has ${bytes} bytes as base64; a key has 16, 24 or 32`;
+  if (bytes !== undefined) return `is base64 that decodes to ${bytes} bytes; a key has 16, 24 or 32 bytes`;
   return 'is not base64 or hex, and the file is not a raw key of 16, 24 or 32 bytes';
 }
 

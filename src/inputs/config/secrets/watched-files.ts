@@ -146,7 +146,7 @@ export async function loadFiles<T>(
     try {
       contents.push(await readSmallFile(file, maxBytes));
     } catch (error) {
-      const name = PASTED_KEY.test(file) ? 'the path looks like a key, and is not shown' : file;
+      const name = PASTED_KEY.test(file) ? 'the path is not shown, because it looks like a secret key' : file;
       return `${name}: ${(error as Error).message}`;
     }
   }

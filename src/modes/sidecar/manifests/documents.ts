@@ -61,7 +61,7 @@ export function contentOf(document: Document): unknown {
 /** Splits and parses a file. Throws a ManifestError. */
 export function readManifests(text: string, file: string): Manifest[] {
   if (/^[^\r\n]*\r[^\r\n]/.test(text))
-    throw new ManifestError(`${file}: its lines end in CR alone: save it with LF or CRLF`);
+    throw new ManifestError(`${file}: has CR line endings: save it with LF or CRLF line endings`);
   const pieces = splitJson(text) ?? splitYaml(text);
   if (pieces.length > DOCUMENTS_MAX) throw new ManifestError(`${file}: has more than ${DOCUMENTS_MAX} documents`);
   let next = 1;

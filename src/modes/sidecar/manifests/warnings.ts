@@ -101,10 +101,10 @@ function unfencedSiblingWarnings(workloads: readonly Workload[]): string[] {
     .flatMap((workload) => {
       const start = `${titleOf(workload.object)} GETS NO FENCE, but`;
       if (keysOf(workload).some((key) => programs.has(key)))
-        return `${start} runs the same image as its release's members: if it gossips, annotate it with ${inject}`;
+        return `${start} runs the same image as the ring members in its Helm release: if it gossips, annotate it with ${inject}`;
       const app = knownAppOf(workload.target.pod);
       if (app === undefined) return [];
-      return `${start} forms a second ring in its release: annotate it with ${inject} and ${ANNOTATION_PREFIX}cluster: "${app.cluster}"`;
+      return `${start} belongs to a second ring in its Helm release: annotate it with ${inject} and ${ANNOTATION_PREFIX}cluster: "${app.cluster}"`;
     });
 }
 
@@ -143,7 +143,9 @@ export function serviceWarnings(
     ];
   }
   if (admit?.dns === undefined || admit.dns.some((name) => name.split(/[.+:]/).includes(found))) return [];
-  return [`allows ${admit.dns.join(', ')}, but its ring's Service is ${found}: check ${ANNOTATION_PREFIX}admit-dns`];
+  return [
+    `has ${admit.dns.join(', ')} on its allowlist, but its ring's Service is ${found}: check ${ANNOTATION_PREFIX}admit-dns`,
+  ];
 }
 
 function overriddenSetting({ target: { pod, context } }: Workload): string | undefined {
@@ -157,7 +159,7 @@ function overriddenSetting({ target: { pod, context } }: Workload): string | und
 function highStage({ original, target: { values } }: Workload): string | undefined {
   if (isInjected(original) || values.wire === 'own' || (values.stage !== 'label' && values.stage !== 'enforce'))
     return undefined;
-  return `starts at ${values.stage}, which CUTS IT OFF from members that have no fence yet: to add fences to a running ring, use stage auto`;
+  return `starts at ${values.stage}, which CUTS OFF its pods from members that have no fence yet. To add fences to a running ring, use stage auto`;
 }
 
 /**
@@ -173,7 +175,7 @@ function stageJump({ original, target: { values } }: Workload): string | undefin
   const to = indexOf(values.stage);
   if (fence === undefined || to < 0 || values.wire === 'own') return undefined;
   if (from < 0) {
-    return `changes to ${values.stage} without a safety check, which CUTS IT OFF from fences more than one stage away: check ringfence status --fleet first`;
+    return `changes to ${values.stage} without a safety check. This CUTS OFF its pods from any fence that is more than one stage higher or lower: check ringfence status --fleet first`;
   }
   if (Math.abs(to - from) <= 1) return undefined;
   return `changes from ${before} to ${values.stage}, which CUTS OFF new pods from old ones: change to ${STAGES[from + Math.sign(to - from)]} first`;
@@ -190,7 +192,7 @@ function lostLabelModes({ original }: Workload, pod: unknown): string | undefine
     .filter((path) => valueAt(before, path) !== undefined && valueAt(after, path) === undefined)
     .map((path) => `--set ${path.at(-1)}=${shellWord(textOf(valueAt(before, path)))}`);
   if (after === undefined || lost.length === 0) return undefined;
-  return `LOSES SETTINGS that declare its app's transport or use of the cluster label: unless the app has changed, add ${lost.join(' ')}`;
+  return `LOSES SETTINGS that its current sidecar has. These settings tell the fence which transport the app uses, or how the app uses the cluster label. Unless the app has changed, add ${lost.join(' ')}`;
 }
 
 function changedClusterLabel({ original }: Workload, pod: unknown): string | undefined {
@@ -227,9 +229,9 @@ function appClusterLabel(
   const settings = [...(isSame ? [] : [`cluster=${shellWord(label)}`]), ...labelModes].map((one) => `--set ${one}`);
   if (settings.length === 0) return undefined;
   const effect = learns
-    ? 'Its ring stays at observe until its fences have that label too'
-    : 'At accept or higher, its fence CUTS IT OFF unless it is configured for that label';
-  return `sets the cluster label ${label} itself. ${effect}: add ${settings.join(' ')}`;
+    ? 'The ring stays at observe until the fences are configured with the same label'
+    : 'At accept or higher, the fence CUTS OFF the app unless you configure the fence for that label';
+  return `sets the cluster label ${label} in the app's own configuration. ${effect}: add ${settings.join(' ')}`;
 }
 
 /**
@@ -261,7 +263,7 @@ function closedAdminPort(workload: Workload, objects: readonly KubernetesObject[
     .filter((one) => listOf(specOf(one, 'policyTypes') ?? ['Ingress']).includes('Ingress'));
   const rules = policies.flatMap((one) => listOf(specOf(one, 'ingress')));
   if (policies[0] === undefined || rules.some((rule) => opensPort(rule, wanted))) return undefined;
-  return `may have port ${wanted} blocked by the NetworkPolicy ${policies[0].name}: allow that port between members, because fences use it to query each other's stage`;
+  return `is selected by the NetworkPolicy ${policies[0].name}, which may block port ${wanted}. Fences use that port to query each other's stage, so allow it between members`;
 }
 
 function opensPort(rule: unknown, wanted: number): boolean {

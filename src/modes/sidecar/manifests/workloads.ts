@@ -40,7 +40,9 @@ export interface Workload {
 export function findWorkloads(objects: readonly KubernetesObject[], options: WorkloadOptions): Workload[] {
   const found = objects.filter(({ type }) => POD_PATHS.has(type));
   if (found.length > WORKLOADS_MAX)
-    throw new ManifestError(`the input has more than ${WORKLOADS_MAX} workloads: inject it in parts`);
+    throw new ManifestError(
+      `the input has more than ${WORKLOADS_MAX} workloads: split the input, and run inject on each part`,
+    );
   const namespaces = new Map(objects.filter(({ type }) => type === 'Namespace').map((one) => [one.name, one]));
   const workloads = found.map((object): Workload => {
     const inner = POD_PATHS.get(object.type) ?? [];

@@ -98,7 +98,7 @@ export async function testDelivery(calls: Syscalls, member: string): Promise<str
       calls.sendto(sender, Buffer.of(0), 1, to);
       if (calls.peek(receiver) > 0) return undefined;
     }
-    return `this host's firewall drops packets on lo that have a member's source address (${member}), as a VPN's anti-spoofing rule does: allow all traffic on lo`;
+    return `this host's firewall drops packets on lo that have a member's source address (${member}). A VPN's anti-spoofing rule can cause this. Allow all traffic on lo`;
   } finally {
     for (const fd of sockets) calls.close(fd);
   }

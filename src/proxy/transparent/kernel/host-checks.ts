@@ -77,7 +77,7 @@ export function refuseOptions({ fences, uid }: InterceptOptions): string | undef
 }
 
 export const NET_ADMIN_MISSING =
-  'installing rules needs CAP_NET_ADMIN: run this command as root with NET_ADMIN (an init container), not in the fence';
+  "installing rules needs CAP_NET_ADMIN: run this command as root with NET_ADMIN, for example in an init container. Do not run it in the fence's container";
 
 /** Whether the error output of nft or ip shows that it lacks CAP_NET_ADMIN. */
 export function isRefused(stderr: string): boolean {
@@ -111,7 +111,7 @@ export function refuseHostNetwork({ netns, initialSysctls, devices }: NamespaceF
         ? `interface ${devices[0]} is a physical device`
         : undefined;
   if (why === undefined) return undefined;
-  return `${why}: rules meant for a pod would intercept the gossip of the whole host. To fence an app on a host, set transparent.host (docs/install/hosts.md). In Kubernetes, set hostNetwork: false on the pod`;
+  return `${why}: the rules are meant for a pod, and here they would intercept the gossip of the whole host. To fence an app on a host, set transparent.host (docs/install/hosts.md). In Kubernetes, set hostNetwork: false on the pod`;
 }
 
 /**

@@ -232,7 +232,8 @@ async function installTables(
       // Newer kernels do not allow rules to modify packets in a pod with its own user namespace.
       const limit = await installTables({ ...options, without: 'marks' }, addresses, place);
       return (
-        limit ?? 'the kernel fallback sends no DSCP marks, because rules in a user namespace cannot modify packets'
+        limit ??
+        'gossip gets no DSCP marks while the fence is down, because the pod has its own user namespace, where nftables rules cannot modify packets'
       );
     }
     const needsHold = options.fences.some(({ whenDown, isObserving }) => whenDown === 'open' || isObserving);

@@ -15,7 +15,7 @@ const MODULES: readonly (readonly [RegExp, string])[] = [
   [/\breject /, 'nft_reject_inet'],
 ];
 
-const OTHERWISE = 'use another kernel or node image, or listen mode, which needs no nftables rules';
+const OTHERWISE = 'use another kernel or node image, or switch to listen mode, which needs no nftables rules';
 
 /**
  * Returns one sentence that names the missing kernel module and the fix. Returns undefined if `stderr` does not point

@@ -53,7 +53,10 @@ export function mergeOf(ring: RingReading, next: NextStep | null, gateway: Gatew
     const pages = pagesOf([...new Set(instances.map(({ key }) => key))].flatMap((key) => hashRingRows(key)));
     const where =
       pages.length === 0 ? '' : ` Depending on the app and the hash ring, the page is ${pages.join(' or ')}.`;
-    const forget = { text: `Forget any remaining foreign instances on the app's ring page.${where}`, code: null };
+    const forget = {
+      text: `If any foreign instances remain, remove them with the Forget button on the app's ring page.${where}`,
+      code: null,
+    };
     return {
       certain: true,
       head: `${some(instances.length, 'foreign instance')} joined from ${clustersOfInstances(ring, instances)}`,
@@ -79,7 +82,7 @@ export function mergeOf(ring: RingReading, next: NextStep | null, gateway: Gatew
     warnings,
     remedy: {
       head: 'Separate the rings',
-      text: `No app needs a restart. Your members mark the foreign members as failed within a minute or two. ${DATA_TEXT} If the rings were joined on purpose, give both the same ${isGateway ? `${ANNOTATION_PREFIX}cluster annotation` : 'cluster label'} instead.`,
+      text: `No app needs a restart. Your members mark the foreign members as failed within a minute or two. ${DATA_TEXT} If the rings were joined on purpose, do not separate them: give both the same ${isGateway ? `${ANNOTATION_PREFIX}cluster annotation` : 'cluster label'}.`,
       steps: [
         ...(specSteps(ring.id, all, needsQuarantine) ?? [quarantineStep(ring, isGateway), ...advanceStep(next)]),
         ...otherRingSteps(ring, next, all),
@@ -175,7 +178,7 @@ function otherRingSteps(ring: RingReading, next: NextStep | null, all: readonly 
     if (bySpec !== undefined) return bySpec.map((step) => ({ ...step, text: `${step.text} ${BEHIND_TEXT}` }));
     const hasCommand = name !== undefined && next?.to === 'accept' && next.command.includes(ours);
     return {
-      text: `Repeat these steps on the fences of ${name ?? clustersOf(members)}, or ask its team to forget your instances on their app's ring page. ${BEHIND_TEXT}`,
+      text: `Repeat these steps on the fences of ${name ?? clustersOf(members)}, or ask the owners of that ring to remove your instances with the Forget button on its ring page. ${BEHIND_TEXT}`,
       code: hasCommand ? next.command.replace(ours, () => `--ring ${shellWord(name)}`) : null,
     };
   });
@@ -192,7 +195,7 @@ function causeStep({ members }: RingReading, alarms: readonly MergeAlarm[]): Rem
     .map(({ broughtBy }) => broughtBy.peer.address);
   const text =
     bringers.length > 0
-      ? `The foreign members joined through ${nameList(bringers)}. Add a fence to each member listed, or advance its existing fence.`
+      ? `The foreign members joined through ${nameList(bringers)}. Add a fence to the member at each address listed. If that member already has a fence, advance its stage.`
       : 'Find out where the foreign members first joined: check the fence with the oldest merge alarm.';
   return { text, code: null };
 }

@@ -23,7 +23,7 @@ const ROWS_MAX = 20;
 
 const DOES: Readonly<Record<Stage, string>> = {
   observe: 'Monitors gossip without filtering it.',
-  accept: "Rejects gossip with another cluster's label, and addresses not on the allowlist.",
+  accept: "Rejects gossip that has another cluster's label, or comes from an address that is not on the allowlist.",
   label: 'Adds the cluster label to all outbound gossip.',
   enforce: 'Rejects all gossip without the cluster label.',
 };
@@ -164,7 +164,7 @@ function leadOf({ auto, readiness }: RingStep, isGateway: boolean, isFleet: bool
     ...(needsToken ? ['the write token in RINGFENCE_TOKEN'] : []),
   ];
   const how = `this ${where}${needs.length > 0 ? `, with ${andList(needs)}` : ''}:`;
-  if (auto) return `The ring advances automatically once that is safe. To advance manually, run ${how}`;
+  if (auto) return `The ring advances automatically once the next stage is safe. To advance manually, run ${how}`;
   return readiness === 'safe' ? `Run ${how}` : `Once nothing blocks the next stage, run ${how}`;
 }
 

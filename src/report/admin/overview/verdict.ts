@@ -26,7 +26,7 @@ export function headlineOf(findings: readonly Finding[]): Verdict {
   const [first, ...others] = findings.flatMap(({ code, level, headline }) =>
     headline ? { code, level, headline } : [],
   );
-  if (first === undefined) throw new TypeError('every ring has a finding with a verdict');
+  if (first === undefined) throw new TypeError('expected at least one finding with a headline, but the ring has none');
   const more = others.map(({ level, headline }) => level === 'note' && headline.text);
   return { ...first.headline, text: sentences(first.headline.text, ...more), code: first.code };
 }

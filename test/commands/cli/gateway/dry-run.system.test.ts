@@ -66,7 +66,7 @@ tempo.traces: 1 of 2 members
   traces/tempo-ingester-0         port 7946, stage accept, on node-1
 
 Not in any known ring:
-  default/loki-backend-0          NO FENCE: lacks the label app.kubernetes.io/instance, needed for its ring's name ({app.kubernetes.io/instance}.{namespace}): set the name with ringfence.dev/cluster
+  default/loki-backend-0          NO FENCE: lacks the pod label app.kubernetes.io/instance, which the ring name template {app.kubernetes.io/instance}.{namespace} needs: set the ring's name with ringfence.dev/cluster
 `,
   );
   t.equal(asked[0], '/api/v1/pods app.kubernetes.io/part-of=memberlist');
@@ -110,7 +110,7 @@ alertmanager.main.default: 1 of 1 member
 
 tempo.default: 1 of 1 member
   default/tempo-ingester-0     port 7946, stage label, on node-1
-  default/reader               a member if it listens on port 7946; it would then get a fence, on node-1
+  default/reader               if this pod listens on port 7946, it is a member and would get a fence, on node-1
 `,
   );
 });
@@ -195,7 +195,7 @@ t.test('files with gateway and with fences are for different commands', async (t
   }
   matches(t, await ringfence(['gateway', '--dry-run', '-c', fences]), {
     code: 78,
-    stderr: `${fences}: configures fences: run them with ringfence run -c ${fences}, or replace the fences section with gateway\n`,
+    stderr: `${fences}: configures fences: run them with ringfence run -c ${fences}, or replace the fences section with a gateway section\n`,
   });
   matches(t, await ringfence(['check-config', gateway]), {
     code: 0,

@@ -222,7 +222,7 @@ t.test('without the token nothing is changed: one open fence among closed ones i
   await listen(t, 1, port, here);
   const admin = ['--admin', `http://127.0.0.1:${port}`];
   const refused = await ringfence([...OPEN, ...admin], { RINGFENCE_TOKEN: '' });
-  const said = /nothing was changed: .*write token.*\n {2}b-1 127\.0\.0\.2\n.*run this command on this fence/;
+  const said = /nothing was changed: .*write token.*\n {2}b-1 127\.0\.0\.2\n.*run the following command here/;
   matches(t, refused, { code: 1, stdout: '', stderr: said });
   t.equal(here.stage(), 'enforce');
   const step = await ringfence(['stage', 'label', '--fleet', ...admin], { RINGFENCE_TOKEN: '' });

@@ -62,7 +62,7 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
     '  default/x: has finished',
     '',
     "it's: observe (rejects nothing yet); 1 of 1 pod fenced",
-    '  next      accept is NOT SAFE: 10.0.0.3 is default/z of the ring z: is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that the member belongs to this ring',
+    "  next      accept is NOT SAFE: 10.0.0.3 is default/z of the ring z: is not on the allowlist: the local fence would reject the member's unlabelled gossip and send the member nothing. This does not apply if the member's own fence confirms that it belongs to this ring",
     '  allowed   10.0.0.9 is default/z of the ring z: 1 packet or connection from it, peer_not_admitted; stage accept will reject it',
     ...notes,
     '',

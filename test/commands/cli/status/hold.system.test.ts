@@ -32,7 +32,7 @@ t.test('a sidecar', async (t) => {
   matches(t, linesWith(text, /away|downtime|is down/i), [
     /^ {2}note +FENCE DOWNTIME: the fence was down.* for 125 s; .* forwarded 1204 .* dropped 17\. This ended 40 s ago\.$/,
     /^ {2}note +NO DSCP MARKS from prod-1 10\.0\.0\.1: gossip with that member would stop while this fence is down\./,
-    /^ +note +No DSCP marks arrive from prod-1 10\.0\.0\.1\. At stage label/,
+    /^ +note +No DSCP marks arrive from prod-1 10\.0\.0\.1\. .* at stage label/,
   ]);
   matches(t, text, /label is safe\n +note +No DSCP marks.*DSCP marks +received from 3 of 4 members/s);
   matches(t, (await statusOf(state)).fences[0], {
@@ -48,7 +48,7 @@ t.test('a gateway says each thing once for its 60 fences, and blames no pod', as
   const text = await status(t, state);
   matches(t, linesWith(text, /away|downtime|is down/i), [
     /^FENCE DOWNTIME: 60 fences were down.* for 125 s; .* forwarded 7770 .* dropped 1020\. This ended 40 s ago\.$/,
-    /^ +No DSCP marks arrive from prod-1 .* and 2 more\. At stage label/,
+    /^ +No DSCP marks arrive from prod-1 .* and 2 more\. .* at stage label/,
     /^ {2}note +NO DSCP MARKS from prod-1 .* and 2 more: gossip with those members would stop while a local fence is down\./,
   ]);
   matches(t, text, /label is safe: .*\n +No DSCP marks/);

@@ -37,7 +37,11 @@ t.test('frames that passed at observe are no warning once the ring rejects their
   fence.knock({ wouldRejectAt: 'accept' });
   fence.knock({});
   const text = await status(t, processOf(fence));
-  matches(t, text, /^ {2}rejected {2}Traffic from .* Some was allowed while the ring was at observe\.$/m);
+  matches(
+    t,
+    text,
+    /^ {2}rejected {2}Traffic from .* Some of this traffic was allowed while the ring was at observe\.$/m,
+  );
 });
 
 t.test('a healthy ring names the command for its next step', async (t) => {

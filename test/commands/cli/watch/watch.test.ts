@@ -137,7 +137,7 @@ t.test('what is no fence with events is refused at the start', async (t) => {
   const answers: Record<string, (response: ServerResponse) => unknown> = {
     'too old for watch': (response) => response.writeHead(404).end(),
     'not an event stream': (response) => response.setHeader('content-type', 'text/html').end('<p>'),
-    'not an overview': (response) => response.end('event: overview\ndata: {"rings":[7]}\n\n'),
+    'does not contain ring status': (response) => response.end('event: overview\ndata: {"rings":[7]}\n\n'),
     'longer than': (response) => response.end('x'.repeat(33 * 1024 * 1024)),
   };
   for (const [why, answer] of Object.entries(answers))

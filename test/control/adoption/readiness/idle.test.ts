@@ -49,11 +49,11 @@ t.test('an idle pod blocks only a step that would leave its fence two stages beh
   t.strictSame(judge('label', beside(unusedAt('observe', { starting: true }))), ['safe']);
   t.strictSame(judge('label', beside(unusedAt('observe'))), [
     'unknown',
-    '10.0.0.9: does not gossip, but its fence is still at observe and must advance first, in case the app starts to gossip',
+    '10.0.0.9: does not gossip, but may start at any time. Its fence is still at observe and must advance first',
   ]);
   t.strictSame(judge('enforce', situation([row(), pod(unusedAt('observe'))], { stage: 'label' })), [
     'unknown',
-    '10.0.0.9: does not gossip, but its fence is at observe and must first get within one stage of the ring, in case the app starts to gossip',
+    '10.0.0.9: does not gossip, but may start at any time. Its fence is at observe, and must first come within one stage of the other fences',
   ]);
 });
 
@@ -74,6 +74,6 @@ t.test("an idle pod's own fence may go within one stage of the members that goss
   ]);
   t.strictSame(judge('label', following()), [
     'unknown',
-    "the app does not gossip, and the ring's stage is unknown until the fence of a gossiping member is found",
+    "the app does not gossip, and this fence does not know the ring's stage yet. It must first find the fence of a member that does gossip",
   ]);
 });

@@ -61,7 +61,7 @@ t.test('the objection names the address and both ways to end it', async (t) => {
   const step = readiness('accept', situation([], { stage: 'observe', joins: [OURS, THEIRS] }));
   t.equal(step.readiness, 'unsafe');
   matches(t, step.against.map(objectionText), [
-    /^10.0.1.254: the app joined .*admit.cidrs, or restart the app/,
+    /^10.0.1.254: the app joined .*admit.cidrs, or .* restart the app/,
     /: m-1 joined/,
   ]);
 });

@@ -37,7 +37,7 @@ t.test('each reason closes it by itself', async (t) => {
     [{}, { whenDown: 'closed' }, /no DSCP marks/],
     [{ inspects: false }, {}, /inspection is off/],
     [{}, { isAppUp: false }, /is not running/],
-    [{}, { isDskit: false }, /dskit's TCP transport/],
+    [{}, { isDskit: false }, /over TCP without TLS/],
     [{}, { isAdvancing: true }, /next stage is safe/],
     [{ stage: 'observe' }, {}, /observe/],
     [{ stage: 'label' }, {}, /adds, strips or replaces/],

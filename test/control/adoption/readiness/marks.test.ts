@@ -65,7 +65,7 @@ t.test('the step to label has a note and stays safe', async (t) => {
       readiness: 'safe',
       againstTotal: 0,
       notes: [
-        /^No DSCP marks arrive from m-2 10\.0\.0\.2\. At stage label or higher, gossip with that member would stop/,
+        /^No DSCP marks arrive from m-2 10\.0\.0\.2\. Fences set these marks in the IP header, and the kernel fallback relies on them while a fence is down. The app does not support the cluster label. So at stage label or higher, gossip with that member would stop/,
       ],
     });
   }

@@ -59,7 +59,7 @@ t.test('accept: whom the rules do not name', async (t) => {
     { stage: 'observe' },
   );
   const text =
-    'is not on the allowlist: unlabelled gossip from it and all gossip to it would be rejected, unless its fence confirms that the member belongs to this ring';
+    "is not on the allowlist: the local fence would reject the member's unlabelled gossip and send the member nothing. This does not apply if the member's own fence confirms that it belongs to this ring";
   t.strictSame(said('accept', known), [
     'unsafe',
     ['not_admitted', true, `tempo-\\x0a1 10.0.0.1: ${text}`],
@@ -96,7 +96,9 @@ t.test('what a fence said is told with its age, once that is more than a few sec
   matches(t, text('label', [row(old)]), [
     /its fence is at observe and must advance to accept first \(reported 40 s ago\)$/,
   ]);
-  matches(t, text('label', [row({ ...old, probe: undefined })]), [/ which its app drops \(reported 40 s ago\)$/]);
+  matches(t, text('label', [row({ ...old, probe: undefined })]), [
+    / its app drops labelled gossip \(reported 40 s ago\)$/,
+  ]);
   t.strictSame(text('enforce', [row(old)], { stage: 'label' }), ['its fence is at observe (reported 40 s ago)']);
   const ahead = [row({ fence: at('enforce', 40 * SECOND_MS) })];
   matches(t, text('accept', ahead, { stage: 'label' }), [/more than one stage above accept \(reported 40 s ago\)$/]);
@@ -124,7 +126,7 @@ t.test('label: who does not take the label', async (t) => {
       [
         'fence_behind',
         true,
-        'i 10.0.0.1: its fence is at observe and forwards labelled gossip unchanged, which its app drops',
+        'i 10.0.0.1: its fence is at observe and does not strip the cluster label, so its app drops labelled gossip',
       ],
       ['never_seen', false, '10.0.0.9: is in DNS, but has never appeared in gossip'],
       ['drops_labelled', false, 'b 10.0.0.1: drops labelled pings on UDP'],
@@ -203,7 +205,7 @@ t.test('enforce: who does not send the label', async (t) => {
     ['not_heard', false, 'g 10.0.0.1: sent no labelled gossip in the last 10 min'],
     ['ambiguous', false, 'h 10.0.0.1: shares its address with other members, so its traffic cannot be identified'],
     ['not_heard', false, 'i 10.0.0.7: is marked dead, and sent no labelled gossip in the last 10 min'],
-    ['fence_unknown', false, 'j 10.0.0.1: cannot verify its fence: it has not been queried yet'],
+    ['fence_unknown', false, 'j 10.0.0.1: cannot verify its fence: its admin API has not been queried yet'],
     [
       'fence_unknown',
       false,
@@ -305,7 +307,7 @@ t.test('foreigners, and the dead whose place is taken, are noted and not waited 
   const unlabelled = { count: 1, sinceMs: NOW_MS, lastMs: NOW_MS };
   const admitted = row({ name: 'x', unlabelled, foreignLabel: new Uint8Array([98]) });
   matches(t, readiness('accept', situation([row(), admitted], { stage: 'observe' })).notes, [
-    'foreign member x 10.0.0.1 (label "b"): its address is on the allowlist, so its unlabelled gossip is allowed until stage label',
+    'foreign member x 10.0.0.1 (label "b"): its address is on the allowlist, so its unlabelled gossip is allowed until the ring reaches the label stage',
   ]);
   const taken = situation([row({ foreignLabel: new Uint8Array([1]) }), dead]);
   t.equal(readiness('label', taken).readiness, 'unknown', 'a foreigner that has its address is no reason');
@@ -342,7 +344,7 @@ t.test('down: only evidence is unsafe', async (t) => {
   ]);
   const bare = (change: object) => situation([row({ fence: NO_FENCE, ...change })], at('label'));
   const labelled =
-    "sends the cluster label and has no reachable fence, so at the lower stage this member and the local app may drop each other's gossip";
+    "sends the cluster label and has no reachable fence. If the stage is lowered, this member and the local app may drop each other's gossip";
   t.strictSame(said('accept', bare({})), ['unsafe', ['bare_labelled', true, `m-1 10.0.0.1: ${labelled}`]]);
   t.strictSame(said('accept', bare({ fenced: true })), [
     'unknown',
@@ -567,7 +569,7 @@ t.test('a fence that is not removable says why', async (t) => {
 t.test('an outdated stage blocks the same steps, but a step up is not called unsafe for it', async (t) => {
   const outdated = (stage: Stage) => ({ ...fenceAt(stage), isOutdated: true }) as const;
   const was = (stage: Stage) =>
-    `its fence was at ${stage} before this fence last changed stage, and has not reported since`;
+    `its fence last reported ${stage}, but that report is older than the latest stage change here`;
   const judge = (stage: Stage, to: Stage, change: Partial<Evidence>) => {
     const step = readiness(to, situation([row(change)], { stage }));
     return [step.readiness, ...step.against.map(({ text }) => text)];

@@ -113,7 +113,7 @@ t.test('an address that sends the member table without a name counts, unless the
   const secondAddress = () => ({ member: undefined, atMs: NOW_MS });
   const dialled = frames(SECOND, 'peer_not_admitted', { direction: 'outbound', count: 1 });
   t.strictSame(against(dialled, { secondAddress }), [
-    "10.0.1.1: 1 packet or connection to this address, which sends this ring's member list, would be rejected (peer_not_admitted, last seen 1 s ago): add that address to admit.cidrs",
+    "10.0.1.1: the sender at this address counts as a member, because it sends this ring's member list. 1 packet or connection to it would be rejected (peer_not_admitted, last seen 1 s ago): add that address to admit.cidrs",
   ]);
   t.strictSame(against(dialled, { secondAddress, evidence: [FOREIGNER] }), []);
   const services = [{ name: 'default/join', address: SECOND, port: 7946, pods: [MEMBER] }];
@@ -144,7 +144,7 @@ t.test("frames at a member's own address stand against the stage while the prese
 
   const beside = frames(MEMBER.address, 'peer_foreign');
   t.equal(against(beside).length, 1);
-  t.ok(JSON.stringify(against(beside)).includes('This clears 60 s after the last occurrence; if it keeps recurring'));
+  t.ok(JSON.stringify(against(beside)).includes('has not used the address for 60 s'));
   t.strictSame(against(beside, { admission: admitting('10.0.0.0/24', [MEMBER.address]) }), []);
   t.strictSame(against({ ...beside, lastMs: NOW_MS - 61_000 }), []);
   const outside = { admission: admitting('10.9.0.0/24') };

@@ -63,7 +63,7 @@ t.test('a whole cluster that merges is a few lines', async (t) => {
   for (let i = 0; i < 3; i++) merges.logChanges('traces', { alarms: () => alarms, warnings: () => warnings }, 0);
   t.equal(lines.length, 2 * (FINDING_LINES_MAX + 1) + 1);
   matches(t, lines[FINDING_LINES_MAX], /295 more members belong to other clusters/);
-  matches(t, lines.at(-2), /295 more members or instances may belong to another cluster/);
+  matches(t, lines.at(-2), /295 more members or hash ring instances may belong to another cluster/);
 });
 
 t.test('outsiders that came with a ring of their own: what to do is said with them', async (t) => {
@@ -88,7 +88,7 @@ t.test('outsiders that came with a ring of their own: what to do is said with th
   matches(
     t,
     lines.slice(-2),
-    [/b-1 .*it was in another ring before/, /^error .*To separate the rings/],
+    [/b-1 .*was in another ring before/, /^error .*To separate the rings/],
     'of an instance too',
   );
 });

@@ -201,7 +201,7 @@ t.test('an alarm says who, whose, and who brought it; what others chose is escap
   if (alarm === undefined) throw new Error('no alarm');
   t.equal(
     alarmText(alarm),
-    'RINGS MERGED: b\\x07\\x221 at 10.0.0.9:7946 is alive in this ring but belongs to cluster "green". It was introduced by an alive message from 10.0.0.2:7946 (inbound packet, native transport), which was allowed. Its cluster was previously identified by a push/pull from 10.0.0.9:50001 (inbound connection, native transport, rejected)',
+    'RINGS MERGED: b\\x07\\x221 at 10.0.0.9:7946 is alive in this ring but belongs to cluster "green". It was introduced by an alive message from 10.0.0.2:7946 (inbound packet, native transport), which was allowed. The fence previously learned this member\'s cluster from a push/pull from 10.0.0.9:50001 (inbound connection, native transport, rejected)',
   );
 });
 
@@ -257,11 +257,11 @@ t.test('warnings name the rule that is broken', async (t) => {
   };
   t.equal(
     warningText({ ...instance, kind: 'instance', outside: 'name' }),
-    'i-1 at h:1 is an instance in the hash ring "collectors/k\\x22", but its name does not match admit.names; if it is not yours, separate the rings, then forget i-1 on the ring page of one of your members',
+    'i-1 at h:1 is an instance in the hash ring "collectors/k\\x22", but its name does not match admit.names. If the instance is not yours, separate the rings. Then remove i-1 with the Forget button on the ring page of one of your members',
   );
   t.equal(
     warningText({ ...instance, kind: 'instance_without_member', outside: undefined, key: 'collectors/ring' }),
-    'i-1 at h:1 is an instance in the hash ring "collectors/ring", but no ring member has its address; if it is not yours, separate the rings, then forget i-1 on the ring page of one of your members: /ingester/ring (Tempo, Mimir, Cortex) or /ring (Loki, Pyroscope)',
+    'i-1 at h:1 is an instance in the hash ring "collectors/ring", but no ring member has its address. If the instance is not yours, separate the rings. Then remove i-1 with the Forget button on the ring page of one of your members: /ingester/ring (Tempo, Mimir, Cortex) or /ring (Loki, Pyroscope)',
   );
   matches(
     t,
@@ -271,7 +271,7 @@ t.test('warnings name the rule that is broken', async (t) => {
   matches(
     t,
     warningText({ ...instance, kind: 'instance', outside: 'address', leaving: true }),
-    /not in admit\.cidrs; quarantine removes it within minutes of its last heartbeat$/,
+    /not in admit\.cidrs\. Quarantine removes the instance within minutes of its last heartbeat$/,
   );
 });
 

@@ -218,11 +218,11 @@ t.test('what is no key file is refused with a reason that holds nothing of it', 
     ['an empty array', '[]', /^it contains no key$/],
     ['a passphrase', 'correct horse battery staple', /^line 1 is not base64 or hex/],
     ['24 characters with a slip', `${good.slice(0, 10)}$${good.slice(11)}`, /^line 1 is not base64 or hex/],
-    ['base64 of a wrong length', `${good}\n${base64Of(keyOf(17, 1))}`, /^line 2 has 17 bytes/],
+    ['base64 of a wrong length', `${good}\n${base64Of(keyOf(17, 1))}`, /^line 2 .* 17 bytes/],
     ['hex that lacks a digit', `${hexOf(A).slice(1)}\n`, /^line 1 has 31 hex digits; a key has 32, 48 or 64$/],
     ["Consul's configuration", `{ "encrypt": "${good}" }`, /^it is a JSON object; .* the value of encrypt/],
     ['a listing of 32 characters', `  ${base64Of(keyOf(16, 1))} [3/3]\n`, /^line 1 has extra text after the key/],
-    ['an env file', `GOSSIP_KEY=${good}`, /^line 1 looks like a setting with its name/],
+    ['an env file', `GOSSIP_KEY=${good}`, /^line 1 looks like NAME=VALUE/],
     ['a template of 16 characters', '{{ .gossipKey }}', /^line 1 is not base64 or hex/],
     ['a certificate', `-----BEGIN CERTIFICATE-----\n${good}`, /^it is a PEM file/],
     ['broken JSON', `["${good}"`, /^it starts like a JSON array but is not valid JSON$/],
@@ -264,12 +264,12 @@ t.test('the configuration names a key file that cannot be used', async (t) => {
   const secret = Buffer.from('a key that was pasted by mistake');
   for (const pasted of [...[16, 24, 32].map((bytes) => secret.toString('base64', 0, bytes)), secret.toString('hex')]) {
     const { code, stderr, stdout } = await run(`["${pasted}"]`);
-    matches(t, { code, stderr }, { code: 78, stderr: /looks like a key/ });
+    matches(t, { code, stderr }, { code: 78, stderr: /looks like a secret key/ });
     t.notOk(`${stdout}${stderr}`.includes(pasted), 'a key in place of its path is not shown');
   }
   for (const [name, why] of [
     ['missing', 'no such file'],
-    ['broken', 'line 2 has 15 bytes as base64; a key has 16, 24 or 32'],
+    ['broken', 'line 2 is base64 that decodes to 15 bytes; a key has 16, 24 or 32'],
     ['empty', 'it contains no key'],
   ] as const) {
     const { code, stderr, stdout } = await run(`["${join(dir, 'good')}", "${join(dir, name)}"]`);

@@ -255,7 +255,7 @@ t.test('a ring that lacks listed members is not isolated, and is split if they r
   const half = lacking(fence, true);
   t.equal(
     await verdictOf(half),
-    'split: tempo.prod is split. One half has prod-0 and prod-1. These members are running, but are not in that half: 10.0.0.4 and prod-\\x1b3 (10.0.0.3). To join the halves, run "ringfence rejoin --ring tempo.prod".',
+    'split: tempo.prod is split. One half of the ring contains prod-0 and prod-1. The following members are running, but are not in that half: 10.0.0.4 and prod-\\x1b3 (10.0.0.3). To join the halves, run "ringfence rejoin --ring tempo.prod".',
   );
   t.strictSame((await ringsOf([lacking(fedFence({ members: 1 }), true), half]).reports())[0]?.split, {
     here: [
