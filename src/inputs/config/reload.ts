@@ -13,9 +13,9 @@ import type { FenceFile } from './schema.ts';
 export const TRY_AGAIN_MS = 5_000;
 
 /**
- * While a new configuration is pending, the reload reports why. This is the minimum interval between such reports for
- * the same file content. Comparing the reasons would not suppress repeats, because they contain figures that change
- * constantly.
+ * While a new configuration cannot be applied yet, `onResult` is called with the reason. This is the minimum interval
+ * between those calls for the same file content. The reasons contain figures that change constantly, so repeats cannot
+ * be detected by comparing the text.
  */
 export const WAIT_SAID_MS = 60_000;
 
@@ -39,7 +39,7 @@ interface ReloadOptions {
 export type ReloadResult =
   | { readonly outcome: 'in_force' }
   /** The file is unreadable or invalid, or changes a setting that needs a restart. */
-  | { readonly outcome: 'rejected'; readonly why: readonly string[] }
+  | { readonly outcome: 'rejected'; readonly why: readonly string[]; readonly needsRestart?: true }
   /** The configured stage cannot be entered yet. */
   | { readonly outcome: 'waits'; readonly why: string };
 
@@ -50,6 +50,8 @@ export interface LastReload {
   readonly successMs: number;
   /** A one-line reason why the latest content is not in effect. */
   readonly problem: string | undefined;
+  /** Set if the latest content is valid, but changes settings that need a restart. The text names those settings. */
+  readonly restartReason?: string | undefined;
 }
 
 export interface Reload {
@@ -79,8 +81,8 @@ export function createReload(options: ReloadOptions): Reload {
   let stopped = false;
   let cancel = () => {};
   /**
-   * Whether a pending configuration is partly in effect. Its allowlist applies immediately, even while the fence cannot
-   * enter its stage yet.
+   * Whether a new configuration is only partly in effect. The new allowlist applies immediately, even if the fence
+   * cannot enter the new stage yet.
    */
   let partlyTaken = false;
   /** The file content and the time of the last `onResult` call. */
@@ -110,6 +112,7 @@ export function createReload(options: ReloadOptions): Reload {
       return {
         outcome: 'rejected',
         why: [`changing ${fixed.slice(0, NAMED_MAX).join(', ')}${more} requires a restart`],
+        needsRestart: true,
       };
     }
     const why = await options.take(next, running);
@@ -155,6 +158,7 @@ export function createReload(options: ReloadOptions): Reload {
       successful: result.outcome === 'in_force',
       successMs: wallTime(clock, successMs),
       problem: problemOf(result),
+      restartReason: result.outcome === 'rejected' && result.needsRestart ? result.why.join('; ') : undefined,
     }),
     stop() {
       stopped = true;

@@ -126,7 +126,7 @@ export class GatewayAssembly {
         token,
         installation,
         settings: () => this.#settings,
-        settingsProblem: () => reload.last().problem,
+        lastReload: reload.last,
         rings: () => rings.list(),
         gateway: () => view,
         notReady: (fence) => readiness.notReady(fence),
@@ -200,8 +200,8 @@ export class GatewayAssembly {
     const state = processState(rings, readiness, { config: reload.last, stateFile: stateFile?.problem }, view);
     const retire = async () => {
       const [removalErrors] = await Promise.all([gateway.retire(), coordination?.stop()]);
-      // Retiring has removed the fences, so the rings now gossip without them. Delete the stored stages, so that a
-      // later installation does not resume at them.
+      // The gateway has removed its fences, so the rings now gossip without them. Delete the stored stages, so that a
+      // later installation does not start at those stages.
       await Promise.all([stateFile?.discard(), cluster.discardFile()]);
       return removalErrors;
     };

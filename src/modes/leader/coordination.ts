@@ -9,6 +9,7 @@ import type { ClusterRing, ClusterState } from '../../control/telemetry/gateway-
 import type { Log } from '../../control/telemetry/log/log.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import type { LastReload } from '../../inputs/config/reload.ts';
 import type { WritableApi } from '../../inputs/kubernetes/api.ts';
 import { Election } from '../../inputs/kubernetes/election.ts';
 import { createRingWatch, objectNameOf, type RingObject, rulingFirst } from '../../inputs/kubernetes/gossip-ring.ts';
@@ -26,6 +27,7 @@ import { UNRESPONSIVE_AFTER_MS } from './collect-reports.ts';
 import { Follower, type FollowerOptions } from './follower.ts';
 import { Leader } from './leader.ts';
 import { digestOf, type RingStatus, readStatus } from './status.ts';
+import { unappliedValues } from './unapplied-values.ts';
 
 /**
  * How often the gateway checks who the leader is. At the same interval, it retries pending stage changes on new fences
@@ -35,8 +37,8 @@ const TICK_MS = 1_000;
 /** How long a stopping gateway tries to release the Lease. */
 const LEASE_RELEASE_TIMEOUT_MS = 2_000;
 /**
- * If the GossipRing CRD is still missing this long after startup, treat it as not installed. Then drop the specs that
- * are cached in the pod file (the gateway's cache on disk).
+ * If the GossipRing CRD is still missing this long after startup, the gateway treats it as not installed. The gateway
+ * then discards the GossipRing specs that it has cached on disk.
  */
 const CRD_GRACE_MS = 120_000;
 const WHY_MAX_BYTES = 700;
@@ -55,8 +57,8 @@ export interface CoordinationOptions extends Omit<FollowerOptions, 'statusOf' | 
   readonly clock: Clock;
   readonly log: Pick<Log, 'info' | 'warn'>;
   settings(): GatewayFile;
-  /** Why the gateway's latest configuration file has not been applied. */
-  settingsProblem(): string | undefined;
+  /** The result of the gateway's last attempt to reload its configuration file. */
+  lastReload(): LastReload;
   readonly installation: Installation;
   readonly token: WriteToken;
   /** All selected pods. Undefined while the gateway's list may be out of date. */
@@ -74,7 +76,7 @@ export class Coordination implements GossipRingView {
    * Caches the parsed status of each GossipRing, so that it is not parsed again whenever another GossipRing changes.
    */
   readonly #parsedStatuses = new WeakMap<RingObject, RingStatus | undefined>();
-  /** The statuses of the GossipRings that currently represent a ring, keyed by GossipRing name. */
+  /** The status of each GossipRing that a ring currently uses, keyed by GossipRing name. */
   #statuses: ReadonlyMap<string, RingStatus> = new Map();
   /**
    * The statuses of rings that currently have no pods, keyed by GossipRing name. They preserve the stage for future
@@ -129,8 +131,8 @@ export class Coordination implements GossipRingView {
   }
 
   /**
-   * Handles the leader's request for a report. A stopped gateway fences nothing, so it returns an error instead of
-   * making its node look healthy.
+   * Handles the leader's request for a report. A stopped gateway fences no pods, so a report would wrongly make the
+   * node look healthy. Such a gateway returns an error instead.
    */
   readonly handleReportRequest = async (question: string, token: string): Promise<AdminResponse> =>
     this.#isStopped
@@ -249,9 +251,10 @@ export class Coordination implements GossipRingView {
     this.#statusesWithoutPods = withoutPods;
     const settings = Object.fromEntries(byName);
     const { release } = this.#options.installation;
-    // Take the records of how apps' rings were named only from statuses that this installation wrote. A previous
-    // installation may have had the same Helm release name, so compare the Lease's UID too. If someone deletes the
-    // Lease, the UID changes and no status matches, but each gateway's own records still preserve the ring names.
+    // Each status records how the ring's name was derived for each app. Use those records only if this installation
+    // wrote the status. A previous installation may have had the same Helm release name, so compare the Lease's UID
+    // too. If someone deletes the Lease, the UID changes and no status matches. The rings still keep their names,
+    // because each gateway has its own records.
     this.#appRecordsLeaseUid = this.#election.uid();
     const isOurs = (status: RingStatus) =>
       status.release === release &&
@@ -306,13 +309,10 @@ export class Coordination implements GossipRingView {
       isLeader: () => this.#election.isLeader(),
       pods: members,
       objects: () => this.#gossipRings.objects(),
-      gatewayProblems: () => {
-        const refusal = this.#options.settingsProblem();
-        return [
-          ...pendingGateways(gateways.pods()).map(({ node, text }) => found('gateway_pending', text, node)),
-          ...(refusal === undefined ? [] : [found('values_refused', escapeText(refusal, WHY_MAX_BYTES))]),
-        ];
-      },
+      gatewayProblems: () => [
+        ...pendingGateways(gateways.pods()).map(({ node, text }) => found('gateway_pending', text, node)),
+        ...unappliedValues(this.#options.lastReload()),
+      ],
       gateways: () =>
         gateways
           .pods()

@@ -49,7 +49,7 @@ t.test('the objects of an uninstalled installation count only until the Lease is
       gateway: unused,
     },
     ...{ rings: () => [], localPods: () => [], members: () => undefined },
-    settingsProblem: unused,
+    lastReload: unused,
     settings: () => gatewaySchema(fenceSchema.shape).parse({}),
     installation: { namespace: 'ringfence', release: 'ours', pod: 'gateway' },
     onSettings: () => (told = coordination.appRecords().map(({ id }) => id)),
